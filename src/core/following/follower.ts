@@ -1,4 +1,7 @@
-/** A follower's side: keeps the newest word on each deployment that concerns this node, and knows when that is not fresh. */
+/**
+ * The subscriber side of endpoint distribution. Caches the latest listing of each deployment that this node
+ * needs, and tracks whether it is fresh.
+ */
 import { isDeposedBy, type Charter } from "../../model/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -20,7 +23,7 @@ import { indexOf, isOfInterest, rankOfListing, read, type Watch } from "./watch.
 
 type Message<Kind extends FollowingMessage["kind"]> = Extract<FollowingMessage, { readonly kind: Kind }>;
 
-/** What one message is answered with. */
+/** The replies collected while handling one message. */
 interface Answer {
   readonly took: Version[];
   readonly ask: Version[];
@@ -34,10 +37,10 @@ export class Follower {
   readonly #watches = new Map<DeploymentId, Watch>();
   readonly #searches: Searches;
   readonly #stewards: Stewards;
-  /** Acknowledgements that wait until connections go by the listing. */
+  /** Acks that are deferred until this node routes connections by the listing. */
   readonly #debts = new Map<GroupId, Debt>();
   #nodes: ReadonlySet<NodeId> = new Set();
-  /** Know that this life of the agent has begun with nothing. */
+  /** Nodes that have been sent `hello`, and so know that this agent run started with an empty cache. */
   readonly #greeted = new Set<NodeId>();
   #effects: FollowingEffect[] = [];
 
@@ -108,9 +111,10 @@ export class Follower {
       if (isOfInterest(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
       else answer.took.push({ group, index });
       const wasForAll = before !== undefined && isForAll(before.endpoints);
-      // Who only followed because everybody did has to ask from now on.
+      // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
       if (watch.isWanted && wasForAll && !isForAll(piece.about)) answer.ask.push({ group, index: 0 });
-      // One that had it is dropped with its acknowledgement, when nothing here goes by it any more.
+      // If this node had a listing before, the leader drops the subscription when the ack arrives, after the
+      // routes are gone.
       if (!isOfInterest(watch) && before === undefined) answer.leave.push(group);
     }
     if (!isOfInterest(watch)) this.#close(watch);
@@ -128,7 +132,8 @@ export class Follower {
         if (isAll) answer.ask.push({ group, index: 0 });
       } else if (has === index) {
         const isTold = isAll || watch.publisher === from;
-        // Its announcement goes to everybody: who has this version by hearsay is not known to it yet.
+        // Announcements are broadcast. A new leader does not know a node that got this version from another
+        // voter, so the node must subscribe.
         if (!isTold) answer.ask.push(this.#versionOf(watch, group));
         else if (watch.listing?.isOver !== true) this.#confirm(watch, from, now);
       } else if (has === 0 && watch.publisher !== undefined) answer.ask.push({ group, index: 0 });
@@ -163,7 +168,7 @@ export class Follower {
 
   found(deployment: DeploymentId, charter: Charter | undefined | "unknown", now: Instant): void {
     const watch = this.#watches.get(deployment);
-    // A steward may have come forward meanwhile.
+    // A leader may have announced itself during the lookup.
     if (watch === undefined || !this.#searches.has(deployment)) return;
     if (charter === "unknown") return this.#searches.found(deployment, undefined, now);
     const living = charter?.deleted === true ? undefined : charter;
@@ -174,7 +179,7 @@ export class Follower {
       listing.isOver ||
       (charter?.deleted === true && isDeposedBy(charter, rankOfListing(listing)));
     if (living !== undefined && isEnded && watch.isFresh) this.#outdated(watch);
-    // Guardians that cannot be reached are no reason to forget what was there.
+    // Keep the cached listing if no record was found, because the directory nodes may be unreachable.
     if (living !== undefined || !isEnded) return;
     const isNews = !watch.isFresh;
     this.#unrely(watch);
@@ -191,7 +196,7 @@ export class Follower {
     this.#send(open?.to ?? debt.to, { kind: "took", versions: [{ group, index }] });
   }
 
-  /** All that follows from what was taken, and from the time. */
+  /** Runs the timers that are due, and returns all pending effects. */
   advance(now: Instant): readonly FollowingEffect[] {
     for (const node of this.#stewards.silent(now)) this.#loseAll(node, now);
     for (const step of this.#searches.advance(now, (node) => this.#nodes.has(node))) {
@@ -224,12 +229,15 @@ export class Follower {
     return this.#inForce({ group, index: indexOf(watch, group) });
   }
 
-  /** What is not acknowledged yet may not be in force: then nothing of it is claimed. */
+  /**
+   * Returns the version to report to the leader. The index is 0 while an ack is pending, because the listing
+   * may not be applied yet.
+   */
   #inForce({ group, index }: Version): Version {
     return { group, index: this.#debts.has(group) ? 0 : index };
   }
 
-  /** The steward has this very version. */
+  /** Marks the listing as fresh, because the leader has the same version. */
   #confirm(watch: Watch, steward: NodeId, now: Instant): void {
     const wasFresh = watch.isFresh;
     this.#rely(watch, steward, now);
@@ -255,13 +263,19 @@ export class Follower {
     for (const deployment of this.#stewards.deploymentsOf(steward)) this.#lose(deployment, now);
   }
 
-  /** It is deleted. What comes after it under its name is announced; the search is for when that is not heard. */
+  /**
+   * Handles a deleted deployment. A new deployment with the same name is announced; the delayed search covers
+   * a lost announcement.
+   */
   #end(watch: Watch, now: Instant): void {
     this.#unrely(watch);
     this.#searches.begin(watch.deployment, now + this.#options.searchMaxMs);
   }
 
-  /** The next steward comes forward by itself, as a rule. */
+  /**
+   * Marks the listing as stale after losing its leader. The search is delayed, because the next leader
+   * usually announces itself.
+   */
   #lose(deployment: DeploymentId, now: Instant): void {
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
@@ -291,7 +305,7 @@ export class Follower {
   }
 }
 
-/** What others are told of a watch: a deployment that is over has no endpoints. */
+/** Returns the listing's endpoints, or undefined if the deployment is deleted. */
 export function endpointsIn(listing: Listing | undefined): Listing["endpoints"] | undefined {
   return listing === undefined || listing.isOver ? undefined : listing.endpoints;
 }

@@ -1,18 +1,21 @@
-/** One deployment's endpoints at its steward: the newest listing, and what changed when, so that only changes travel. */
+/**
+ * The leader's change log of one deployment's endpoints. Holds the latest listing and the index at which each
+ * slot changed, so that only deltas are sent.
+ */
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { wholeOf, type Listing, type Piece } from "./protocol.ts";
 
 interface Slot {
-  /** Undefined: nothing takes connections there since. */
+  /** The slot's endpoint, or undefined if it was removed at `changedAt`. */
   readonly replica: ReplicaEndpoint | undefined;
   readonly changedAt: number;
 }
 
 export class Ledger {
   #listing: Listing;
-  /** Of the first state that was seen: what changed before is not known. */
+  /** Log index of the first listing. Earlier changes are unknown. */
   readonly #base: number;
-  /** Of the newest one. */
+  /** Log index of the latest listing passed to `update`. */
   #seen: number;
   readonly #slots = new Map<number, Slot>();
 
@@ -23,12 +26,12 @@ export class Ledger {
       this.#slots.set(replica.replica, { replica, changedAt: this.#base });
   }
 
-  /** That of the last change: a state in which nothing else is said has the same version. */
+  /** Log index of the last change. A later state with the same endpoints keeps this version. */
   get index(): number {
     return this.#listing.endpoints.index;
   }
 
-  /** Whether anything is known of what was so at this index. */
+  /** Returns true if this node has seen the cohort's state up to `index`. */
   hasSeen(index: number): boolean {
     return index <= this.#seen;
   }
@@ -37,7 +40,7 @@ export class Ledger {
     return this.#listing;
   }
 
-  /** False when the listing says nothing new. */
+  /** Records a listing. Returns false if nothing changed. */
   update(next: Listing): boolean {
     const { index, replicas } = next.endpoints;
     this.#seen = index;
@@ -46,7 +49,7 @@ export class Ledger {
       this.#slots.set(slot, { replica, changedAt: index });
       isNews = true;
     };
-    // Both are in the order of their slots.
+    // Both lists are sorted by slot.
     const before = this.#listing.endpoints.replicas;
     let at = 0;
     for (const replica of replicas) {
@@ -62,7 +65,10 @@ export class Ledger {
     return isNews;
   }
 
-  /** What somebody lacks that has the listing of an index. */
+  /**
+   * Returns the delta for a subscriber that has the listing at `index`, or the full listing if that index is
+   * too old.
+   */
   since(index: number): Piece {
     if (index < this.#base) return wholeOf(this.#listing);
     const replicas: ReplicaEndpoint[] = [];
@@ -76,7 +82,10 @@ export class Ledger {
   }
 }
 
-/** Everything but the replicas and the index. A new epoch is news: followers may have taken the cohort for one that has lost. */
+/**
+ * Serializes all fields except the replicas and the index. A new epoch counts as a change, because
+ * subscribers may believe that this cohort lost to another lineage.
+ */
 function headOf({ endpoints: { replicas: _replicas, index: _index, ...about }, isOver }: Listing): string {
   return JSON.stringify([about, isOver]);
 }

@@ -20,7 +20,7 @@ function listingAt(index: number, replicas: readonly ReplicaEndpoint[]): Listing
   return { endpoints: { ...name, index, declaredMs: 0, ports: [], replicas }, founder: self, isOver: false };
 }
 
-test("who had a founding by hearsay before its steward led is told what changes since", () => {
+test("a node that got the first listing from a voter receives later changes from the leader", () => {
   const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
   let now = 0;
   const feed = (input: FollowingInput): void => {
@@ -56,7 +56,7 @@ test("who had a founding by hearsay before its steward led is told what changes 
   expect(machine.current(deployment)).toMatchObject({ isFresh: true, endpoints: { index: 7 } });
 });
 
-test("what was founded anew is over once the guardians know of a deletion that its founders had not heard of", () => {
+test("a recovered cohort's endpoints are removed when the directory reports a deletion that the recovery missed", () => {
   const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
   const other = "b".repeat(32);
   const anew = `${deployment}.2.00000000`;
@@ -88,7 +88,7 @@ test("what was founded anew is over once the guardians know of a deletion that i
   expect(machine.current(deployment)?.endpoints).toBeUndefined();
 });
 
-test("who knows a cohort of an earlier epoch asks for all of it, not for what is new since", () => {
+test("a subscriber with a listing of an earlier epoch requests the full listing, not a delta", () => {
   const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
   const steward = "b".repeat(32);
   const tell = (piece: Piece): readonly FollowingEffect[] =>
@@ -110,7 +110,7 @@ test("who knows a cohort of an earlier epoch asks for all of it, not for what is
   expect(machine.current(deployment)?.endpoints).toMatchObject({ epoch: 2, replicas });
 });
 
-test("a cohort that holds against one that was founded anew is followed, as the guardians order them", () => {
+test("a subscriber follows the cohort that wins over a recovered one, by the directory's ranking", () => {
   const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
   const [steward, other] = ["f", "b"].map((digit) => digit.repeat(32)) as [string, string];
   const first = { epoch: 1, group, founder: self };
@@ -131,7 +131,7 @@ test("a cohort that holds against one that was founded anew is followed, as the 
   expect(machine.current(deployment)?.endpoints?.replicas).toEqual([{ replica: 0, node: steward }]);
 });
 
-test("a cohort that begins a new epoch tells of it, though its replicas are the same: followers may go by the one that yields", () => {
+test("a new epoch is published even with unchanged replicas, because subscribers may follow the losing lineage", () => {
   const before = listingAt(5, [{ replica: 0, node: self }]);
   const ledger = new Ledger(before);
   expect(ledger.update({ ...before, endpoints: { ...before.endpoints, index: 6 } })).toBe(false);

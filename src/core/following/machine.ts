@@ -1,8 +1,10 @@
 /**
- * Where the ready replicas of deployments are, from the stewards that know to the nodes that lead connections there.
+ * State machine that distributes the endpoints of ready replicas from deployment leaders to the nodes that
+ * route connections to them.
  *
- * One machine per node is both sides: a publisher for the cohorts that this node leads, and a follower of those that concern it.
- * Everything here is soft; a new life of the agent begins with nothing and says so.
+ * Each node runs one machine with two roles: publisher for the cohorts that it leads, and subscriber for the
+ * deployments that it needs. All state is in memory. A restarted agent starts empty and sends `hello` to its
+ * peers.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -17,9 +19,15 @@ import { Publisher } from "./publisher.ts";
 /** What this node knows of one deployment. */
 export interface Followed {
   readonly deployment: DeploymentId;
-  /** Undefined while nobody has answered yet; once fresh: there is no such deployment. */
+  /**
+   * Undefined until the first response arrives. If undefined while `isFresh` is true, the deployment does not
+   * exist.
+   */
   readonly endpoints: DeploymentEndpoints | undefined;
-  /** Its steward has said so, and would tell what changes. What is not fresh is the last that was heard. */
+  /**
+   * True if the leader has confirmed the endpoints and will send changes. Otherwise they are the last known
+   * value.
+   */
   readonly isFresh: boolean;
 }
 
@@ -32,7 +40,7 @@ export class FollowingMachine implements Machine<FollowingInput, FollowingEffect
     this.#follower = new Follower(self, rng, options);
   }
 
-  /** Undefined when it does not concern this node. */
+  /** Returns the deployment's cached endpoints, or undefined if this node does not follow it. */
   current(deployment: DeploymentId): Followed | undefined {
     const watch = this.#follower.watches.get(deployment);
     if (watch === undefined) return undefined;

@@ -1,6 +1,7 @@
 /**
- * What followers have not acknowledged. Kept by node, not by cohort: one timer and one message serve all cohorts that a silent node
- * follows here, and a change costs what its own followers cost.
+ * Retransmission queue for updates that subscribers have not acked. Entries are kept per node, not per
+ * cohort, so an unresponsive node needs one timer and one message for all its cohorts. The cost of a change
+ * depends only on that cohort's subscribers.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -15,7 +16,7 @@ interface Unacknowledged {
 export class Mail {
   readonly #options: FollowingOptions;
   readonly #open = new Map<NodeId, Unacknowledged>();
-  /** To be told in this step, and of which cohorts. */
+  /** The cohorts whose updates are sent in this step, by receiving node. */
   readonly #news = new Map<NodeId, Set<GroupId>>();
 
   constructor(options: FollowingOptions) {
@@ -50,7 +51,7 @@ export class Mail {
     this.#news.delete(node);
   }
 
-  /** What is to be sent now: the news, and everything again to those whose time is over. */
+  /** Returns the updates to send: new ones, and all unacked ones for nodes whose retry timer has expired. */
   take(now: Instant): readonly (readonly [NodeId, ReadonlySet<GroupId>])[] {
     for (const [node, open] of this.#open) {
       if (open.dueAt > now) continue;
@@ -61,7 +62,7 @@ export class Mail {
     this.#news.clear();
     for (const [node] of due) {
       const open = this.#open.get(node);
-      // One that is due sooner stays so: news of one cohort must not put off another's.
+      // Keep a running timer, so that an update of one cohort does not delay the retry of another.
       if (open !== undefined && (open.dueAt <= now || open.dueAt === Infinity))
         open.dueAt = now + open.delayMs;
     }

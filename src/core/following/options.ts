@@ -1,25 +1,28 @@
-/** A following machine's times, all in milliseconds. */
+/** Timing options of the endpoints machine, in milliseconds. */
 export interface FollowingOptions {
-  /** What is not acknowledged is told again, with pauses that double up to the greater one. */
+  /** Initial delay before an unacked update is resent. The delay doubles up to `resendMaxMs`. */
   readonly resendMinMs: number;
   readonly resendMaxMs: number;
-  /** Newly led cohorts are announced together after this long. */
+  /** Delay for batching the announcements of cohorts that this node has started to lead. */
   readonly announceMs: number;
-  /** So long a new steward lets those who followed an earlier one come forward, before it takes their silence for consent. */
+  /**
+   * Time that a new leader waits for its predecessor's subscribers to resubscribe. Until then, no change
+   * counts as acked by all.
+   */
   readonly succeedMs: number;
-  /** Pause between two words of a steward on which versions are the newest. */
+  /** Interval between a leader's heartbeats, which list its current versions. */
   readonly checkMs: number;
-  /** What a steward said is not fresh any more when it has been silent for this long. */
+  /** Time without a heartbeat after which a leader's listings become stale. */
   readonly leaseMs: number;
-  /** The same for a steward that does not answer to probes. */
+  /** Time after which the listings of a leader that fails its probes become stale. */
   readonly suspectMs: number;
-  /** What is known to be outdated is not fresh any more after this long. */
+  /** Grace period before a listing that is known to be outdated is marked stale. */
   readonly lagMs: number;
-  /** So long a follower waits for the next steward to come forward, before it looks for it. */
+  /** Time that a subscriber waits for a new leader to announce itself before searching for it. */
   readonly patienceMs: number;
-  /** One that was asked and does not answer: the next one's turn. */
+  /** Timeout for one node's response during a search. The next node is queried after it. */
   readonly askMs: number;
-  /** Longest pause between two searches in vain. */
+  /** Maximum backoff between failed searches. */
   readonly searchMaxMs: number;
 }
 

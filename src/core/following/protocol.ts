@@ -1,4 +1,7 @@
-/** What goes into the following machine and what comes out of it. The invariants N1.. are in docs/internals/protocols/endpoints.md. */
+/**
+ * Inputs, effects and wire messages of the endpoints machine. Its invariants (N1 and following) are in
+ * docs/internals/protocols/endpoints.md.
+ */
 import type { Lineage } from "../../model/charter.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
@@ -6,55 +9,66 @@ import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import { anyPort } from "../../model/spec.ts";
 import type { Instant } from "../machine.ts";
 
-/** What a cohort's state says of its deployment's endpoints. */
+/** A deployment's endpoints, derived from its cohort's state. */
 export interface Listing {
   readonly endpoints: DeploymentEndpoints;
-  /** Of the cohort: which of two lineages wins is decided as for charters. */
+  /** The node that created the cohort. Used to rank lineages in the same way as directory records. */
   readonly founder: NodeId;
-  /** Of a cohort that was founded anew: the lineage by which it stands beside those that knew nothing of that. */
+  /**
+   * For a cohort recovered after quorum loss: its original lineage, by which it is ranked against unrelated
+   * lineages.
+   */
   readonly first?: Lineage;
   /** The deployment is deleted, or about to be. */
   readonly isOver: boolean;
 }
 
-/** A listing as it travels: all of it, or what has changed since one that the receiver has. */
+/** The wire form of a listing: either complete, or a delta from a version that the receiver has. */
 export interface Piece {
   readonly about: Omit<DeploymentEndpoints, "replicas">;
   readonly founder: NodeId;
   readonly first?: Lineage;
   readonly isOver: boolean;
-  /** Nothing that changed later than at this index is missing; 0: it is all there is. */
+  /** The index that the delta is based on: all later changes are included. 0 means a complete listing. */
   readonly since: number;
-  /** New, or changed. */
+  /** Added or changed replicas. */
   readonly replicas: readonly ReplicaEndpoint[];
   readonly gone: readonly number[];
 }
 
-/** Which listing: the one of this group as of this index of its log. */
+/** Identifies a listing by Raft group and log index. */
 export interface Version {
   readonly group: GroupId;
   readonly index: number;
 }
 
 export type FollowingMessage =
-  /** From the steward: repeated until `took` names it. */
+  /** An update from the leader, resent until `took` acks it. */
   | { readonly kind: "tell"; readonly pieces: readonly Piece[] }
-  /** New connections go where these say, or elsewhere. */
+  /**
+   * The ack: the sender routes new connections by these versions, or does not route to these cohorts at all.
+   */
   | { readonly kind: "took"; readonly versions: readonly Version[] }
-  /** The sender leads these cohorts; `isAll`: and no other one that the receiver follows. */
+  /** The sender leads these cohorts. With `isAll`, it leads no other cohort that the receiver follows. */
   | { readonly kind: "leads"; readonly versions: readonly Version[]; readonly isAll: boolean }
-  /** To be told of these from now on, and at once what is newer than these; an index of 0 is that of nothing. */
+  /**
+   * Subscribes to these cohorts and requests anything newer than these versions. Index 0 means that the
+   * sender has no listing.
+   */
   | { readonly kind: "ask"; readonly versions: readonly Version[] }
-  /** To be told no more. */
+  /** Unsubscribes from these cohorts. */
   | { readonly kind: "leave"; readonly groups: readonly GroupId[] }
-  /** From one that does not lead the cohort: what it has, and whom it takes for the steward. */
+  /**
+   * The response of a node that does not lead the cohort: its copy of the listing, and the node that it
+   * believes to be the leader.
+   */
   | {
       readonly kind: "hearsay";
       readonly group: GroupId;
       readonly piece?: Piece;
       readonly steward?: NodeId;
     }
-  /** The sender has just started, and knows nothing. */
+  /** The sender has just started and has no listings. */
   | { readonly kind: "hello" };
 
 export interface LiveNode {
@@ -63,52 +77,61 @@ export interface LiveNode {
 }
 
 export type FollowingInput =
-  /** All that are alive or suspect and know this protocol, this node among them. */
+  /** All alive or suspect nodes that support this protocol, including this node. */
   | { readonly kind: "members"; readonly nodes: readonly LiveNode[] }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: FollowingMessage }
   /**
-   * Cohorts that this node leads, whenever their state has changed. `isFounded`: it is their first steward, so that nobody can
-   * have followed another one.
+   * Cohorts that this node leads, passed whenever their state changes. `isFounded` means that this node is
+   * the cohort's first leader, so no node is subscribed to an earlier one.
    */
   | {
       readonly kind: "leading";
       readonly listings: readonly (Listing & { readonly isFounded: boolean })[];
     }
-  /** This node leads the group no more; `steward` does, as far as its member here knows. */
+  /** This node has stopped leading the group. `steward` is the new leader, if the local member knows it. */
   | { readonly kind: "led"; readonly group: GroupId; readonly steward?: NodeId }
   | { readonly kind: "follow"; readonly deployment: DeploymentId }
   | { readonly kind: "unfollow"; readonly deployment: DeploymentId }
-  /** The answer to `find`: undefined when no guardian has one, "unknown" when this node cannot tell. */
+  /**
+   * The result of `find`: undefined if no directory node has a record, "unknown" if the lookup was
+   * inconclusive.
+   */
   | {
       readonly kind: "found";
       readonly deployment: DeploymentId;
       readonly charter: Charter | undefined | "unknown";
     }
-  /** The answer to a `changed` with the same debt: whoever leads connections here goes by it. */
+  /** Confirms a `changed` effect with the same `debt`: this node routes connections by the new listing. */
   | { readonly kind: "taken"; readonly debt: Debt }
-  /** Answered by `settled` with the same number, at `until` at the latest. */
+  /**
+   * Waits until all subscribers have acked. `settled` with the same `wait` number follows, at `until` at the
+   * latest.
+   */
   | { readonly kind: "settle"; readonly wait: number; readonly group: GroupId; readonly until: Instant }
   | { readonly kind: "timeout" };
 
-/** An acknowledgement that a steward waits for. */
+/** An ack that this node still has to send to a leader. */
 export interface Debt extends Version {
   readonly to: NodeId;
 }
 
 export type FollowingEffect =
   | { readonly kind: "send"; readonly to: readonly NodeId[]; readonly message: FollowingMessage }
-  /** Look up the deployment's charter at its guardians; answered by `found`. */
+  /** Look up the deployment's directory record. The driver responds with `found`. */
   | { readonly kind: "find"; readonly deployment: DeploymentId }
-  /** Tell `to` by `hearsay` what the member of this group here knows, if there is one. */
+  /** Send a `hearsay` message to `to`, with the state of this group's local member if one exists. */
   | { readonly kind: "refer"; readonly to: NodeId; readonly group: GroupId }
-  /** What `current` gives for this deployment is another one; answered by `taken` when there is a debt. */
+  /**
+   * The result of `current` for this deployment has changed. If `debt` is set, the driver responds with
+   * `taken`.
+   */
   | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly debt?: Debt }
-  /** Everybody who follows the group goes by its newest listing, but for `late`. */
+  /** All of the group's subscribers, except those in `late`, route by its latest listing. */
   | { readonly kind: "settled"; readonly wait: number; readonly late: readonly NodeId[] };
 
 /**
- * Every node follows it: each answers at its published ports, has to know by which other names it is asked for, and keeps others out of its
- * replicas. A program that it names may run on any node.
+ * Returns true if every node must follow the deployment. Each node serves published ports, resolves aliases
+ * and blocks access to private replicas. A program that the deployment names may run on any node.
  */
 export function isForAll({ ports, aliases = [], private: isPrivate, programs }: Piece["about"]): boolean {
   return (
@@ -119,7 +142,7 @@ export function isForAll({ ports, aliases = [], private: isPrivate, programs }: 
   );
 }
 
-/** All of a listing. */
+/** Converts a complete listing to its wire form. */
 export function wholeOf({ endpoints, ...listing }: Listing): Piece {
   const { replicas, ...about } = endpoints;
   return { ...listing, about, since: 0, replicas, gone: [] };

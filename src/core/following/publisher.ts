@@ -1,4 +1,7 @@
-/** A steward's side: tells those who follow the cohorts that this node leads what has changed, until they acknowledge it. */
+/**
+ * The leader side of endpoint distribution. Sends changes to the subscribers of the cohorts that this node
+ * leads, and resends them until they are acked.
+ */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import { Ledger } from "./ledger.ts";
@@ -10,15 +13,17 @@ import { Settling } from "./settling.ts";
 /** One cohort that this node leads. */
 interface Lead {
   readonly ledger: Ledger;
-  /** Everybody who is told, and the index of what they have acknowledged; 0: nothing yet. */
+  /** All subscribers, each with the last index that it acked (0 if none). */
   readonly followers: Map<NodeId, number>;
-  /** Those of them that follow it whether every node follows it or not. */
+  /**
+   * Nodes that subscribed explicitly. They stay subscribed when the deployment is not broadcast to all nodes.
+   */
   readonly asked: Set<NodeId>;
 }
 
 type Input<Kind extends FollowingInput["kind"]> = Extract<FollowingInput, { readonly kind: Kind }>;
 
-/** Replicas in one message; the pieces of one listing stay together. */
+/** Maximum number of replicas in one message. A single listing is never split. */
 const replicasPerMessage = 5_000;
 
 export class Publisher {
@@ -28,11 +33,14 @@ export class Publisher {
   readonly #mail: Mail;
   readonly #settling: Settling;
   #nodes: ReadonlySet<NodeId> = new Set();
-  /** Led since the last announcement. */
+  /** Cohorts that this node has started to lead since the last announcement. */
   readonly #new = new Set<GroupId>();
   #announceAt: Instant | undefined;
   #checkAt: Instant | undefined;
-  /** New among the live ones: told once what it follows here, because it may know of more. */
+  /**
+   * Nodes that have just become live. Each is sent the list of its subscriptions once, because it may hold
+   * outdated ones.
+   */
   readonly #come = new Set<NodeId>();
 
   constructor(self: NodeId, options: FollowingOptions) {
@@ -77,7 +85,7 @@ export class Publisher {
     const { group } = ledger.listing.endpoints;
     const lead: Lead = { ledger, followers: new Map(), asked: new Set() };
     this.#leads.set(group, lead);
-    // Those who followed an earlier steward have to come forward first.
+    // The previous leader's subscribers need time to resubscribe.
     if (!isFounded) this.#settling.begin(group, now + this.#options.succeedMs);
     if (isPublic(lead)) this.#enterAll(group, lead);
     else {
@@ -96,7 +104,7 @@ export class Publisher {
     return lead.followers.size === 0 ? [] : [{ kind: "send", to: [...lead.followers.keys()], message }];
   }
 
-  /** Its agent has started again, and has nothing. */
+  /** Handles `hello`: the sender's agent has restarted and lost its listings. */
   greeted(from: NodeId): void {
     for (const [group, { followers, asked }] of this.#leads) {
       asked.delete(from);
@@ -110,7 +118,7 @@ export class Publisher {
     const effects: FollowingEffect[] = [];
     for (const { group, index } of versions) {
       const lead = this.#leads.get(group);
-      // Who knows of something newer has it from this one's successor.
+      // A node with a newer index got it from this leader's successor.
       if (lead?.ledger.hasSeen(index) !== true) effects.push({ kind: "refer", to: from, group });
       else if (this.#nodes.has(from)) {
         lead.asked.add(from);
@@ -127,7 +135,8 @@ export class Publisher {
       if (lead === undefined) continue;
       lead.asked.delete(from);
       if (!isPublic(lead)) this.#drop(from, group, lead);
-      // It goes by another lineage: nothing there leads to this one's replicas.
+      // The node follows another lineage and does not route to this cohort's replicas, so this counts as an
+      // ack.
       else this.took(from, [{ group, index: lead.ledger.index }]);
     }
   }
@@ -142,7 +151,7 @@ export class Publisher {
       this.#settling.caughtUp(group, from);
       const isOver = lead.ledger.listing.isOver;
       if (isPublic(lead) || (lead.asked.has(from) && !isOver)) this.#mail.acknowledged(from, group);
-      // It has heard the last that concerns it.
+      // The node has acked the last update that it needs.
       else this.#drop(from, group, lead);
     }
   }
@@ -151,7 +160,7 @@ export class Publisher {
     this.#settling.add({ wait, group, until, index: this.#leads.get(group)?.ledger.index ?? 0 });
   }
 
-  /** What is due by now, and what this step has changed. */
+  /** Returns the effects of due timers and of this step's changes. */
   advance(now: Instant): readonly FollowingEffect[] {
     const effects: FollowingEffect[] = [];
     this.#announce(now, effects);
@@ -174,7 +183,10 @@ export class Publisher {
       });
   }
 
-  /** One message to each other node that follows something here; the same for all that follow the same. */
+  /**
+   * Sends a heartbeat to every other node with a subscription here. Nodes with the same subscriptions share
+   * one message.
+   */
   #check(now: Instant, effects: FollowingEffect[]): void {
     this.#checkAt ??= this.#leads.size > 0 ? now + this.#options.checkMs : undefined;
     const isDue = this.#checkAt !== undefined && this.#checkAt <= now;
@@ -195,7 +207,7 @@ export class Publisher {
     for (const nodes of Map.groupBy(own, ([, groups]) => groups.join()).values()) {
       const groups = nodes[0]?.[1] ?? [];
       const versions = [...common, ...groups.flatMap((group) => this.#versionOf(group))];
-      // Who came a moment ago may believe to follow something here.
+      // A node that has just become live may hold outdated subscriptions, so it gets even an empty list.
       if (versions.length > 0 || nodes.some(([node]) => this.#come.has(node)))
         effects.push({
           kind: "send",
@@ -210,7 +222,7 @@ export class Publisher {
     return lead === undefined ? [] : [{ group, index: lead.ledger.index }];
   }
 
-  /** Those who lack the same get the same message. */
+  /** Sends pending updates. Nodes that need the same deltas share one message. */
   #flush(now: Instant, effects: FollowingEffect[]): void {
     const letters = new Map<string, { readonly to: NodeId[]; readonly lacking: readonly Version[] }>();
     for (const [node, groups] of this.#mail.take(now)) {
@@ -237,7 +249,7 @@ export class Publisher {
     if (isPublic(lead)) for (const node of this.#nodes) this.#enter(node, group, lead);
   }
 
-  /** A node that follows without having asked. */
+  /** Subscribes a node implicitly, without a request from it. */
   #enter(node: NodeId, group: GroupId, { followers }: Lead): void {
     if (followers.has(node)) return;
     followers.set(node, 0);
@@ -258,7 +270,7 @@ export class Publisher {
   }
 }
 
-/** Everybody follows it. */
+/** Returns true if every node follows the cohort. */
 function isPublic({ ledger: { listing } }: Lead): boolean {
   return !listing.isOver && isForAll(listing.endpoints);
 }

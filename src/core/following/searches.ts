@@ -1,4 +1,7 @@
-/** How a follower finds who leads a cohort: hints first, then the voters that the charter names, one after another. */
+/**
+ * A subscriber's search for a cohort's leader. It queries hinted nodes first, then each voter in the
+ * directory record.
+ */
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -7,18 +10,21 @@ import type { FollowingOptions } from "./options.ts";
 
 interface Search {
   group: GroupId | undefined;
-  /** Left to be asked in this round. */
+  /** Nodes still to be queried in this round. */
   queue: readonly NodeId[];
-  /** Nobody is asked twice in a round: two that take each other for the steward end it. */
+  /**
+   * Nodes already queried in this round. Prevents a loop between two nodes that name each other as the
+   * leader.
+   */
   readonly asked: Set<NodeId>;
   dueAt: Instant;
-  /** Before the next round. */
+  /** Backoff before the next round. */
   delayMs: number;
-  /** The charter is being looked up. */
+  /** True while the directory lookup is in flight. */
   isLooking: boolean;
-  /** Not before this is it looked up again, whatever hints lead nowhere. */
+  /** Earliest time for the next directory lookup, however many hints fail. */
   looksAt: Instant;
-  /** What the follower has is not fresh any more from here on. */
+  /** Time at which the subscriber's listing becomes stale. */
   lagsAt: Instant;
 }
 
@@ -32,7 +38,7 @@ export type SearchStep =
   | { readonly kind: "find"; readonly deployment: DeploymentId }
   | { readonly kind: "lags"; readonly deployment: DeploymentId };
 
-/** A look-up that is not answered by then has been lost. */
+/** Timeout of a directory lookup. */
 const lookMs = 5_000;
 
 export class Searches {
@@ -55,14 +61,17 @@ export class Searches {
     return this.#all.has(deployment);
   }
 
-  /** Begins at `dueAt`, with the charter; one that goes on already is not put off. */
+  /** Schedules a search for `dueAt`, starting with a directory lookup. Never postpones a running search. */
   begin(deployment: DeploymentId, dueAt: Instant): void {
     const search = this.#all.get(deployment);
     if (search === undefined) this.#all.set(deployment, this.#open(dueAt));
     else if (!search.isLooking) search.dueAt = Math.min(search.dueAt, dueAt);
   }
 
-  /** This node leads the group: it says so itself, or another one takes it for the steward. */
+  /**
+   * Queries `hint.node` next, because it is reported to lead the group: by itself (`isItsOwn`) or by another
+   * node.
+   */
   hint(
     deployment: DeploymentId,
     hint: { readonly group: GroupId; readonly node: NodeId; readonly isItsOwn: boolean },
@@ -76,13 +85,13 @@ export class Searches {
     search.dueAt = now;
   }
 
-  /** Who was asked knows nothing: the next one's turn. */
+  /** Moves on to the next node, because the queried node does not know the leader. */
   inVain(deployment: DeploymentId, from: NodeId, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search?.asked.has(from) === true && search.queue.length > 0) search.dueAt = now;
   }
 
-  /** What the follower has is known to be outdated. */
+  /** Starts the grace period for a listing that is known to be outdated. */
   lags(deployment: DeploymentId, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search?.lagsAt === Infinity) search.lagsAt = now + this.#options.lagMs;
@@ -92,7 +101,7 @@ export class Searches {
     this.#all.delete(deployment);
   }
 
-  /** The answer to `find`; undefined where there is no such deployment, as far as anybody can say. */
+  /** Handles the result of `find`. `charter` is undefined if no such deployment is known. */
   found(deployment: DeploymentId, charter: Charter | undefined, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search === undefined) return;

@@ -1,4 +1,7 @@
-/** Who waits until all followers of a cohort go by a listing, and for whom nobody waits any more. */
+/**
+ * Tracks callers that wait until all of a cohort's subscribers have acked a listing. Subscribers that timed
+ * out before are skipped.
+ */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { FollowingEffect } from "./protocol.ts";
@@ -17,9 +20,11 @@ interface Followed {
 export class Settling {
   readonly #lead: (group: GroupId) => Followed | undefined;
   readonly #waits = new Set<Wait>();
-  /** New stewards' cohorts: nothing is settled there before this instant. */
+  /** Cohorts with a new leader, each with the earliest time at which a wait may succeed. */
   readonly #begun = new Map<GroupId, Instant>();
-  /** Followers that somebody has waited for in vain: they hold nothing up again before they have caught up. */
+  /**
+   * Subscribers that caused a wait to time out. They do not block further waits until they have caught up.
+   */
   readonly #late = new Map<GroupId, Set<NodeId>>();
 
   constructor(lead: (group: GroupId) => Followed | undefined) {

@@ -6,10 +6,10 @@ import { keyOf, listingOf, SimulatedFleet, type Cohort, type Node } from "./test
 
 const all = seeds(8, 200);
 
-/** A lease, what a deposed steward takes to find out, and a little for the messages. */
+/** The lease, plus the time a deposed leader needs to notice, plus some message latency. */
 const boundMs = followingDefaults.leaseMs + 2_000;
 
-/** N2: nobody calls fresh what leads to a replica that is long gone. */
+/** Checks N2: no node reports a listing as fresh if it contains a replica that was removed long ago. */
 function checkFreshness(fleet: SimulatedFleet): void {
   for (const node of fleet.nodes)
     for (const { deployment, gone } of node.isUp ? fleet.cohorts : []) {
@@ -43,7 +43,7 @@ function disturb(fleet: SimulatedFleet): void {
     fleet.announce();
     fleet.after(fleet.rng.int(6_000), () => fleet.restart(node));
   } else if (what === 1 && node.isUp) {
-    // So short that nobody notices.
+    // The restart is too fast for other nodes to notice.
     fleet.stop(node);
     fleet.restart(node);
   } else if (what === 2 && !node.isCut) {
@@ -65,9 +65,9 @@ function disturb(fleet: SimulatedFleet): void {
   } else fleet.change(cohort);
 }
 
-describe("a fleet that follows", () => {
+describe("endpoint distribution in a simulated fleet", () => {
   test.each(all)(
-    "seed %d: ends up with the truth everywhere, and never long calls fresh what is gone",
+    "seed %d: all nodes converge, and a removed replica does not stay in a fresh listing for long",
     (seed) => {
       const fleet = new SimulatedFleet(seed, 3 + (seed % 5), 6);
       fleet.run(1_000);
@@ -88,32 +88,35 @@ describe("a fleet that follows", () => {
     },
   );
 
-  test.each(all)("seed %d: once a change is settled, nothing leads to what it took away", (seed) => {
-    const fleet = new SimulatedFleet(seed, 3 + (seed % 5), 4);
-    for (const node of fleet.nodes) {
-      node.wanted.add(fleet.any(fleet.cohorts).deployment);
-      for (const deployment of node.wanted) fleet.feed(node, { kind: "follow", deployment });
-    }
-    fleet.run(2_000);
-    for (let step = 0; step < 100; step++) {
-      const cohort = fleet.any(fleet.cohorts);
-      if (fleet.rng.int(10) === 0) fleet.elect(cohort);
-      fleet.run(fleet.rng.int(1_200));
-      fleet.change(cohort);
-      const before = fleet.now;
-      const wait = fleet.settle(cohort, 2_000);
-      while (cohort.steward !== undefined && !fleet.settled.has(wait)) fleet.run(1);
-      expect(fleet.settled.get(wait) ?? []).toEqual([]);
-      if (cohort.steward === undefined) continue;
-      // A new steward waits for those who followed the one before.
-      expect(fleet.now - before).toBeLessThan(followingDefaults.succeedMs + 50);
-      for (const { routes } of fleet.nodes)
-        for (const replica of routes.get(cohort.deployment) ?? [])
-          expect(cohort.gone.has(keyOf(replica))).toBe(false);
-    }
-  });
+  test.each(all)(
+    "seed %d: after a change has settled, no node routes to a replica that it removed",
+    (seed) => {
+      const fleet = new SimulatedFleet(seed, 3 + (seed % 5), 4);
+      for (const node of fleet.nodes) {
+        node.wanted.add(fleet.any(fleet.cohorts).deployment);
+        for (const deployment of node.wanted) fleet.feed(node, { kind: "follow", deployment });
+      }
+      fleet.run(2_000);
+      for (let step = 0; step < 100; step++) {
+        const cohort = fleet.any(fleet.cohorts);
+        if (fleet.rng.int(10) === 0) fleet.elect(cohort);
+        fleet.run(fleet.rng.int(1_200));
+        fleet.change(cohort);
+        const before = fleet.now;
+        const wait = fleet.settle(cohort, 2_000);
+        while (cohort.steward !== undefined && !fleet.settled.has(wait)) fleet.run(1);
+        expect(fleet.settled.get(wait) ?? []).toEqual([]);
+        if (cohort.steward === undefined) continue;
+        // A new leader waits for its predecessor's subscribers.
+        expect(fleet.now - before).toBeLessThan(followingDefaults.succeedMs + 50);
+        for (const { routes } of fleet.nodes)
+          for (const replica of routes.get(cohort.deployment) ?? [])
+            expect(cohort.gone.has(keyOf(replica))).toBe(false);
+      }
+    },
+  );
 
-  test("a change costs the same among a thousand deployments as among ten, and a quiet fleet says next to nothing", () => {
+  test("a change costs the same with 1,000 deployments as with 10, and an idle fleet sends few messages", () => {
     const costs = [10, 1_000].map((count) => {
       const fleet = new SimulatedFleet(1, 5, count);
       fleet.changesPorts = false;
@@ -127,18 +130,19 @@ describe("a fleet that follows", () => {
       fleet.run(500);
       return { idle, change: fleet.messages };
     });
-    // To each other node and back; in a minute six words of each node to each other one.
+    // A change costs one update and one ack per peer. An idle node sends six heartbeats a minute to each
+    // peer.
     expect(costs.map(({ change }) => change)).toEqual([8, 8]);
     for (const { idle } of costs) expect(idle).toBeLessThanOrEqual(6 * 5 * 4);
   });
 
-  test("who finds no steward does not ask all the time", () => {
+  test("a node that finds no leader backs off", () => {
     const fleet = new SimulatedFleet(1, 5, 4);
     for (const node of fleet.nodes)
       for (const { deployment } of fleet.cohorts) fleet.feed(node, { kind: "follow", deployment });
     fleet.run(5_000);
     fleet.elects = false;
-    // Those that are left go on naming it.
+    // The remaining voters keep naming the stopped node as the leader.
     fleet.stop(defined(fleet.any(fleet.cohorts).steward, "a steward"));
     fleet.announce();
     fleet.run(30_000);

@@ -1,4 +1,7 @@
-/** The stewards that a follower relies on: which deployments each tells of, and until when its silence means that all is well. */
+/**
+ * The leaders that this node is subscribed to, each with its deployments and the time at which its lease
+ * expires.
+ */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { FollowingOptions } from "./options.ts";
@@ -7,7 +10,7 @@ import type { LiveNode } from "./protocol.ts";
 interface Steward {
   readonly deployments: Set<DeploymentId>;
   heardAt: Instant;
-  /** Undefined while it answers to probes. */
+  /** Time since which the node is suspect. Undefined while it responds to probes. */
   suspectAt: Instant | undefined;
 }
 
@@ -28,7 +31,7 @@ export class Stewards {
     return earliest;
   }
 
-  /** It has said which cohorts it leads. */
+  /** Renews a leader's lease on its heartbeat. */
   heard(node: NodeId, now: Instant): void {
     const steward = this.#all.get(node);
     if (steward !== undefined) steward.heardAt = now;
@@ -53,7 +56,10 @@ export class Stewards {
     if (steward?.deployments.size === 0) this.#all.delete(node);
   }
 
-  /** Those that are lost with this change. One that nobody has named yet may have come a moment ago. */
+  /**
+   * Returns the leaders that this membership change removed. A leader that was never in the member list is
+   * kept, because it may have just joined.
+   */
   membersChanged(nodes: readonly LiveNode[], now: Instant): readonly NodeId[] {
     const before = this.#live;
     const live = (this.#live = new Map(nodes.map((node) => [node.id, node])));
@@ -62,7 +68,7 @@ export class Stewards {
     return [...this.#all.keys()].filter((node) => before.has(node) && !live.has(node));
   }
 
-  /** Those that have been silent for too long. */
+  /** Returns the leaders whose lease has expired. */
   silent(now: Instant): readonly NodeId[] {
     return [...this.#all]
       .filter(([node, steward]) => this.#endOf(node, steward) <= now)

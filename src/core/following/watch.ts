@@ -1,4 +1,4 @@
-/** One deployment as a follower knows it, and what a steward's word adds to that. */
+/** A subscriber's state for one deployment, and the logic that merges a leader's update into it. */
 import { compareRanks, type Rank } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
@@ -6,21 +6,24 @@ import { isForAll, type Listing, type Piece } from "./protocol.ts";
 
 export interface Watch {
   readonly deployment: DeploymentId;
-  /** Somebody on this node has asked for it. */
+  /** True if a caller on this node has requested the deployment. */
   isWanted: boolean;
-  /** The newest that was heard. */
+  /** The latest listing received. */
   listing: Listing | undefined;
-  /** The steward that tells of it. */
+  /** The leader that sends the updates. */
   publisher: NodeId | undefined;
-  /** Its steward has confirmed it, or no guardian knows of such a deployment. */
+  /** True if the leader has confirmed the listing, or if no directory node knows the deployment. */
   isFresh: boolean;
 }
 
 export type Reading =
   | { readonly kind: "newer" | "same"; readonly listing: Listing }
-  /** What was known before; of a lineage that has lost. */
+  /** `older`: the update is outdated. `loser`: the update is from a lineage that has lost. */
   | { readonly kind: "older" | "loser" }
-  /** Built on what is not here: of that lineage there is this index, and an earlier epoch of the group is another one. */
+  /**
+   * The delta is based on a version that this node lacks. `index` is the version that it has of that lineage.
+   * An earlier epoch of the same group counts as a different lineage.
+   */
   | { readonly kind: "gap"; readonly index: number };
 
 export function read(known: Listing | undefined, piece: Piece): Reading {
@@ -28,7 +31,7 @@ export function read(known: Listing | undefined, piece: Piece): Reading {
   const rank = known === undefined ? 1 : compareListed(piece, known);
   if (rank < 0) return { kind: "loser" };
   const index = rank === 0 ? (known?.endpoints.index ?? 0) : 0;
-  // What a voter told may have the index of a later entry that changed nothing of it.
+  // A listing from a voter may carry the index of a later log entry that did not change the endpoints.
   const isSame = about.index === index || (since === index && about.index < index);
   if (known !== undefined && rank === 0 && isSame)
     return { kind: "same", listing: { ...known, endpoints: { ...known.endpoints, index: about.index } } };
@@ -43,7 +46,10 @@ export function read(known: Listing | undefined, piece: Piece): Reading {
   return { kind: "newer", listing: first === undefined ? listing : { ...listing, first } };
 }
 
-/** As the guardians order them. The end of a cohort is one more entry of its own log. */
+/**
+ * Ranks an update's lineage against the cached one, as the directory does. Within one group, deletion is an
+ * ordinary log entry and does not affect the rank.
+ */
 function compareListed({ about: { group, epoch }, founder, first, isOver }: Piece, known: Listing): number {
   const other = rankOfListing(known);
   const deleted = group === other.group ? known.isOver : isOver;
@@ -54,12 +60,12 @@ export function rankOfListing({ endpoints: { epoch, group }, founder, first, isO
   return { group, epoch, founder, first, deleted: isOver };
 }
 
-/** Whether this node is to know of it. */
+/** Returns true if this node needs the deployment's endpoints. */
 export function isOfInterest({ isWanted, listing }: Watch): boolean {
   return isWanted || (listing !== undefined && !listing.isOver && isForAll(listing.endpoints));
 }
 
-/** That of the listing, where it is of this group; 0 is that of nothing. */
+/** Returns the index of the cached listing if it belongs to `group`, otherwise 0. */
 export function indexOf(watch: Watch | undefined, group: GroupId): number {
   const endpoints = watch?.listing?.endpoints;
   return endpoints?.group === group ? endpoints.index : 0;

@@ -22,7 +22,7 @@ const declared = {
   isExclusive: false,
 } as const;
 
-/** A machine, and what it wants next in a few words. */
+/** Drives a bootstrap machine and summarizes its effects as short strings. */
 class Played {
   readonly machine: FoundingMachine;
   now = 1_000;
@@ -36,13 +36,13 @@ class Played {
     return inputs.flatMap((input) => this.machine.step(input, this.now).map((effect) => this.#said(effect)));
   }
 
-  /** Time passes until the machine wants to be stepped. */
+  /** Advances time to the machine's deadline. */
   wait(): readonly string[] {
     this.now = this.machine.deadline() ?? Infinity;
     return this.feed({ kind: "timeout" });
   }
 
-  /** The sponsor up to where voters and guardians are asked. */
+  /** Runs the bootstrap node until it contacts the voters and the directory nodes. */
   establish(nodes: readonly string[] = [a, b, c], votersMax = 3): readonly string[] {
     this.feed(declared, { kind: "fleet-met" }, { kind: "volunteers", nodes, votersMax, isPlaceable: true });
     return this.feed({ kind: "admitted" });
@@ -70,7 +70,7 @@ class Played {
 const durable = (node: string): FoundingInput => ({ kind: "durable", node });
 const failed = (node: string): FoundingInput => ({ kind: "not-durable", node, reason: "its disk is full" });
 
-test("a sponsor claims before it asks the voters, and turns to its own disk when the others are at theirs", () => {
+test("the bootstrap node claims the name, then contacts the other voters, then writes to its own disk", () => {
   const sponsor = new Played();
   expect(sponsor.feed(declared)).toEqual(["search"]);
   expect(sponsor.feed({ kind: "fleet-met" })).toEqual(["call"]);
@@ -81,14 +81,14 @@ test("a sponsor claims before it asks the voters, and turns to its own disk when
   expect(sponsor.wait()).toEqual(["found a"]);
 });
 
-test("a sponsor that is the only voter asks itself at once; one that is none waits for nobody's turn", () => {
+test("the bootstrap node needs no second step if it is the only voter or not a voter", () => {
   expect(new Played().establish([a], 1)).toEqual(["claim", "found a"]);
   const outside = new Played(d);
   expect(outside.establish()).toEqual(["claim", "found abc"]);
   expect(outside.machine.deadline()).toBeUndefined();
 });
 
-test("F1: nothing is accepted before a majority of the voters has it on disk", () => {
+test("F1: a create request is not accepted until a majority of the voters has persisted it", () => {
   const sponsor = new Played();
   sponsor.establish();
   sponsor.wait();
@@ -98,7 +98,7 @@ test("F1: nothing is accepted before a majority of the voters has it on disk", (
   expect(sponsor.feed(durable(c))).toEqual(["accept"]);
 });
 
-test("F1: nothing is accepted before the guardians' word, nor when it is another charter's", () => {
+test("F1: a create request is not accepted until the directory responds, and is refused if another record wins", () => {
   const sponsor = new Played();
   sponsor.establish();
   sponsor.wait();
@@ -114,7 +114,7 @@ test("F1: nothing is accepted before the guardians' word, nor when it is another
   expect(beaten.feed({ kind: "charter-seen", charter: winner })).toEqual(["abandon", "refuse rival"]);
 });
 
-test("F2: the answer goes before the charter only where every node is a voter and every guardian agrees", () => {
+test("F2: the response precedes publishing only if every node is a voter and all directory nodes agree", () => {
   const outcomeOf = (more: Parameters<Played["claimed"]>[1]) => {
     const sponsor = new Played();
     sponsor.establish();
@@ -135,7 +135,7 @@ test("F2: the answer goes before the charter only where every node is a voter an
   }
 });
 
-test("F3: the founding in which more nodes took part stays", () => {
+test("F3: the cohort that was created with more participating nodes wins", () => {
   const charterOf = (nodes: readonly string[], random: string): Charter => {
     const sponsor = new Played();
     sponsor.feed({ ...declared, random }, { kind: "fleet-met" });
@@ -149,7 +149,7 @@ test("F3: the founding in which more nodes took part stays", () => {
   expect(charterOf(crowd, "01234567").group).toBe(`${deployment}.1.01234567`);
 });
 
-test("F4: where nobody answers, the sponsor calls once more", () => {
+test("F4: the bootstrap node repeats the request for offers once if no node responds", () => {
   const silence = { kind: "volunteers", nodes: [], votersMax: 1, isPlaceable: false } as const;
   const [heard, unheard] = [new Played(), new Played()];
   for (const sponsor of [heard, unheard]) {
@@ -160,7 +160,7 @@ test("F4: where nobody answers, the sponsor calls once more", () => {
   expect(unheard.feed(silence)).toEqual(["refuse nobody"]);
 });
 
-test("F4: without a place nothing is claimed, without a majority all is taken back", () => {
+test("F4: an unschedulable deployment claims nothing, and a bootstrap without a majority is rolled back", () => {
   const homeless = new Played();
   homeless.feed(declared, { kind: "fleet-met" });
   const volunteers = { kind: "volunteers", nodes: [a], votersMax: 1, isPlaceable: false } as const;
@@ -176,7 +176,7 @@ test("F4: without a place nothing is claimed, without a majority all is taken ba
   expect(sponsor.feed(durable(b), durable(c))).toEqual([]);
 });
 
-test("F4: what the guardians did not say is taken back; what they may have is left to the voters", () => {
+test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left to the voters", () => {
   const unheard = new Played();
   unheard.establish();
   unheard.wait();
@@ -192,7 +192,7 @@ test("F4: what the guardians did not say is taken back; what they may have is le
   expect(unsure.feed({ kind: "charter-seen", charter: undefined })).toEqual(["refuse unanswered"]);
 });
 
-test("F6: an elected steward claims and publishes before it leads, and asks until it is answered", () => {
+test("F6: an elected leader claims and publishes before it leads, and retries until the directory responds", () => {
   const sponsor = new Played(b);
   sponsor.establish();
   const charter = sponsor.known();
@@ -213,7 +213,7 @@ test("F6: an elected steward claims and publishes before it leads, and asks unti
   expect(steward.feed({ kind: "charter-seen", charter })).toEqual(["lead a", "accept"]);
 });
 
-test("F6: an elected steward takes its cohort back when another one came first", () => {
+test("F6: an elected leader abandons its cohort if another cohort was first", () => {
   const sponsor = new Played(b);
   sponsor.establish();
   const steward = new Played();
@@ -221,7 +221,7 @@ test("F6: an elected steward takes its cohort back when another one came first",
   expect(steward.claimed(false)).toEqual(["abandon", "refuse rival"]);
 });
 
-test("F7: nobody asks before it has met its fleet: a sponsor gives up in the end, a steward waits", () => {
+test("F7: before contact with the fleet, the bootstrap node times out and an elected leader keeps waiting", () => {
   const sponsor = new Played();
   expect(sponsor.feed(declared, { kind: "timeout" })).toEqual(["search"]);
   const begunAt = sponsor.now;
@@ -236,7 +236,10 @@ test("F7: nobody asks before it has met its fleet: a sponsor gives up in the end
   expect(steward.machine.deadline()).toBeUndefined();
 });
 
-/** A word for each node, the nearest first; a group id is the cohort that the node knows. */
+/**
+ * Builds a `witnessed` input from one response per node, nearest node first. A group id means that the node
+ * knows that cohort.
+ */
 function witnessed(...words: readonly string[]): FoundingInput {
   const testimonies = words.map((word, at): Testimony => {
     const node = String(at);
@@ -257,21 +260,21 @@ test.each([
   [["new", "new", "silent"], "refuse unwitnessed"],
   [["new", "new"], "admit"],
   [["none", "none", "none", "none", "none", rival], "refuse exists"],
-])("F10: a sponsor of an exclusive deployment that hears %j goes on with %s", (words, next) => {
+])("F10: for an exclusive deployment, witness responses %j lead to %s", (words, next) => {
   const sponsor = new Played();
   sponsor.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
   expect(sponsor.feed(volunteers)).toEqual(["ask-witnesses"]);
   expect(sponsor.feed(witnessed(...words))).toEqual([next]);
 });
 
-test("F10: what is founded anew needs no witnesses", () => {
+test("F10: a recovery after quorum loss needs no witnesses", () => {
   const sponsor = new Played();
   const ancestry = { line: [{ group: rival, specVersion: 1 }] };
   sponsor.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
   expect(sponsor.feed(volunteers)).toEqual(["admit"]);
 });
 
-test("F10: an elected steward waits for its witnesses, and takes its cohort back where they know another one", () => {
+test("F10: an elected leader waits for its witnesses, and abandons its cohort if they know another one", () => {
   const sponsor = new Played(b);
   sponsor.establish();
   const charter = sponsor.known();
@@ -287,12 +290,12 @@ test("F10: an elected steward waits for its witnesses, and takes its cohort back
   expect(patient.wait()).toEqual(["ask-witnesses"]);
   expect(patient.feed(witnessed("none", "none", "silent"))).toEqual(["search"]);
   expect(elected().feed(witnessed(rival, "silent", "silent"))).toEqual(["abandon", "refuse rival"]);
-  // The guardians decide between two that were published, and against one of an earlier epoch.
+  // The directory decides between two published cohorts, and rules against a cohort of an earlier epoch.
   expect(elected().feed(witnessed(rival, charter.group, "silent"))).toEqual(["search"]);
   expect(elected(2).feed(witnessed(rival, "none", "silent"))).toEqual(["search"]);
 });
 
-test("F10: a cohort of an earlier epoch stands in for no silent witness, and what is founded anew waits for none", () => {
+test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness, and a recovered cohort waits for none", () => {
   const sponsor = new Played(b);
   sponsor.establish();
   const hears = (charter: Charter): readonly string[] => {
@@ -300,7 +303,8 @@ test("F10: a cohort of an earlier epoch stands in for no silent witness, and wha
     steward.feed({ kind: "elected", charter, isExclusive: true });
     return steward.feed(witnessed(rival, "silent", "silent"));
   };
-  // One node has missed a deletion. Beyond the cut the deployment may have been founded again, and run.
+  // One node has missed a deletion. On the other side of the partition, the deployment may have been created
+  // again and be running.
   const charter = { ...sponsor.known(), epoch: 2 };
   expect(hears(charter)).toEqual([]);
   expect(hears({ ...charter, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);

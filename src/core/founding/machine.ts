@@ -1,9 +1,11 @@
 /**
- * Brings one cohort into being, on one node: on the sponsor that was asked for the deployment, or on the steward that
- * the voters elected because their sponsor never said that the cohort exists. Both end in the same way: they claim,
- * publish, and let the cohort begin, or take it back. What a voter does with it is in voter.ts.
+ * State machine that bootstraps one cohort. It runs on the bootstrap node, which received the create request.
+ * If that node never confirms the cohort, it also runs on the leader that the voters elect. In both cases it
+ * claims the name, publishes the directory record, and then starts the cohort or rolls it back. The voter's
+ * side is in voter.ts.
  *
- * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md; here are F1 to F4, F6, F7 and F10.
+ * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md. This file implements F1 to F4, F6, F7 and
+ * F10.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -22,20 +24,25 @@ import { isForestalled, knownCohorts, missingWitnesses, type Testimony } from ".
 
 type InputOf<Kind extends FoundingInput["kind"]> = Extract<FoundingInput, { readonly kind: Kind }>;
 
-/** A cohort for which nothing is written yet. */
+/** A planned cohort that has not been persisted yet. */
 interface Draft {
   readonly charter: Charter;
   readonly lead: NodeId;
 }
 
-/** What the sponsor waits for, side by side: the voters' disks and the guardians' word. */
+/**
+ * The stage in which the bootstrap node waits, in parallel, for the voters' disk writes and for the
+ * directory's response.
+ */
 interface Establishing {
   readonly kind: "establishing";
   readonly charter: Charter;
   readonly lead: NodeId;
   readonly durable: Set<NodeId>;
   readonly failures: string[];
-  /** This node's own part comes after the others', see `#admitted`. */
+  /**
+   * Time for this node's own disk write, which follows the requests to the other voters. See `#establish`.
+   */
   ownAt: Instant | undefined;
   claimed: InputOf<"claimed"> | undefined;
 }
@@ -46,26 +53,29 @@ type Stage =
   | { readonly kind: "searching"; readonly endsAt: Instant | undefined }
   | ({ readonly kind: "witnessing" | "admitting" } & Draft)
   | Establishing
-  /** An elected steward's questions, to the witnesses and to the guardians; `againAt`: when it asks again. */
+  /**
+   * An elected leader is querying the witnesses (`hearing`) or the directory nodes (`claiming`). `againAt` is
+   * the time of the next retry.
+   */
   | {
       readonly kind: "hearing" | "claiming";
       readonly charter: Charter;
       readonly againAt: Instant | undefined;
     }
   | { readonly kind: "publishing"; readonly charter: Charter; readonly lead: NodeId }
-  /** The answer goes first, the rest at once after it. */
+  /** The client's response is sent first, and the cohort starts in the next step. */
   | { readonly kind: "accepted"; readonly lead: NodeId; readonly at: Instant };
 
-/** Nodes taking part in a founding that are told apart by its lineage. */
+/** The highest number of participating nodes that a lineage id can encode. */
 const reachMax = 15;
 
 export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   readonly #self: NodeId;
   readonly #options: FoundingOptions;
   #stage: Stage = { kind: "idle" };
-  /** On the sponsor. */
+  /** Set on the bootstrap node. */
   #declared: Declared | undefined;
-  /** On an elected steward. */
+  /** Set on an elected leader. */
   #elected: Charter | undefined;
   #effects: FoundingEffect[] = [];
 
@@ -105,7 +115,8 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
         return;
       case "volunteers":
         if (stage.kind !== "calling") return;
-        // F4: all are slow at once where they do the same work for the answer, or where this node stood still.
+        // F4: retry once. All responses can be late together if every node does the same slow work, or if
+        // this node stalled.
         return input.nodes.length === 0 && !stage.isAgain ? this.#call(true) : this.#choose(input);
       case "witnessed":
         if (stage.kind === "witnessing") this.#witnessed(stage, input.testimonies);
@@ -150,7 +161,10 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     }
   }
 
-  /** F7: the guardians are those of the live nodes that this one knows, and what it does not know may exist. */
+  /**
+   * F7: waits for contact with the fleet. Directory nodes are chosen from the known live nodes, so an
+   * isolated node could miss an existing deployment.
+   */
   #search(endsAt: Instant | undefined): void {
     this.#stage = { kind: "searching", endsAt };
     this.#effects.push({ kind: "search" });
@@ -175,7 +189,8 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const charter = this.#charterOf(voters, nodes.length);
     const lead = voters.includes(this.#self) ? this.#self : first;
     const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
-    // What is founded anew has lost its witnesses: whoever wants it knows that.
+    // A recovery after quorum loss skips the witnesses: they are lost, and the user who requested it knows
+    // that.
     if (!isExclusive || ancestry !== undefined) return this.#admit({ charter, lead });
     this.#stage = { kind: "witnessing", charter, lead };
     this.#effects.push({ kind: "ask-witnesses", deployment });
@@ -199,7 +214,10 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     this.#effects.push({ kind: "ask-witnesses", deployment: charter.deployment });
   }
 
-  /** F10 of an elected steward. It waits for the witnesses that its sponsor needed, for nothing of its cohort has begun. */
+  /**
+   * Applies F10 on an elected leader. It waits for the same witnesses as the bootstrap node, because the
+   * cohort has not started anything yet.
+   */
   #heard(charter: Charter, testimonies: readonly Testimony[], now: Instant): void {
     if (isForestalled(charter, knownCohorts(testimonies))) return this.#takeBack(charter, { kind: "rival" });
     if (charter.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
@@ -207,7 +225,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     else this.#search(undefined);
   }
 
-  /** F3 */
+  /** Builds the directory record. F3: the lineage id ranks higher when more nodes took part. */
   #charterOf(voters: readonly NodeId[], reach: number): Charter {
     const declared = defined(this.#declared, "a declaration");
     const { deployment, namespace, name, epoch, random, ancestry, declaration } = declared;
@@ -216,7 +234,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const founder = this.#self;
     return {
       ...{ deployment, namespace, name, group, epoch, founder, voters, deleted: false },
-      // As its first steward counts.
+      // Matches the version that the first leader computes.
       version: 1 + (declaration?.specVersion ?? 0),
       ...(ancestry === undefined ? {} : { ancestry }),
       ...(declaration === undefined ? {} : { declaration }),
@@ -224,9 +242,11 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   }
 
   /**
-   * Without a claim the lower founder would win over one that was acknowledged a moment before. It leaves before the
-   * voters are asked for what takes them longer, and they are at their part before this node turns to its own, in
-   * which it hears nobody while its disk syncs.
+   * Claims the name and asks the voters to persist the cohort. Without a claim, a cohort whose bootstrap node
+   * has a lower id would win over one that was just acknowledged.
+   *
+   * The claim is sent first, because the voters' requests take longer. This node writes to its own disk last,
+   * because it receives no messages during the fsync.
    */
   #establish({ charter, lead }: Draft, now: Instant): void {
     const others = charter.voters.filter((node) => node !== this.#self);
@@ -254,7 +274,10 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     } else if (stage.kind === "claiming") this.#settle(stage.charter, this.#self, input.claim, now);
   }
 
-  /** Once the guardians have answered, and a majority of the voters has it, or none is left to wait for. */
+  /**
+   * Decides the outcome once the directory has responded and either a majority of the voters has persisted
+   * the cohort or all have responded.
+   */
   #judge(stage: Establishing, now: Instant): void {
     const { charter, lead, claimed, durable, failures, ownAt } = stage;
     const voters = charter.voters.length;
@@ -270,18 +293,21 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const isFirst = claim?.charter.group === charter.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => charter.voters.includes(node));
     if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#settle(charter, lead, claim, now);
-    // F2: no other charter can win and nobody needs the guardians to find this one, so its steward publishes it.
+    // F2: no other record can win, and no node needs the directory to find this cohort, so its leader can
+    // publish the record later.
     this.#stage = { kind: "accepted", lead, at: now };
     this.#effects.push({ kind: "accept", charter });
   }
 
-  /** F6: an elected steward, which knows nothing of what was since, does what its sponsor would have done. */
+  /**
+   * F6: an elected leader repeats the bootstrap node's claim, because it does not know how far that node got.
+   */
   #claim(charter: Charter): void {
     this.#stage = { kind: "claiming", charter, againAt: undefined };
     this.#effects.push({ kind: "claim", charter });
   }
 
-  /** What the guardians' word comes to. */
+  /** Publishes, rolls back or retries, depending on the result of the claim. */
   #settle(charter: Charter, lead: NodeId, claim: Claim | undefined, now: Instant): void {
     if (claim?.charter.group === charter.group) {
       this.#stage = { kind: "publishing", charter, lead };
@@ -297,7 +323,8 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     now: Instant,
   ): void {
     if (seen === undefined) {
-      // Guardians may have it. The sponsor can say neither yes nor no, and leaves it to the steward that the voters elect.
+      // The directory nodes may have stored the record. The bootstrap node cannot know, and leaves the
+      // decision to the leader that the voters elect.
       if (this.#elected === undefined) this.#refuse({ kind: "unanswered" });
       else this.#askAgain(charter, now);
     } else if (seen.group === charter.group) {
@@ -312,8 +339,8 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   }
 
   /**
-   * The cohort exists, and takes up its work. Where this node leads, the first holders hear of it before its first
-   * entries are durable; as steward it tells them again, and hears their answers.
+   * Starts the cohort. If this node will lead, it sends the first awards before its first log entries are
+   * durable. As leader, it sends them again and handles the responses.
    */
   #begin(lead: NodeId): void {
     if (lead === this.#self && this.#elected === undefined) this.#effects.push({ kind: "award" });

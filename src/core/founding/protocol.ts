@@ -1,103 +1,108 @@
-/** What goes into the founding machine and what comes out of it. The rules F1.. are in docs/internals/protocols/bootstrap.md. */
+/**
+ * Inputs and effects of the bootstrap machine. Its rules (F1 and following) are in
+ * docs/internals/protocols/bootstrap.md.
+ */
 import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Testimony } from "./witnesses.ts";
 
-/** A deployment that somebody declared, and that has no cohort yet. */
+/** A request to create a deployment that has no cohort yet. */
 export interface Declared {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
   readonly epoch: number;
-  /** Eight hex digits by chance, so that a founding tried twice never meets its own leftovers. */
+  /**
+   * Eight random hex digits, so that a retried bootstrap never collides with the state of an earlier attempt.
+   */
   readonly random: string;
-  /** Of one that is founded anew. */
+  /** Set when the deployment is recovered after quorum loss. */
   readonly ancestry?: Ancestry;
-  /** For the guardians, where all know it. */
+  /** The spec to store in the directory record, if all directory nodes support that. */
   readonly declaration?: CharterDeclaration;
-  /** F10 */
+  /** True if the deployment has the `exclusive` guarantee, and so needs witnesses (F10). */
   readonly isExclusive: boolean;
 }
 
-/** Whose charter may be published, as the guardians say. */
+/** The directory's response to a claim: the record that may be published. */
 export interface Claim {
   readonly charter: Charter;
-  /** Every guardian has said so. */
+  /** True if every directory node agreed. */
   readonly isCertain: boolean;
 }
 
 export type FoundingInput =
-  /** This node is to be its sponsor. */
+  /** This node is the deployment's bootstrap node. */
   | ({ readonly kind: "declared" } & Declared)
-  /** The voters elected this node while its log held nothing but the founding. */
+  /** The voters elected this node while its log held only the initial snapshot. */
   | { readonly kind: "elected"; readonly charter: Charter; readonly isExclusive: boolean }
-  /** The answer to `search`. */
+  /** The response to `search`. */
   | { readonly kind: "fleet-met" }
-  /** The answer to `call`. */
+  /** The response to `call`. */
   | {
       readonly kind: "volunteers";
-      /** Who would take part: those with room first, the freest of them at the head. */
+      /** The nodes that made an offer. Nodes with capacity come first, ordered by free capacity. */
       readonly nodes: readonly NodeId[];
       readonly votersMax: number;
-      /** There is a place for a replica, or none is needed yet. */
+      /** True if a replica can be scheduled, or if none is needed yet. */
       readonly isPlaceable: boolean;
     }
-  /** The answer to `ask-witnesses`, the nearest node first. */
+  /** The response to `ask-witnesses`, nearest node first. */
   | { readonly kind: "witnessed"; readonly testimonies: readonly Testimony[] }
-  /** The answer to `admit`. */
+  /** The response to `admit`. */
   | { readonly kind: "admitted" }
-  /** Something that the driver knows keeps the deployment from being founded. */
+  /** The driver has found a reason to refuse the deployment. */
   | { readonly kind: "objected" }
-  /** The answers to `found`, one from each voter. */
+  /** The responses to `found`, one from each voter. */
   | { readonly kind: "durable"; readonly node: NodeId }
   | { readonly kind: "not-durable"; readonly node: NodeId; readonly reason: string }
-  /** The answer to `claim`: undefined when it took too long. With it, who is up in the fleet. */
+  /** The response to `claim`, with the fleet's current members. `claim` is undefined after a timeout. */
   | {
       readonly kind: "claimed";
       readonly claim: Claim | undefined;
       readonly alive: readonly NodeId[];
       readonly suspect: readonly NodeId[];
     }
-  /** The answer to `publish`: what the guardians have now; undefined when that cannot be known. */
+  /** The response to `publish`: the directory's current record, or undefined if that is unknown. */
   | { readonly kind: "charter-seen"; readonly charter: Charter | undefined }
   | { readonly kind: "timeout" };
 
-/** Why nothing was founded. */
+/** The reason why a bootstrap failed. */
 export type Obstacle =
-  /** This node met nobody of its fleet. */
+  /** This node has not reached any other node of its fleet. */
   | { readonly kind: "no-fleet" }
   /** See `objected`. */
   | { readonly kind: "objection" }
   | { readonly kind: "unplaceable" }
-  /** F10: some node knows a living cohort of the exclusive deployment. */
+  /** F10: a node knows an active cohort of the exclusive deployment. */
   | { readonly kind: "exists" }
-  /** F10: it may run where these are. */
+  /** F10: the deployment may be running on these unresponsive nodes. */
   | { readonly kind: "unwitnessed"; readonly silent: readonly NodeId[] }
-  /** No node answered, in two calls. */
+  /** No node responded to two requests for offers. */
   | { readonly kind: "nobody" }
-  /** `reason`: the first voter's. */
+  /** Too few voters persisted the cohort. `reason` is the first voter's error. */
   | {
       readonly kind: "no-quorum";
       readonly durable: number;
       readonly voters: number;
       readonly reason: string | undefined;
     }
-  /** The guardians did not say whether the deployment exists. */
+  /** The directory nodes did not report whether the deployment exists. */
   | { readonly kind: "unanswered" }
-  /** Another founding came first. */
+  /** Another bootstrap of the same deployment was first. */
   | { readonly kind: "rival" };
 
 export type FoundingEffect =
-  /** Say `fleet-met` once this node knows its fleet. */
+  /** Respond with `fleet-met` once this node is in contact with its fleet. */
   | { readonly kind: "search" }
-  /** Call for volunteers. `isAgain`: none answered in time, and they get longer now. */
+  /** Send a request for offers. `isAgain` marks a retry, which has a longer timeout. */
   | { readonly kind: "call"; readonly isAgain: boolean }
-  /** Ask the machines that belong to the fleet, up or not, which cohort of the deployment they know. */
+  /** Ask the fleet's nodes, including those that seem down, which cohort of the deployment they know. */
   | { readonly kind: "ask-witnesses"; readonly deployment: DeploymentId }
-  /** May a deployment be founded in this namespace? From here on something may be written for it. */
+  /** Check that a deployment may be created in this namespace. State may be written after this step. */
   | { readonly kind: "admit" }
   | { readonly kind: "claim"; readonly charter: Charter }
-  /** Have these voters make the first snapshot durable, with their votes for `lead`. */
+  /** Ask these voters to persist the initial snapshot, together with their vote for `lead`. */
   | {
       readonly kind: "found";
       readonly charter: Charter;
@@ -105,22 +110,22 @@ export type FoundingEffect =
       readonly nodes: readonly NodeId[];
     }
   | { readonly kind: "publish"; readonly charter: Charter }
-  /** Tell the first holders what they are to run. */
+  /** Send the awards for the first replicas to their nodes. */
   | { readonly kind: "award" }
-  /** A majority has the founding: `node` is to lead. */
+  /** A majority has persisted the cohort, so `node` may start to lead. */
   | { readonly kind: "lead"; readonly node: NodeId }
-  /** The declaration stands, whatever single node is lost now. */
+  /** Report success. The deployment survives the loss of any single node from this point. */
   | { readonly kind: "accept"; readonly charter: Charter }
   | { readonly kind: "refuse"; readonly obstacle: Obstacle }
-  /** The voters are to forget it, and the guardians what was claimed. */
+  /** Ask the voters to delete the cohort, and the directory nodes to drop the claim. */
   | { readonly kind: "abandon"; readonly charter: Charter };
 
 export interface FoundingOptions {
-  /** A node that has just started meets its fleet within this, if anybody of it is up. */
+  /** Time within which a newly started node reaches its fleet, if any other node is up. */
   readonly searchMs: number;
-  /** Between two questions of an elected steward to guardians or witnesses that do not answer. */
+  /** Delay before an elected leader retries unresponsive directory nodes or witnesses. */
   readonly askPauseMs: number;
-  /** As many as a charter has guardians. */
+  /** Number of witnesses. Equal to the number of directory nodes per record. */
   readonly witnesses: number;
 }
 

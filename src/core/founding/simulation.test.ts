@@ -1,4 +1,7 @@
-/** Seeded fleets in which several nodes found one deployment at the same time, and one of them may lose its power. */
+/**
+ * Seeded simulations in which several nodes create the same deployment concurrently, and one of them may lose
+ * power.
+ */
 import { expect, test } from "bun:test";
 import { rounds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
@@ -22,7 +25,7 @@ function play(seed: number): PlayedFleet {
   return fleet;
 }
 
-test("F1, F6, F8, F9: of foundings at the same time one is accepted, and it alone is left", () => {
+test("F1, F6, F8, F9: one of several concurrent bootstraps is accepted, and only its cohort remains", () => {
   const count = rounds(200, 600);
   let accepted = 0;
   for (let seed = 1; seed <= count; seed++) {

@@ -1,34 +1,44 @@
 /**
- * A member's standing: what it may do with its cohort once Raft has made it the leader. Raft knows nothing of other lineages, nor of a
- * sponsor that never finished.
+ * A member's standing: what it may do once Raft has elected it leader. Raft alone cannot decide that, because
+ * it knows nothing of other lineages or of an unfinished bootstrap.
  *
  * The rules F5, F6, R1 and R3 are in docs/internals/protocols/bootstrap.md.
  */
 import { unreachable } from "../../model/assert.ts";
 
 export type Standing =
-  /** In this life of the agent, and no steward has written since. It may lead the founding term at its sponsor's word (F5). */
+  /**
+   * The member was created in this agent run, and no leader has written since. It may lead the first term
+   * when the bootstrap node allows it (F5).
+   */
   | { readonly kind: "founded-here" }
   /**
-   * Elected, it asks the guardians first. Of the founding: no steward has written, and users may have been told that nothing was founded
-   * (F6). Of the lineage: an earlier life of the agent had it, and others may have founded the deployment anew (R3).
+   * If elected, the member must check the directory first.
+   * - `founding`: no leader has written, and the user may have been told that the creation failed (F6).
+   * - `lineage`: the member is from an earlier agent run, and other nodes may have recovered the deployment
+   *   since (R3).
    */
   | { readonly kind: "to-be-confirmed"; readonly of: "founding" | "lineage" }
   | { readonly kind: "confirmed" }
-  /** Another lineage holds: what this one took would end with it (R1). `before`: its standing, should it hold after all. */
+  /**
+   * Another lineage has won, so any change that this one accepted would be lost (R1). `before` is the
+   * standing to restore if this lineage wins after all.
+   */
   | { readonly kind: "yielding"; readonly before: Standing }
-  /** Something failed on its behalf: this life of the agent takes, says and writes nothing for it. */
+  /**
+   * An operation for this member failed. This agent run does not receive, send or write anything more for it.
+   */
   | { readonly kind: "set-aside"; readonly reason: string };
 
 export type StandingNews =
-  /** A steward's command is in its log, committed or not. */
+  /** The member's log has a leader's command, committed or not. */
   | "written"
-  /** A steward has spoken to it, or the guardians have let it lead. */
+  /** A leader has contacted the member, or the directory has allowed it to lead. */
   | "vouched-for"
   | "yields"
   | "holds";
 
-/** Of a member as it is made. `isWritten`: its log has more than the founding. */
+/** Returns a new member's standing. `isWritten` is true if its log has more than the initial snapshot. */
 export function firstStanding(member: {
   readonly isFounding: boolean;
   readonly isWritten: boolean;
@@ -47,7 +57,7 @@ export function standingAfter(standing: Standing, news: StandingNews): Standing 
     case "written":
       return isUntouched(standing) ? { kind: "confirmed" } : standing;
     case "vouched-for":
-      // Until something is written each steward of a founding asks for itself.
+      // Until the first write, every leader of a new cohort must check the directory itself.
       return isUntouched(standing) ? standing : { kind: "confirmed" };
     case "yields":
       return { kind: "yielding", before: standing };
@@ -58,7 +68,7 @@ export function standingAfter(standing: Standing, news: StandingNews): Standing 
   }
 }
 
-/** No steward has written anything, so that nothing is lost when the member is forgotten. */
+/** Returns true if no leader has written anything, so deleting the member loses nothing. */
 export function isUntouched(standing: Standing): boolean {
   if (standing.kind === "yielding") return isUntouched(standing.before);
   return (
@@ -66,7 +76,7 @@ export function isUntouched(standing: Standing): boolean {
   );
 }
 
-/** F6, R3: elected in a later term than that of the founding, it leads without a word of the guardians. */
+/** F6, R3: returns true if the member may lead a term after the first one without checking the directory. */
 export function isConfirmed(standing: Standing): boolean {
   return standing.kind === "yielding" ? isConfirmed(standing.before) : standing.kind === "confirmed";
 }

@@ -1,4 +1,7 @@
-/** Following machines over a lossy network in virtual time, and cohorts that are nothing but their truth. */
+/**
+ * A simulation of endpoints machines on a lossy network in virtual time. Cohorts are modelled only by their
+ * true state.
+ */
 import { assert, defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
 import type { ReplicaEndpoint } from "../../../model/network/endpoints.ts";
@@ -19,10 +22,10 @@ export interface Node {
   machine: FollowingMachine;
   life: number;
   isUp: boolean;
-  /** Reaches nobody, and nobody reaches it. */
+  /** True if the node is partitioned from all others. */
   isCut: boolean;
   readonly wanted: Set<DeploymentId>;
-  /** Where connections go: what was taken of each deployment. */
+  /** The routes that the node has applied, by deployment. */
   readonly routes: Map<DeploymentId, readonly ReplicaEndpoint[]>;
   timerAt: number;
 }
@@ -35,11 +38,11 @@ export interface Cohort {
   isPublic: boolean;
   isOver: boolean;
   steward: Node | undefined;
-  /** Whom its members take for it. */
+  /** The node that the cohort's members believe to be the leader. */
   knownSteward: Node | undefined;
   readonly voters: readonly Node[];
   readonly replicas: Map<number, ReplicaEndpoint>;
-  /** When each endpoint that is there no more was taken away. */
+  /** The removal time of each removed endpoint. */
   readonly gone: Map<string, number>;
 }
 
@@ -52,13 +55,13 @@ export class SimulatedFleet {
   readonly cohorts: Cohort[] = [];
   now = 0;
   lossShare = 0;
-  /** Some messages overtake others. */
+  /** If true, some messages are delivered out of order. */
   reorders = false;
-  /** Share of the members that somebody takes for suspect. */
+  /** Probability that a node sees another member as suspect. */
   suspicion = 0;
-  /** Cohorts that lose their steward get another one. */
+  /** If true, a cohort that loses its leader elects a new one. */
   elects = true;
-  /** Ports are published, or no more, now and then. */
+  /** If true, changes occasionally publish or unpublish a port. */
   changesPorts = true;
   messages = 0;
   readonly settled = new Map<number, readonly NodeId[]>();
@@ -103,7 +106,7 @@ export class SimulatedFleet {
     this.#queue.push({ at: this.now + milliseconds, order: this.#order, run });
   }
 
-  /** Everybody hears who is there, each at a time of its own. */
+  /** Delivers the member list to every node, each after a random delay. */
   announce(): void {
     for (const node of this.nodes) {
       const { life } = node;
@@ -137,7 +140,7 @@ export class SimulatedFleet {
     for (const cohort of this.cohorts) if (cohort.steward === node) this.elect(cohort);
   }
 
-  /** Another voter leads, or the same one again. */
+  /** Runs an election, which the previous leader may win again. */
   elect(cohort: Cohort): void {
     cohort.steward = undefined;
     this.after(200 + this.rng.int(800), () => {
@@ -152,7 +155,7 @@ export class SimulatedFleet {
     });
   }
 
-  /** One that is cut off finds out by itself, a little later. */
+  /** Notifies a voter that it does not lead. A partitioned voter notices after a delay. */
   #depose(voter: Node, cohort: Cohort): void {
     const { group, steward } = cohort;
     this.after(voter.isCut ? this.rng.int(1_000) : 0, () => {
@@ -167,7 +170,9 @@ export class SimulatedFleet {
     if (cohort.steward !== undefined) this.feed(cohort.steward, { kind: "leading", listings: [listing] });
   }
 
-  /** Changes the replicas as a cohort's log would: only with a steward that reaches the others. */
+  /**
+   * Adds or removes a random replica. Like a real commit, this needs a leader that reaches the other voters.
+   */
   change(cohort: Cohort): void {
     const { steward, replicas } = cohort;
     if (steward === undefined || steward.isCut || cohort.isOver) return;
@@ -183,7 +188,7 @@ export class SimulatedFleet {
     this.publish(cohort);
   }
 
-  /** Deleted, and founded again a while later. */
+  /** Deletes the deployment and creates it again after a delay. */
   renew(cohort: Cohort): void {
     if (cohort.steward === undefined || cohort.steward.isCut || cohort.isOver) return;
     cohort.index += 1;
@@ -201,7 +206,7 @@ export class SimulatedFleet {
     });
   }
 
-  /** The number under which `settled` tells who was late. */
+  /** Starts waiting for acks. Returns the key under which `settled` will list the late nodes. */
   settle(cohort: Cohort, timeoutMs: number): number {
     const wait = ++this.#waits;
     const { steward, group } = cohort;
@@ -238,7 +243,7 @@ export class SimulatedFleet {
     return cohort;
   }
 
-  /** None is ever there twice, so that one that was taken away is known again. */
+  /** Returns an endpoint with a unique address, so that removed endpoints can be recognized. */
   #endpoint(replica: number): ReplicaEndpoint {
     this.#addresses += 1;
     return { replica, node: this.any(this.nodes).id, network: { ipv4: `10.0.0.${this.#addresses}` } };
@@ -302,7 +307,7 @@ export class SimulatedFleet {
     });
   }
 
-  /** A voter knows what was, as of its last entry; any other node nothing. */
+  /** Sends `hearsay`. Only a voter includes the listing and the leader. */
   #refer(node: Node, to: NodeId, group: GroupId): void {
     const cohort = this.#of(deploymentOf(group));
     const steward = cohort.knownSteward?.id;

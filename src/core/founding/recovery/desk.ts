@@ -1,6 +1,6 @@
 /**
- * Where the parts of the recovery machine put their effects, and note what is to follow an answer or a pause. Each question gets a ticket,
- * so an answer that comes twice, or after its failure, finds nobody waiting.
+ * The effect queue, pending requests and timers that the parts of the recovery machine share. Each request
+ * gets a ticket number, so a duplicate response, or a response after a failure, is ignored.
  */
 import type { GroupId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -8,7 +8,7 @@ import type { Answer, Here, Question, RecoveryEffect, RecoveryEvent, RecoveryInp
 
 type AnswerTo<Asked extends Question> = Extract<Answer, { readonly kind: Asked["kind"] }>;
 
-/** Asks a question about one cohort. `next` runs in the step that brings the answer. */
+/** Sends a request about one cohort to the driver. `next` runs in the step that delivers the response. */
 export type Ask = <Asked extends Question>(
   question: Asked,
   next: (here: Here, answer: AnswerTo<Asked>) => void,
@@ -20,14 +20,17 @@ interface Waiting {
 }
 
 export class Desk {
-  /** Of the step that is under way. */
+  /** The time of the current step. */
   now: Instant = 0;
   readonly #waiting = new Map<number, Waiting>();
   #pauses: { readonly endsAt: Instant; readonly next: () => void }[] = [];
   #effects: RecoveryEffect[] = [];
   #tickets = 0;
 
-  /** `failed` runs in place of `next` for each question that fails. */
+  /**
+   * Returns a function that sends requests about `group`. If a request fails, `failed` runs instead of
+   * `next`.
+   */
   about(group: GroupId, failed: (error: string) => void): Ask {
     return (question, next) => {
       const ticket = ++this.#tickets;
@@ -65,7 +68,7 @@ export class Desk {
     for (const { next } of over) next();
   }
 
-  /** Infinity while nothing pauses. */
+  /** Returns the time of the earliest timer, or Infinity if there is none. */
   deadline(): Instant {
     return this.#pauses.reduce((first, { endsAt }) => Math.min(first, endsAt), Infinity);
   }

@@ -1,12 +1,17 @@
 /**
- * Founds a deployment anew when most voters of its cohort are lost: from the newest that any living node has of it, or else from what its
- * guardians know to be declared. When that is due `MajorityWatch` says; who may not is here.
+ * Recovers a deployment after its cohort has lost its quorum. The new cohort starts from the newest log on
+ * any live node, or else from the spec in the directory record. `MajorityWatch` decides when recovery is due.
+ * This file has the remaining rules:
  *
- * A5  A node whose own link is down, or whose gateway is silent, founds nothing: it may be the one that is lost.
- * A6  Every living node has answered, also one that came up meanwhile. Who forgot what it had acknowledged has nothing to say.
- * A8  What may run only once is not founded anew, unless a person says so: a machine that is taken for dead may run it.
- * A9  Voters that have forgotten the cohort count as dead, when nobody leads it.
- * A10 During a change of voters, the loss of most old or most new voters counts, when no node leads.
+ * - A5: A node whose link is down or whose gateway is unresponsive does not recover anything, because it may
+ *   be the isolated one.
+ * - A6: Every live node must respond, including nodes that came up during the attempt. A node that has lost
+ *   state that it acknowledged has no say.
+ * - A8: An exclusive deployment is recovered only at a user's request, because a node that seems dead may
+ *   still run it.
+ * - A9: If the cohort has no leader, voters that have lost its state count as dead.
+ * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
+ *   voters counts as quorum loss.
  */
 import { compareCharters, type Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -21,17 +26,17 @@ type Target = Pick<Charter, "deployment" | "group">;
 
 interface Attempt extends Target {
   readonly ask: Ask;
-  /** A9: nobody leads it, though most voters may be alive. */
+  /** A9: true if the cohort has no leader although most voters may be alive. */
   readonly isForgotten: boolean;
   readonly end: () => void;
 }
 
-/** Undefined when somebody has yet to say, or nobody has anything. */
+/** The state collected for a recovery. Undefined if a node has not responded, or if no node has any state. */
 type Gathered =
   | {
       readonly left: Left;
       readonly isExclusive: boolean;
-      /** A10: `left.voters` come from this node's Raft configuration. These are all voters that could lead. */
+      /** A10: all voters that could lead. Set if `left.voters` comes from this node's Raft configuration. */
       readonly candidates?: readonly NodeId[];
     }
   | undefined;
@@ -39,11 +44,14 @@ type Gathered =
 export class FoundAnew {
   readonly #desk: Desk;
   readonly #self: NodeId;
-  /** Undefined where only a person has something founded anew. */
+  /** Undefined if automatic recovery is disabled. */
   readonly #watch: MajorityWatch | undefined;
-  /** Cohorts of which an event has said why they wait: they are tried every few seconds. */
+  /**
+   * Cohorts for which the reason for waiting has been logged. Avoids repeating it on each retry, every few
+   * seconds.
+   */
   readonly #told = new Set<GroupId>();
-  /** Attempts under way by A9. */
+  /** Cohorts with an A9 attempt in progress. */
   readonly #trying = new Set<GroupId>();
   #isLinked = true;
 
@@ -73,14 +81,20 @@ export class FoundAnew {
     this.#stepWatch({ kind: "fleet", alive: fleet.alive, dead: fleet.dead, cohorts });
   }
 
-  /** Nobody leads the cohort: it is founded anew if so many voters have forgotten it that nobody can. */
+  /**
+   * Handles a cohort without a leader. Recovers it if so many voters have lost its state that no leader can
+   * be elected.
+   */
   forgotten({ deployment, group }: Target): void {
     if (this.#watch === undefined || this.#trying.has(group)) return;
     this.#trying.add(group);
     this.#try({ deployment, group }, true, () => this.#trying.delete(group));
   }
 
-  /** Because a person asks for it, who may know that the machines which are lost run nothing. */
+  /**
+   * Recovers a deployment at a user's request. The user may know that the lost nodes are not running
+   * anything.
+   */
   byWord({ request, charter, mayRunTwice }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
       this.#desk.emit({ kind: "refuse", request, charter, refusal });
@@ -99,7 +113,7 @@ export class FoundAnew {
   #stepWatch(input: MajorityInput): void {
     for (const due of this.#watch?.step(input, this.#desk.now) ?? [])
       this.#try(due, false, () => this.#stepWatch({ kind: "tried", group: due.group }));
-    // So that it is known before each attempt whether this machine is the one that is cut off.
+    // Probe early, so that each attempt knows whether this node is the isolated one.
     if (input.kind !== "timeout" && this.deadline() !== undefined)
       this.#desk.emit({ kind: "probe-gateways" });
   }
@@ -121,7 +135,7 @@ export class FoundAnew {
   #lookUp(attempt: Attempt): void {
     const { ask, deployment, group, end } = attempt;
     ask({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
-      // Somebody was first, or it is deleted.
+      // Another node has already recovered the deployment, or it was deleted.
       if (charter === undefined || charter.deleted || charter.group !== group) return end();
       this.#gather(ask, charter, (gathered) => this.#judge(attempt, gathered));
     });
@@ -131,9 +145,9 @@ export class FoundAnew {
     const { ask, group, isForgotten, end } = attempt;
     if (gathered === undefined) return end();
     const { left, candidates } = gathered;
-    // Meanwhile they may be back.
+    // The voters may have come back in the meantime.
     if (!hasLostMajority(left)) return end();
-    // A9, and A2: without one that has forgotten, all are waited for.
+    // A9, A2: if no voter has lost its state, wait for the dead voters as usual.
     if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
     if (!isForgotten && candidates === undefined) return this.#found(attempt, gathered);
     // A9, A10: another member may have applied the end of the change, and lead.
@@ -155,7 +169,10 @@ export class FoundAnew {
     });
   }
 
-  /** The newest that is left, by term and index of the last entry, and which voters are lost. */
+  /**
+   * Collects the newest surviving log, by term and index of its last entry, and determines which voters are
+   * lost.
+   */
   #gather(ask: Ask, charter: Charter, next: (gathered: Gathered) => void): void {
     const { deployment, group, declaration } = charter;
     ask({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
@@ -207,7 +224,10 @@ function voterSetsOf({ voters, votersOutgoing }: Configuration): readonly (reado
   return [voters, votersOutgoing].filter((set) => set.length > 0);
 }
 
-/** Those of which this node has something, and some voter is dead; with their heirs in the order of A4. */
+/**
+ * Returns the cohorts that have state on this node and at least one dead voter. Each lists the nodes that can
+ * recover it, in the order of A4.
+ */
 function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
   const [living, lost] = [new Set(alive), new Set(dead)];
   const cohorts = new Map<GroupId, WatchedCohort>();

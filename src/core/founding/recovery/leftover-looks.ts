@@ -1,6 +1,7 @@
 /**
- * Looks now and then at what this node keeps for cohorts that went on without it: asks whom it takes to judge that, one question at a time,
- * and does what leftovers.ts says. Members come first, then promises.
+ * Periodic garbage collection of the members and promises that this node keeps for cohorts that have moved on
+ * without it. A scan sends one request at a time and applies the verdicts of leftovers.ts. It checks members
+ * first, then promises.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
@@ -21,7 +22,7 @@ import type { Member, Survey } from "./protocol.ts";
 import type { Reunion } from "./reunion.ts";
 import { isForgottenBy, isLedBy, strangersIn } from "./voter-words.ts";
 
-/** Charters asked of other nodes in one look; what a guardian holds itself costs nothing. */
+/** Maximum number of remote directory lookups per scan. Records that this node stores itself do not count. */
 const lookUpsMax = 16;
 export const lookIntervalMs = 10_000;
 
@@ -32,9 +33,9 @@ export class LeftoverLooks {
   readonly #self: NodeId;
   readonly #promisees = new PromiseeLook();
   #turn = 0;
-  /** What the survey is for that has yet to come. */
+  /** The purpose of the pending survey. */
   #awaited: "members" | "promises" | undefined;
-  /** What is left of this look. Each step asks something, and ends with `#next`. */
+  /** The remaining steps of this scan. Each step sends a request and ends by calling `#next`. */
   #steps: (() => void)[] = [];
 
   constructor(
@@ -47,7 +48,7 @@ export class LeftoverLooks {
     this.#self = self;
   }
 
-  /** Until the next look. */
+  /** Ends the current scan and schedules the next one. */
   rest(): void {
     this.#steps = [];
     this.#desk.after(lookIntervalMs, () => {
@@ -73,7 +74,7 @@ export class LeftoverLooks {
     this.#steps.shift()?.();
   }
 
-  /** A question that fails ends the look. */
+  /** Returns a request function for `group`. A failed request ends the scan. */
   #about(group: GroupId): Ask {
     return this.#desk.about(group, (error) => {
       this.#desk.tell({ kind: "failed", at: "leftovers", group, error });
@@ -82,7 +83,7 @@ export class LeftoverLooks {
   }
 
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
-    // Those without a steward may be leftovers; of the others only the steward has to look, and no hurry.
+    // Any member without a leader may be stale. For other cohorts, only the leader checks, a batch at a time.
     const headless = members.filter(({ isHeadless }) => isHeadless);
     const led = this.#some(members.filter(({ isSteward }) => isSteward));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
@@ -101,7 +102,7 @@ export class LeftoverLooks {
     ];
   }
 
-  /** A member that has gone meanwhile is passed over. */
+  /** Looks up a member's directory record. Skips the member if it was removed in the meantime. */
   #lookUp(
     { charter, serial }: Survey["members"][number],
     next: (member: Member, living: Charter | undefined) => void,
@@ -156,7 +157,7 @@ export class LeftoverLooks {
     );
   }
 
-  /** L1, L4: one voter after the other, until the steward has answered. */
+  /** L1, L4: polls the voters in turn until the leader responds. */
   #askSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
     if (voter === undefined) return this.#next();
@@ -177,7 +178,7 @@ export class LeftoverLooks {
     this.#about(group)({ kind: "drop" }, () => this.#next());
   }
 
-  /** L2, of the cohorts that have no member here. */
+  /** L2: returns the steps that check promises to cohorts without a member on this node. */
   #stepsForPromises({ members, promised }: Survey): (() => void)[] {
     const joined = new Set(members.map(({ charter }) => charter.group));
     const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
@@ -226,7 +227,7 @@ export class LeftoverLooks {
     this.rest();
   }
 
-  /** Another part of a long list at each look. */
+  /** Returns this scan's batch of a long list. Successive scans rotate through the batches. */
   #some<T>(items: readonly T[]): readonly T[] {
     const parts = Math.max(1, Math.ceil(items.length / lookUpsMax));
     const from = (this.#turn % parts) * lookUpsMax;

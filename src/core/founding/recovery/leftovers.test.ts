@@ -23,7 +23,7 @@ const charter: Charter = {
   voters: [self, b, c],
   deleted: false,
 };
-/** Of an earlier lineage than `charter`, which it deposes. */
+/** A record whose lineage id sorts earlier, and which therefore wins over `charter`. */
 const rival: Charter = { ...charter, group: `${deployment}.1.b0000001` };
 const follower: KeptMember = {
   charter,
@@ -35,22 +35,22 @@ const follower: KeptMember = {
 const headless: KeptMember = { ...follower, isHeadless: true };
 const judge = (member: KeptMember, living: Charter | undefined) => judgeMember(member, living, self);
 
-test("L1: a member that may hold something is dropped only when its cohort is dead for good, or does not count it", () => {
+test("L1: a member that may hold data is dropped only if its cohort is permanently gone or has removed it", () => {
   expect(judge(follower, charter)).toBe("keep");
   expect(judge(headless, charter)).toBe("keep");
   expect(judge(headless, undefined)).toBe("keep");
   expect(judge(headless, rival)).toBe("stand-down");
   expect(judge(headless, { ...charter, version: 2, deleted: true })).toBe("drop");
-  // While it hears of a steward, that one takes the deletion through.
+  // As long as the member has a leader, that leader completes the deletion.
   expect(judge(follower, { ...charter, version: 2, deleted: true })).toBe("keep");
   expect(judge(headless, { ...charter, version: 2, voters: [b, c] })).toBe("ask-steward");
   expect(isCountedOut(headless, false)).toBe(true);
   expect(isCountedOut(headless, true)).toBe(false);
-  // Its steward sent something since it was asked.
+  // The member's leader has sent a message since the poll.
   expect(isCountedOut(follower, false)).toBe(false);
 });
 
-test("a steward publishes the charter that the guardians lost, but for one that has yet to hear whether it may", () => {
+test("a leader republishes a record that the directory lost, unless its cohort is still unconfirmed", () => {
   const steward = { ...follower, isSteward: true };
   expect(judge({ ...steward, isCurrentSteward: true }, undefined)).toBe("publish");
   expect(judge({ ...steward, isCurrentSteward: true, charter: { ...charter, version: 3 } }, charter)).toBe(
@@ -59,7 +59,7 @@ test("a steward publishes the charter that the guardians lost, but for one that 
   expect(judge({ ...steward, isUntouched: true }, undefined)).toBe("keep");
 });
 
-test("L4: a steward that has no vote any more asks who leads the cohort now", () => {
+test("L4: a leader that the directory does not list as a voter looks for the cohort's current leader", () => {
   const steward = { ...follower, isSteward: true, isCurrentSteward: true };
   const others = { ...charter, version: 2, voters: [b, c] };
   expect(judge(steward, others)).toBe("ask-steward");
@@ -68,16 +68,16 @@ test("L4: a steward that has no vote any more asks who leads the cohort now", ()
   expect(judge({ ...steward, isCurrentSteward: false }, others)).toBe("keep");
 });
 
-test("F9: a founding that at least half of the voters do not know cannot have been acknowledged", () => {
+test("F9: a new cohort that at least half of its voters do not know cannot have been acknowledged", () => {
   const untouched = { ...headless, isUntouched: true };
   expect(judge(untouched, undefined)).toBe("ask-voters");
   expect(isUnfounded(untouched, 1)).toBe(false);
   expect(isUnfounded(untouched, 2)).toBe(true);
-  // Some steward has written to it since the others were asked.
+  // A leader has written to the member since the other voters were polled.
   expect(isUnfounded(headless, 2)).toBe(false);
 });
 
-test("L2: a promise is let go when two looks in a row find its cohort deposed or deleted", () => {
+test("L2: a promise is released when two consecutive scans find its cohort deposed or deleted", () => {
   const promisee = { group: charter.group, epoch: 1, founder: b };
   const all = new Set([charter.group]);
   const look = new PromiseeLook();
@@ -86,23 +86,23 @@ test("L2: a promise is let go when two looks in a row find its cohort deposed or
   expect(judged(rival)).toEqual([]);
   expect(judged(charter)).toEqual([]);
   expect(judged(rival)).toEqual([]);
-  // This time it was not looked up.
+  // This scan did not look up the cohort.
   expect([...look.judge(all, [])]).toEqual([]);
   expect(judged(rival)).toEqual([rival]);
   const deleted = { ...charter, deleted: true };
   expect(judged(deleted)).toEqual([deleted]);
   expect(judged(undefined)).toEqual([]);
-  // Older than what was promised to: the guardians have yet to hear of its cohort.
+  // The record is older than the promise's cohort: the directory has not learned of that cohort yet.
   const newer = { promisee: { group: `${deployment}.2.c0000001`, epoch: 2 }, living: charter };
   const newerAlone = new Set([newer.promisee.group]);
   for (let times = 0; times < 3; times++) expect(look.judge(newerAlone, [newer]).size).toBe(0);
-  // It was founded anew without having heard of a deletion.
+  // The cohort was recovered by nodes that had missed a deletion.
   const over = { ...newer, living: deleted, isForgotten: true };
   expect(look.judge(newerAlone, [{ ...over, isForgotten: false }]).size).toBe(0);
   expect([1, 2].map(() => look.judge(newerAlone, [over]).size)).toEqual([0, 1]);
 });
 
-test("L2: what was founded anew is let go for the lineage that its first one lost to, though that has a smaller epoch", () => {
+test("L2: a recovered cohort's promise is released if its original lineage lost, even to a lower epoch", () => {
   const anew = { group: `${deployment}.2.f0000001`, epoch: 2 };
   const twice = (looked: LookedUp) => {
     const look = new PromiseeLook();
@@ -111,14 +111,14 @@ test("L2: what was founded anew is let go for the lineage that its first one los
   const promisee = { ...anew, founder: c, first: charter };
   expect(twice({ promisee, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
   expect(twice({ promisee, living: charter })).toEqual([]);
-  // A steward of an earlier release has not said where it comes from.
+  // A leader that runs an older release does not report the cohort's ancestry.
   expect(twice({ promisee: anew, living: rival })).toEqual([]);
   expect(twice({ promisee: anew, living: rival, isForgotten: true })).toEqual([
     { living: rival, isDeposed: false },
   ]);
 });
 
-test("A9: a living cohort without a steward may be forgotten", () => {
+test("A9: a current cohort without a leader may have been lost by its voters", () => {
   expect(mayBeForgotten(headless, charter)).toBe(true);
   expect(mayBeForgotten(follower, charter)).toBe(false);
   for (const living of [rival, undefined, { ...charter, deleted: true }])

@@ -1,7 +1,7 @@
 /**
- * What a node still keeps for cohorts that went on without it while it was away, or that are no more: members of
- * deposed, deleted or never finished cohorts, and promises to them. Nobody tells a node of these, so it looks and
- * asks (leftover-looks.ts), and hears here what to do.
+ * Rules for stale state: members of deposed, deleted or half-created cohorts, and promises to such cohorts. A
+ * node that was away is not notified of these, so it scans for them (leftover-looks.ts) and uses this file to
+ * decide what to do.
  *
  * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.
  */
@@ -14,31 +14,34 @@ import {
 } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 
-/** A member on this node, as it sees its cohort. */
+/** A local member's view of its cohort. */
 export interface KeptMember {
   readonly charter: Charter;
   readonly isSteward: boolean;
-  /** It may speak for its cohort: one that was elected a moment ago may have yet to hear whether it is the living one. */
+  /**
+   * True if the member may act as leader. A newly elected leader may still need confirmation that its lineage
+   * is the current one.
+   */
   readonly isCurrentSteward: boolean;
-  /** It hears of no steward. */
+  /** True if the member knows no leader. */
   readonly isHeadless: boolean;
-  /** No steward has written anything, so that nothing is lost when it is forgotten. */
+  /** True if no leader has written to the log, so deleting the member loses nothing. */
   readonly isUntouched: boolean;
 }
 
 export type Verdict =
   | "keep"
   | "drop"
-  /** The guardians have lost its charter. */
+  /** The directory has lost the cohort's record. */
   | "publish"
-  /** Another lineage won for good. */
+  /** Another lineage has won permanently. */
   | "stand-down"
-  /** Drop it if `isUnfounded`, which its voters can say. */
+  /** Poll the voters, and drop the member if `isUnfounded`. */
   | "ask-voters"
-  /** Drop it if `isCountedOut`, which its steward can say. */
+  /** Poll the leader, and drop the member if `isCountedOut`. */
   | "ask-steward";
 
-/** `living`: the charter that the guardians have of the deployment. */
+/** Decides what to do with a local member. `living` is the deployment's current directory record. */
 export function judgeMember(member: KeptMember, living: Charter | undefined, self: NodeId): Verdict {
   const { charter, isSteward, isCurrentSteward, isHeadless, isUntouched } = member;
   if (living === undefined || compareCharters(living, charter) < 0) {
@@ -53,12 +56,17 @@ export function judgeMember(member: KeptMember, living: Charter | undefined, sel
   return living.voters.includes(self) ? "keep" : "ask-steward";
 }
 
-/** F9. `strangers`: the other voters that say they do not know it. */
+/**
+ * F9: returns true if the cohort's bootstrap cannot have succeeded. `strangers` is the number of other voters
+ * that do not know the cohort.
+ */
 export function isUnfounded({ charter, isUntouched }: KeptMember, strangers: number): boolean {
   return isUntouched && strangers >= charter.voters.length / 2;
 }
 
-/** A9: what its voters have shows whether they can lead it. */
+/**
+ * A9: returns true if the cohort is current but has no leader, so its voters must be checked for lost state.
+ */
 export function mayBeForgotten(
   { charter, isHeadless }: KeptMember,
   living: Charter | undefined,
@@ -66,42 +74,48 @@ export function mayBeForgotten(
   return living?.group === charter.group && !living.deleted && isHeadless;
 }
 
-/** L1, L4: the steward does not count this node among the members, and has sent nothing since it was asked. */
+/**
+ * L1, L4: returns true if the leader does not list this node as a member and has sent nothing since the poll.
+ */
 export function isCountedOut({ isHeadless, isCurrentSteward }: KeptMember, isMember: boolean): boolean {
   return (isHeadless || isCurrentSteward) && !isMember;
 }
 
-/** What a look found of the cohort of a promise, which has no member on this node. */
+/** A scan's result for a cohort that has a promise but no member on this node. */
 export interface LookedUp {
   readonly promisee: Rank;
   readonly living: Charter | undefined;
-  /** Most of its voters are up and do not know it: asked where `mayHaveEnded`. */
+  /** True if most voters are up and do not know the cohort. Only checked if `mayHaveEnded`. */
   readonly isForgotten?: boolean;
 }
 
 /**
- * The guardians know another cohort, which ranks lower. Either they have yet to hear of this one, or it has ended unknown to them, or its
- * rank is not known here: only its voters can tell.
+ * Returns true if the directory has a different, lower-ranked cohort. The directory may not know this cohort
+ * yet, the cohort may have ended without the directory's knowledge, or its true rank may be unknown here.
+ * Only its voters can tell which.
  */
 export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boolean {
   return living !== undefined && isOtherThan(living, promisee) && !isDeposedBy(living, promisee);
 }
 
-/** Why promises are let go. */
+/** The reason for releasing a cohort's promises. */
 export interface Ending {
   readonly living: Charter;
-  /** Else they would not be the living cohort's, whatever its steward says. */
+  /**
+   * True if `living` outranks the cohort. Otherwise the promises cannot pass to the current cohort, whatever
+   * its leader reports.
+   */
   readonly isDeposed: boolean;
 }
 
-/** L2: looks at the cohorts that this node has promised something to. */
+/** L2: tracks, across scans, the cohorts to which this node has made promises. */
 export class PromiseeLook {
-  /** Those that the last look found gone. */
+  /** Cohorts that the previous scan found to be gone. */
   #suspects: ReadonlySet<GroupId> = new Set();
 
   /**
-   * Which of them are to be let go, each with the charter that holds. `looked`: those whose charter was looked up this time; the others of `all`
-   * stay as suspect as they were.
+   * Returns the cohorts whose promises must be released, each with the current directory record. `looked` has
+   * the cohorts that this scan looked up. The other cohorts in `all` keep their suspect status.
    */
   judge(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): ReadonlyMap<GroupId, Ending> {
     const released = new Map<GroupId, Ending>();

@@ -1,14 +1,17 @@
-/** Which voters nobody can count on any more, where no steward leads their cohort (A9). */
+/** Determines which voters of a leaderless cohort are lost (A9). */
 import type { NodeId } from "../../../model/ids.ts";
 
-/** What a node has of the log of a cohort. */
+/** The extent of a node's copy of a cohort's log. */
 export interface KeptLog {
   readonly index: number;
-  /** The last entry that it knows to be committed. */
+  /** The index of the last entry that the node knows to be committed. */
   readonly decided: number;
 }
 
-/** `said`: whoever was asked and has answered; undefined: it has nothing of the cohort. */
+/**
+ * Returns the lost voters. `said` has an entry for each node that responded, with undefined if the node has
+ * no state of the cohort.
+ */
 export function lostVoters(
   voters: readonly NodeId[],
   said: ReadonlyMap<NodeId, KeptLog | undefined>,
@@ -16,7 +19,8 @@ export function lostVoters(
 ): readonly NodeId[] {
   const decided = Math.max(0, ...[...said.values()].map((log) => log?.decided ?? 0));
   const behind = voters.filter((node) => said.has(node) && (said.get(node)?.index ?? 0) < decided);
-  // One may lag. What was committed most voters had: where they have not, their disks were set back, and they elect nobody.
+  // A minority may lag, but a majority once had every committed entry. If it does not any more, its disks
+  // were rolled back and it cannot elect a leader.
   const areSetBack = behind.length >= voters.length / 2;
   const isLost = (node: NodeId): boolean =>
     said.get(node) === undefined || (areSetBack && behind.includes(node));

@@ -1,4 +1,7 @@
-/** The rules that take old disks or a rare order of events, question by question. The others are held by simulation.test.ts. */
+/**
+ * Step-by-step tests of the rules that need rolled-back disks or a rare order of events. simulation.test.ts
+ * covers the other rules.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import {
@@ -25,7 +28,7 @@ import type {
 const [a, b, c] = ["a".repeat(32), "b".repeat(32), "c".repeat(32)] as const;
 const own = firstLog([a, b, c]);
 const { group } = own;
-/** Founded by a user on the other side of a cut, by more nodes. */
+/** A cohort that a user created on the other side of a partition, with more participating nodes. */
 const rival = { ...own, group: group.replace(/a0000000$/, "10000000"), founder: b };
 
 function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Member {
@@ -48,7 +51,7 @@ function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Me
   };
 }
 
-/** The machine of node a, and what it wants next in a few words. */
+/** Drives the recovery machine of node a and summarizes its effects as short strings. */
 class Played {
   readonly machine = new RecoveryMachine({ self: a, recoverAfterMs: 5_000 }, 0);
   readonly #tickets = new Map<string, number>();
@@ -63,7 +66,7 @@ class Played {
     return this.machine.step(input, this.now).map((effect) => this.#said(effect));
   }
 
-  /** To the last question of its kind. */
+  /** Responds to the latest request of the same kind. */
   answer(answer: Answer): readonly string[] {
     const here: Here = { member: this.member, promisees: [], isRunning: false };
     return this.feed({
@@ -87,7 +90,7 @@ class Played {
     return this.feed({ kind: "timeout" });
   }
 
-  /** Up to the first question of the first look at leftovers. */
+  /** Runs until the first request of the first scan for stale state. */
   look(): readonly string[] {
     this.feed({ kind: "start" });
     this.wait();
@@ -121,14 +124,14 @@ function elected(member: Member): Played {
   return node;
 }
 
-test("R3: an elected steward does not lead what was founded anew, unless its log is about to hold", () => {
+test("R3: an elected leader does not lead a cohort that was recovered elsewhere, unless its log has a winning epoch", () => {
   const anew = foundedAnew(own, [b], "e0000000");
   expect(elected(memberOf(own, "elected")).lookedUp(anew)).toEqual(["look", "may-lead false"]);
   const newest = stateOf(changed(own, { kind: "hold", epoch: 3 }));
   expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(anew)).toEqual(["may-lead true"]);
 });
 
-test("R4, R5: a steward holds against what was founded anew from it, but for a deletion that is all the news", () => {
+test("R4, R5: a leader wins over a cohort recovered from its own, unless a deletion is the only change on either side", () => {
   const anew = foundedAnew(own, [b], "e0000000");
   const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
     const node = new Played(memberOf(log, "steward"));
@@ -141,7 +144,7 @@ test("R4, R5: a steward holds against what was founded anew from it, but for a d
   expect(meeting(declared(own, 2), deleted)).toEqual(["event holds", "propose hold 3"]);
 });
 
-test("R6: what the guardians know to be declared is declared again, for as long as the steward leads", () => {
+test("R6: a leader retries applying the directory's newer spec for as long as it leads", () => {
   const node = elected(memberOf(own, "elected"));
   expect(node.lookedUp(declared(own, 2))).toEqual(["event reminded", "remind", "may-lead true"]);
   expect(node.answer({ kind: "remind", reply: "not-taken" })).toEqual([]);
@@ -154,7 +157,7 @@ test("R6: what the guardians know to be declared is declared again, for as long 
   expect(node.machine.deadline()).toBeUndefined();
 });
 
-/** Up to where a steward hands its cohort over to the rival. */
+/** Runs until the leader hands its cohort over to the rival. */
 function yielding(): Played {
   const node = new Played(memberOf(own, "steward"));
   node.feed({ kind: "deposed", group, holding: charterOf(rival) });
@@ -163,7 +166,7 @@ function yielding(): Played {
   return node;
 }
 
-test("R1: a member goes once its declaration is taken, and stays for one that came meanwhile", () => {
+test("R1: a member is dropped once its spec is handed over, but stays if the spec changed in the meantime", () => {
   const taken = { kind: "hand-over", reply: "taken" } as const;
   const node = yielding();
   expect(node.answer(taken)).toEqual(["event yielded", "drop"]);
@@ -176,14 +179,14 @@ test("R1: a member goes once its declaration is taken, and stays for one that ca
   expect([other.answer(taken), other.wait()]).toEqual([[], ["look"]]);
 });
 
-test("L1: a member stays whose cohort has held while the other steward's answer was on its way", () => {
+test("L1: a member stays if its cohort won while the other leader's response was in flight", () => {
   const node = yielding();
   node.member = memberOf(changed(own, { kind: "hold", epoch: 2 }), "headless");
   expect([node.answer({ kind: "hand-over", reply: "taken" }), node.wait()]).toEqual([[], ["look"]]);
   expect(node.answer({ kind: "look" })).toEqual(["holds"]);
 });
 
-test("R7: a steward holds against a forgotten cohort, unless that has yielded to a third one", () => {
+test("R7: a leader wins over a cohort whose voters lost it, unless that cohort yielded to a third one", () => {
   const doubting = (): Played => {
     const node = yielding();
     expect(node.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["poll"]);
@@ -197,7 +200,7 @@ test("R7: a steward holds against a forgotten cohort, unless that has yielded to
   expect(overtaken.lookedUp(foundedAnew(rival, [c], "e0000000"))).toEqual([]);
 });
 
-test("R8: a member that knew more asks five times for a new epoch, a holder once", () => {
+test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
   const node = new Played();
   expect(node.feed({ kind: "overruled", cohort: charterOf(own), epoch: 4 })).toEqual(["ask-steward hold 5"]);
   const askedAt: number[] = [];
@@ -211,7 +214,7 @@ test("R8: a member that knew more asks five times for a new epoch, a holder once
   expect(node.feed({ kind: "outranked", steward: b, cohort: promiseeOf(own) })).toEqual(["tell-steward"]);
 });
 
-test("L4: a steward that the other half does not count in hands over, and leads on when nobody takes it", () => {
+test("L4: a leader that the other half has removed hands over, and keeps leading if the handover fails", () => {
   const otherHalf = (): Played => {
     const node = new Played(memberOf(own, "steward"));
     node.look();
@@ -227,7 +230,7 @@ test("L4: a steward that the other half does not count in hands over, and leads 
   expect(unheard.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["holds", "survey"]);
 });
 
-test("A9: voters that have forgotten a cohort count as lost, and dead ones alone are waited for", () => {
+test("A9: voters that lost the cohort's state trigger recovery, but dead voters alone do not", () => {
   const log = { group, term: 1, index: 1, decided: 1, state: new Uint8Array() };
   const gathered = (...others: readonly NodeRemains[]): [Played, readonly string[]] => {
     const node = new Played(memberOf(own, "headless"));
@@ -276,7 +279,7 @@ test("A10: the old voters of a joint configuration count, on the member with the
   expect(gathered(6)[1]).toEqual(["probe-gateways"]);
 });
 
-test("at a person's word nothing is founded anew that is led, or that somebody has yet to speak of", () => {
+test("a manual recovery is refused if the cohort has a leader or a live node has not responded", () => {
   const asked = (): Played => {
     const node = new Played();
     node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: true });
@@ -290,7 +293,7 @@ test("at a person's word nothing is founded anew that is led, or that somebody h
   ]);
 });
 
-test("the newest log is that of the latest term, and the longest of these", () => {
+test("the newest log is the longest one of the latest term", () => {
   const node = new Played();
   node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: false });
   node.polled("silent");

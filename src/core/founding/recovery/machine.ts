@@ -1,6 +1,7 @@
 /**
- * What becomes of deployments when most voters of their cohorts are lost, and when these come back: founded anew, reunited, and cleared
- * away. One machine for each node. It keeps nothing on disk: after a restart the looks at leftovers find again what was under way.
+ * State machine for quorum loss. It recovers deployments whose cohorts have lost most voters, merges lineages
+ * when those voters return, and removes stale state. Each node runs one machine. It persists nothing: after a
+ * restart, the periodic scans find any unfinished work.
  */
 import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -14,7 +15,9 @@ import { Reunion } from "./reunion.ts";
 
 export interface RecoveryOptions {
   readonly self: NodeId;
-  /** So long most voters have to be dead. Undefined: nothing is founded anew, unless a person asks for it. */
+  /**
+   * Time for which most voters must be dead before recovery starts. Undefined disables automatic recovery.
+   */
   readonly recoverAfterMs: number | undefined;
 }
 

@@ -7,14 +7,14 @@ const web: WatchedCohort = {
   ...{ heirs: ["c"], isMember: true },
 };
 
-/** Node c, which has met all others. */
+/** Returns the watch of a node (c by default) that has seen all other nodes alive. */
 function watching(self = "c"): MajorityWatch {
   const watch = new MajorityWatch(self, options, 0);
   watch.step({ kind: "fleet", alive: ["a", "b", "c", "d"], dead: [], cohorts: [] }, 0);
   return watch;
 }
 
-test("A1: one dead voter of three is no reason, two are", () => {
+test("A1: two dead voters of three trigger recovery, and one does not", () => {
   const watch = watching();
   watch.step({ kind: "fleet", alive: ["c", "d"], dead: ["a"], cohorts: [web] }, 100);
   expect(watch.deadline()).toBeUndefined();
@@ -27,7 +27,7 @@ test("A1: one dead voter of three is no reason, two are", () => {
   expect(watch.step({ kind: "timeout" }, 60_000)).toEqual([]);
 });
 
-test("A1: half of an even number is enough to stand still, and so is the only voter of two nodes", () => {
+test("A1: losing half of an even number of voters, or the only voter, is a quorum loss", () => {
   const four = { ...web, voterSets: [["a", "b", "c", "d"]] };
   const watch = watching();
   watch.step({ kind: "fleet", alive: ["c", "d"], dead: ["a", "b"], cohorts: [four] }, 0);
@@ -37,7 +37,7 @@ test("A1: half of an even number is enough to stand still, and so is the only vo
   expect(two.deadline()).toBe(5_000);
 });
 
-test("A2: who has met nobody since it started waits for minutes", () => {
+test("A2: a node that has seen no peer since it started waits for minutes", () => {
   const watch = new MajorityWatch("c", options, 0);
   watch.step({ kind: "fleet", alive: ["c"], dead: ["a", "b"], cohorts: [web] }, 100);
   expect(watch.deadline()).toBe(305_000);
@@ -47,7 +47,7 @@ test("A2: who has met nobody since it started waits for minutes", () => {
   expect(watch.deadline()).toBe(305_000);
 });
 
-test("A3: a voter that comes back in time ends it, and its next death counts anew", () => {
+test("A3: a voter that returns in time cancels the recovery, and its next death restarts the timer", () => {
   const watch = watching();
   watch.step({ kind: "fleet", alive: ["c"], dead: ["a", "b"], cohorts: [web] }, 0);
   watch.step({ kind: "fleet", alive: ["b", "c"], dead: ["a"], cohorts: [web] }, 4_000);
@@ -56,7 +56,7 @@ test("A3: a voter that comes back in time ends it, and its next death counts ane
   expect(watch.deadline()).toBe(9_500);
 });
 
-test("A4: the next member waits for its turn, and guardians wait for members", () => {
+test("A4: the second member waits for its turn, and directory nodes wait for members", () => {
   const dead = ["a", "b"];
   const second = watching();
   second.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, heirs: ["d", "c"] }] }, 0);
@@ -66,7 +66,7 @@ test("A4: the next member waits for its turn, and guardians wait for members", (
   expect(guardian.deadline()).toBe(6_000);
 });
 
-test("an attempt in vain is repeated, as long as there is a reason", () => {
+test("a failed attempt is retried while the quorum is still lost", () => {
   const watch = watching();
   const fleet = { kind: "fleet", alive: ["c"], dead: ["a", "b"], cohorts: [web] } as const;
   watch.step(fleet, 0);

@@ -1,21 +1,23 @@
 /**
- * Notices when most voters of a cohort are dead, and says when this node is to found the deployment anew from what is left.
+ * Detects that most voters of a cohort are dead, and decides when this node starts to recover the deployment.
  *
- * A1  Only dead voters count, never suspects, and only when those that are left are no majority.
- * A2  A death counts when this life of the agent has seen it. Who boots first after a power cut sees nobody, and waits for minutes.
- * A3  Nothing happens before the last of the deaths is as old as the fleet is told to wait.
- * A4  Members of the cohort come before its guardians, each in its turn: the first is mostly done before the next one begins.
+ * - A1: Only dead voters count, never suspects, and only if the remaining voters are not a majority.
+ * - A2: A death counts only if this agent run has observed it. The first node to boot after a power outage
+ *   sees no peers, and waits for minutes.
+ * - A3: Recovery starts only after the configured delay has passed since the death that broke the quorum.
+ * - A4: Nodes take turns, members before directory nodes, so that one node has usually finished before the
+ *   next one starts.
  */
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant, Machine } from "../../machine.ts";
 
-/** A cohort of which this node has something: its log, or as a guardian what was declared. */
+/** A cohort for which this node has the log or, as a directory node, the spec. */
 export interface WatchedCohort {
   readonly deployment: DeploymentId;
   readonly group: GroupId;
   /** The voters; in a joint configuration, the new and the old ones. Raft needs a majority of each set. */
   readonly voterSets: readonly (readonly NodeId[])[];
-  /** Who could found it anew as well as this node, in their turn, this node included. */
+  /** The nodes that can recover the cohort, including this node, in the order of their turns. */
   readonly heirs: readonly NodeId[];
   readonly isMember: boolean;
 }
@@ -25,10 +27,10 @@ export type MajorityInput =
       readonly kind: "fleet";
       readonly alive: readonly NodeId[];
       readonly dead: readonly NodeId[];
-      /** All of which this node has something, and some voter of which is dead. */
+      /** All cohorts that have state on this node and at least one dead voter. */
       readonly cohorts: readonly WatchedCohort[];
     }
-  /** The attempt is over; what was founded comes with another group. */
+  /** The attempt has ended. If it succeeded, the new cohort has a different group id. */
   | { readonly kind: "tried"; readonly group: GroupId }
   | { readonly kind: "timeout" };
 
@@ -39,13 +41,13 @@ export interface FoundAnewEffect {
 }
 
 export interface MajorityOptions {
-  /** So long the deaths have to be ago. */
+  /** Delay between the loss of the quorum and recovery. */
   readonly waitMs: number;
-  /** So long after its start a node takes those for dead that it has never met. */
+  /** Time after its start at which a node counts peers that it has never seen as dead. */
   readonly unseenMs: number;
-  /** Between the turns of two nodes. */
+  /** Delay between the turns of two nodes. */
   readonly turnMs: number;
-  /** After an attempt in vain. */
+  /** Delay after a failed attempt. */
   readonly retryMs: number;
 }
 
@@ -111,7 +113,7 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
       lost.add(cohort.group);
       const known = this.#due.get(cohort.group);
       const isTrying = known?.isTrying ?? false;
-      // One that was tried in vain is tried again in its time.
+      // Keep the retry time of a failed attempt.
       this.#due.set(cohort.group, { cohort, at: Math.max(at, known?.at ?? at), isTrying });
     }
     for (const group of this.#due.keys()) if (!lost.has(group)) this.#due.delete(group);
@@ -122,7 +124,7 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
     return this.#met.has(node) ? now : Math.max(now, this.#startedAt + this.#options.unseenMs);
   }
 
-  /** When this node is to act; undefined as long as the cohort can help itself. */
+  /** Returns the time at which this node starts recovery, or undefined while the cohort has a quorum. */
   #dueAt({ voterSets, heirs, isMember }: WatchedCohort): Instant | undefined {
     const lostAt = voterSets.flatMap((voters) => this.#majorityLostAt(voters) ?? []);
     if (lostAt.length === 0) return undefined;
@@ -135,7 +137,7 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
       .filter((node) => this.#dead.has(node))
       .map((node) => this.#diedAt.get(node) ?? Infinity)
       .toSorted((a, b) => a - b);
-    // A1: with so many gone the others are no majority.
+    // A1: after this many deaths, the remaining voters are not a majority.
     return deaths[Math.ceil(voters.length / 2) - 1];
   }
 }

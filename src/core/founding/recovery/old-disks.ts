@@ -1,10 +1,12 @@
 /**
- * A cohort that goes on from what its voters have on disk, while others know more: it was founded anew while they were off, or their disks
- * were set back.
+ * Handles a cohort that resumes from outdated state on its voters' disks. Either the deployment was recovered
+ * while the voters were down, or their disks were rolled back.
  *
- * R3  A steward that was elected over what an earlier life of its node had asks the guardians before it leads.
- * R6  Where they know a newer declaration of its own lineage, most voters were set back to older disks: it is declared again.
- * R8  Who knew more than most voters remember has their steward begin a new epoch, which is newer than all that anybody knew.
+ * - R3: A leader that is elected with state from an earlier agent run checks the directory before it leads.
+ * - R6: If the directory has a newer spec of the same lineage, most voters' disks were rolled back. That spec
+ *   is applied again.
+ * - R8: A node with newer state than most voters asks the leader to start a new epoch, which outranks all
+ *   earlier state.
  */
 import { lacksDeclared } from "../../../model/ancestry.ts";
 import { isDescendant, type Charter } from "../../../model/charter.ts";
@@ -16,7 +18,7 @@ import { holdAfter, holds, lookAgainMaxMs, lookAgainMs, type Reunion } from "./r
 
 type InputOf<Kind extends RecoveryInput["kind"]> = Extract<RecoveryInput, { readonly kind: Kind }>;
 
-/** So long an elected steward looks for its fleet before it leads what it has. */
+/** Time that an elected leader waits for contact with the fleet before it leads with its local state. */
 const settleMs = 2_000;
 
 export class OldDisks {
@@ -52,13 +54,13 @@ export class OldDisks {
       if (member.isSteward) this.#remind(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
-    // What was to hold when its last steward was lost will hold now.
+    // The previous leader appended a winning epoch before it was lost. This leader will commit that entry.
     if (newest !== undefined && holds(newest, living)) return true;
     this.#reunion.meet(charter.group, living);
     return false;
   }
 
-  /** R6: for as long as the member leads. */
+  /** R6: applies the directory record's spec, and retries for as long as the member leads. */
   #remind(member: Member, charter: Charter): void {
     const { group, version } = charter;
     const resume = (here: Here): void => {
@@ -89,7 +91,10 @@ export class OldDisks {
     });
   }
 
-  /** R8 of who has no member. One that was deposed commits nothing; what is not heard is said again at the next look at leftovers. */
+  /**
+   * R8 for a node without a member. A deposed leader cannot commit the request. A lost request is repeated by
+   * the next scan for stale state.
+   */
   outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
     this.#desk.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });
   }

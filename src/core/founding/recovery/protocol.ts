@@ -1,8 +1,9 @@
 /**
- * What goes into the recovery machine and what comes out of it. The rules A1.., R1.. and L1.. are in docs/internals/protocols/bootstrap.md.
+ * Inputs and effects of the recovery machine. Its rules (the A, R and L series) are in
+ * docs/internals/protocols/bootstrap.md.
  *
- * The machine keeps no copy of the node's members and promises. Each answer brings what the node has of the cohort at that moment, so no
- * decision rests on what was so before a wait.
+ * The machine keeps no copy of the node's members and promises. Each response includes the node's current
+ * state of the cohort, so no decision uses state from before a wait.
  */
 import type { BranchState, HeldInstance } from "../../../model/ancestry.ts";
 import type { Charter } from "../../../model/charter.ts";
@@ -12,9 +13,9 @@ import type { DeploymentSpec } from "../../../model/spec.ts";
 import type { KeptMember } from "./leftovers.ts";
 import type { KeptLog } from "./lost-voters.ts";
 
-/** What a cohort's state says of its lineage. */
+/** The lineage-related part of a cohort's state. */
 export interface LineageState extends BranchState {
-  /** As its steward would publish it. */
+  /** The directory record that the leader would publish for this state. */
   readonly charter: Charter;
   readonly spec: DeploymentSpec;
 }
@@ -27,21 +28,23 @@ export interface Configuration {
 }
 
 export interface Member extends KeptMember, Configuration {
-  /** A member that was dropped and made again has another one. */
+  /** Identifies this member object. A member that is dropped and created again gets a new serial. */
   readonly serial: number;
   readonly isYielding: boolean;
-  /** Undefined before its first snapshot. */
+  /** The applied state. Undefined before the member's first snapshot. */
   readonly applied: LineageState | undefined;
-  /** With all entries of its log, committed or not; undefined also where that cannot be trusted. */
+  /**
+   * The state after all log entries, committed or not. Undefined if there is none or it cannot be trusted.
+   */
   readonly newest: LineageState | undefined;
 }
 
-/** What this node has of one cohort. */
+/** This node's local state of one cohort. */
 export interface Here {
   readonly member: Member | undefined;
-  /** The cohort as each promise to it knows it. */
+  /** The cohort reference stored in each of this node's promises to the cohort. */
   readonly promisees: readonly CohortRef[];
-  /** Some of these promises are to run. */
+  /** True if the replica of at least one of these promises should be running. */
   readonly isRunning: boolean;
 }
 
@@ -50,10 +53,10 @@ export type CohortAddress = Pick<Charter, "deployment" | "group" | "voters">;
 
 export type LineageChange = { readonly kind: "hold"; readonly epoch: number } | { readonly kind: "delete" };
 
-/** What a voter says of a cohort. Only a steward that may speak for it `leads`. */
+/** A voter's response to a poll about a cohort. Only a confirmed leader responds with `leads`. */
 export type VoterWord = "leads" | "leads-without-asker" | "not-steward" | "unknown-group" | "silent";
 
-/** What one node has of a deployment. */
+/** One node's surviving state of a deployment. */
 export interface NodeRemains {
   readonly node: NodeId;
   readonly log:
@@ -61,43 +64,49 @@ export interface NodeRemains {
   readonly held: readonly HeldInstance[];
 }
 
-/** The newest log that is left. */
+/** The newest surviving log. */
 export interface NewestLog {
   readonly node: NodeId;
   readonly index: number;
-  /** The machine does not look inside. */
+  /** The encoded state, which is opaque to the machine. */
   readonly state: Uint8Array;
 }
 
-/** What a deployment is founded anew from. */
+/** The surviving state from which a deployment is recovered. */
 export interface Left {
   readonly charter: Charter;
-  /** Undefined: from the declaration in the charter. */
+  /** Undefined if no log survives. Recovery then uses the spec in the directory record. */
   readonly newest: NewestLog | undefined;
   readonly remains: readonly NodeRemains[];
   readonly voters: readonly NodeId[];
-  /** Those of them that are dead, or have forgotten the cohort (A9). */
+  /** The voters that are dead or have lost the cohort's state (A9). */
   readonly lost: readonly NodeId[];
 }
 
-/** Each is about one cohort, "the group", and has one answer of the same kind. */
+/**
+ * A request to the driver. Each request concerns one cohort ("the group") and gets one response of the same
+ * kind.
+ */
 export type Question =
-  /** Nothing but `Here`, once a member is made that is being made. */
+  /** Return only the local state (`Here`). Waits for a member that is still being created. */
   | { readonly kind: "look" }
-  /** Wait until this node has met its fleet or has looked for it in vain, while the group's member leads. */
+  /**
+   * Wait until this node has reached its fleet or the attempt has timed out, as long as the group's member
+   * leads.
+   */
   | { readonly kind: "meet-fleet"; readonly withinMs: number }
-  /** The guardians' charter. `mayBeOwnCopy`: a guardian need ask nobody. */
+  /** Look up the directory record. With `mayBeOwnCopy`, a directory node may use its local copy. */
   | { readonly kind: "look-up"; readonly deployment: DeploymentId; readonly mayBeOwnCopy?: true }
   | { readonly kind: "publish"; readonly charter: Charter }
   | {
       readonly kind: "poll";
       readonly cohort: Pick<Charter, "group" | "voters">;
-      /** Nobody waits for the outcome, so slow voters get more time. */
+      /** No caller waits for the outcome, so slow voters get a longer timeout. */
       readonly isPatient?: true;
     }
-  /** Have a steward take what the group's member knows to be declared, and what runs here for the group. */
+  /** Send the local member's spec and the group's local replicas to the leader of `to`. */
   | { readonly kind: "hand-over"; readonly to: CohortAddress }
-  /** Have the steward of the charter's cohort declare again what the charter says. */
+  /** Ask the leader of the record's cohort to apply the record's spec again. */
   | { readonly kind: "remind"; readonly charter: Charter; readonly requestId: string }
   | {
       readonly kind: "ask-steward";
@@ -105,17 +114,23 @@ export type Question =
       readonly requestId: string;
       readonly change: LineageChange;
     }
-  /** To the group's member on this node, which leads. */
+  /** Propose a change through the group's local member, which is the leader. */
   | { readonly kind: "propose"; readonly requestId: string; readonly change: LineageChange }
-  /** Forget the group's member, on disk too. */
+  /** Delete the group's local member, including its data on disk. */
   | { readonly kind: "drop" }
   | { readonly kind: "report-again" }
   | { readonly kind: "check-link" }
-  /** Ask the living nodes what they have of the deployment: in a large fleet some of them, and these voters. */
+  /**
+   * Query the live nodes for their state of the deployment. In a large fleet, query only some nodes plus
+   * these voters.
+   */
   | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
-  /** What this log comes to, with what the charter knows to be declared since. */
+  /** Decode this log's state, and include any newer spec from the directory record. */
   | { readonly kind: "read"; readonly charter: Charter; readonly newest: NewestLog }
-  /** Be the sponsor. `request`: that of the person who is to hear the outcome. */
+  /**
+   * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
+   * if any.
+   */
   | { readonly kind: "found-anew"; readonly left: Left; readonly request: number | undefined };
 
 /** `forgotten`: none of the voters knows the cohort. */
@@ -133,19 +148,19 @@ export type Answer =
   | { readonly kind: "propose"; readonly isTaken: boolean }
   | { readonly kind: "drop" }
   | { readonly kind: "report-again" }
-  /** This machine's link is up, and its gateway answers. */
+  /** `isLinked` is true if this machine's link is up and its gateway responds. */
   | { readonly kind: "check-link"; readonly isLinked: boolean }
   | {
       readonly kind: "gather";
-      /** In the order in which they came. */
+      /** The responses, in order of arrival. */
       readonly remains: readonly NodeRemains[];
-      /** Living nodes without an answer, also those that came up while the others were asked. */
+      /** Live nodes that did not respond, including nodes that came up during the query. */
       readonly silent: readonly NodeId[];
       readonly suspect: readonly NodeId[];
     }
-  /** `known`: the charter by the log alone. */
+  /** `known` is the directory record derived from the log alone. */
   | { readonly kind: "read"; readonly known: Charter; readonly isExclusive: boolean }
-  /** `refusal`: why nothing was founded. */
+  /** `refusal` is the reason if no cohort was created. */
   | { readonly kind: "found-anew"; readonly refusal: string | undefined };
 
 export interface FleetInput {
@@ -154,33 +169,39 @@ export interface FleetInput {
   readonly dead: readonly NodeId[];
   /** This node's members of deployments that are not deleted. Both lists may be empty while nobody is dead. */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
-  /** The charters that this node guards, each with its guardians, the nearest first. */
+  /** The directory records that this node stores, each with its directory nodes, nearest first. */
   readonly guarded: readonly { readonly charter: Charter; readonly guardians: readonly NodeId[] }[];
 }
 
-/** All that the node has, without asking anybody. */
+/** All members and promises on this node, collected without network requests. */
 export interface Survey {
   readonly kind: "surveyed";
   readonly members: readonly (KeptMember & Pick<Member, "serial">)[];
-  /** One for each cohort that something is promised to. `guarded`: its deployment's charter, where this node has one. */
+  /**
+   * One entry for each cohort with a promise on this node. `guarded` is the deployment's directory record, if
+   * this node stores it.
+   */
   readonly promised: readonly { readonly promisee: CohortRef; readonly guarded: Charter | undefined }[];
 }
 
 export type RecoveryInput =
-  /** The node is in its fleet: it looks at its leftovers from here on. */
+  /** The node has joined its fleet, so the periodic scans for stale state can start. */
   | { readonly kind: "start" }
   | FleetInput
-  /** The answer to `survey`. */
+  /** The response to `survey`. */
   | Survey
-  /** A member that an earlier life of the agent had was elected. The answer is `may-lead`. */
+  /** A member restored from an earlier agent run was elected. The response is `may-lead`. */
   | { readonly kind: "elected"; readonly request: number; readonly group: GroupId; readonly serial: number }
-  /** The guardians have the charter of another cohort, which ranks above the group. */
+  /** The directory has the record of another cohort, which outranks the group. */
   | { readonly kind: "deposed"; readonly group: GroupId; readonly holding: Charter }
-  /** Most voters have forgotten what this node's member knew of the cohort in this epoch. */
+  /** Most voters have lost state that the local member had in this epoch. */
   | { readonly kind: "overruled"; readonly cohort: CohortAddress; readonly epoch: number }
-  /** A steward knows less than this node has heard of its cohort: it was deposed, or most disks were set back. */
+  /**
+   * A leader has older state than this node has seen of its cohort. Either it was deposed, or most voters'
+   * disks were rolled back.
+   */
   | { readonly kind: "outranked"; readonly steward: NodeId; readonly cohort: CohortRef }
-  /** `muster recover`. The answer is `refuse`, or the outcome of `found-anew`. */
+  /** A user ran `muster recover`. The response is `refuse`, or the outcome of `found-anew`. */
   | {
       readonly kind: "recover";
       readonly request: number;
@@ -188,11 +209,11 @@ export type RecoveryInput =
       readonly mayRunTwice: boolean;
     }
   | { readonly kind: "answer"; readonly ticket: number; readonly answer: Answer; readonly here: Here }
-  /** In place of an answer: this node's disk is too slow, say. */
+  /** A request failed, for example because this node's disk is too slow. */
   | { readonly kind: "failed"; readonly ticket: number; readonly error: string }
   | { readonly kind: "timeout" };
 
-/** Why a deployment is not founded anew at a person's word. */
+/** The reason why a manual recovery was refused. */
 export type RecoveryRefusal =
   { readonly kind: "led" | "unanswered" | "exclusive" } | { readonly kind: "failed"; readonly error: string };
 
@@ -202,7 +223,9 @@ export type RecoveryEvent =
   | { readonly kind: "not-founded"; readonly charter: Charter; readonly reason: string }
   | { readonly kind: "holds" | "deleted-elsewhere"; readonly charter: Charter; readonly other: GroupId }
   | { readonly kind: "yielded"; readonly group: GroupId; readonly holding: GroupId }
-  /** What was declared in a lineage after its deployment was deleted elsewhere. */
+  /**
+   * A spec was discarded, because it was applied in this lineage after the deployment was deleted in another.
+   */
   | { readonly kind: "declared-in-vain"; readonly spec: DeploymentSpec }
   | {
       readonly kind: "failed";
@@ -212,14 +235,14 @@ export type RecoveryEvent =
     };
 
 export type RecoveryEffect =
-  /** Say `answer` or `failed` with this ticket. Only the first one counts. */
+  /** Respond with `answer` or `failed` and this ticket. Only the first response counts. */
   | { readonly kind: "ask"; readonly ticket: number; readonly group: GroupId; readonly question: Question }
   | { readonly kind: "survey" }
-  /** For the standing of the group's member. */
+  /** Update the standing of the group's local member. */
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }
-  /** Let go of all promises to the group. */
+  /** Release all promises to the group. */
   | { readonly kind: "release"; readonly group: GroupId; readonly reason: string }
-  /** Once, to this node alone, and without a wait for its answer. */
+  /** Send the change once, to this node only, without waiting for a response. */
   | {
       readonly kind: "tell-steward";
       readonly steward: NodeId;
@@ -227,7 +250,7 @@ export type RecoveryEffect =
       readonly requestId: string;
       readonly change: LineageChange;
     }
-  /** So that `check-link` knows by the time that it is asked. */
+  /** Probe the gateways in advance, so that `check-link` has a result. */
   | { readonly kind: "probe-gateways" }
   | { readonly kind: "may-lead"; readonly request: number; readonly mayLead: boolean }
   | {

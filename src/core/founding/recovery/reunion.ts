@@ -1,11 +1,13 @@
 /**
- * What a node has of a lineage that is not the deployment's any more: its member goes, and what it knows and runs comes to the lineage that
- * holds. Which one that is the guardians' charters say, but in R4 and R7. Then the steward has its cohort hold.
+ * Merges a losing lineage into the winning one. The node hands over its spec and its running replicas, then
+ * deletes its member. The directory records decide which lineage wins, except under R4 and R7, where the
+ * leader makes its own cohort win with a new epoch.
  *
- * R1  Nothing that was declared is dropped before the steward of the lineage that holds has it in its log.
- * R2  What runs goes on until that steward says whether it is one of its replicas.
- * R4  A steward that has led all the while does not yield to what was founded anew from its cohort.
- * R7  A cohort does not yield to one that most voters of that have forgotten.
+ * - R1: A spec is not dropped until the winning lineage's leader has it in its log.
+ * - R2: A replica keeps running until that leader decides whether to adopt it.
+ * - R4: A leader that has led without interruption does not yield to a cohort that was recovered from its
+ *   own.
+ * - R7: A cohort does not yield to a cohort whose state most of its voters have lost.
  */
 import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/ancestry.ts";
 import {
@@ -22,15 +24,15 @@ import type { Here, LineageChange, LineageState, Member } from "./protocol.ts";
 import { isForgottenBy, isLedBy } from "./voter-words.ts";
 
 export const lookAgainMs = 500;
-/** What holds may have no steward until a machine is repaired. */
+/** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
 export const lookAgainMaxMs = 10_000;
 
-/** One try of a group to yield. */
+/** One attempt to merge a group into the winning lineage. */
 interface Round {
   readonly group: GroupId;
   readonly holding: Charter;
   readonly ask: Ask;
-  /** Nothing of the group is left here to be seen to. */
+  /** Ends the attempt when nothing remains to be done for the group on this node. */
   readonly over: () => void;
   readonly again: () => void;
 }
@@ -38,7 +40,7 @@ interface Round {
 export class Reunion {
   readonly #desk: Desk;
   readonly #foundAnew: FoundAnew;
-  /** Groups that have yet to yield, and to whom. */
+  /** Groups that still have to yield, each with the winner's directory record. */
   readonly #yielding = new Map<GroupId, Charter>();
 
   constructor(desk: Desk, foundAnew: FoundAnew) {
@@ -46,14 +48,17 @@ export class Reunion {
     this.#foundAnew = foundAnew;
   }
 
-  /** The guardians have another charter than that of this group, which this node has something of. */
+  /** Starts a merge for a group that has state on this node but is not the one in the directory. */
   meet(group: GroupId, holding: Charter): void {
     const known = this.#yielding.get(group);
     if (known === undefined || compareCharters(holding, known) > 0) this.#yielding.set(group, holding);
     if (known === undefined) this.#yield(group, lookAgainMs);
   }
 
-  /** L4, R1: `next` hears whether the steward of the other half has taken what this one led. */
+  /**
+   * L4, R1: hands this leader's state to the leader of the cohort's other half. `next` receives whether it
+   * was accepted.
+   */
   rejoin(here: Here, holding: Charter, next: (isTaken: boolean) => void): void {
     const { group } = holding;
     const end = (isTaken: boolean): void => {
@@ -80,7 +85,7 @@ export class Reunion {
       this.#desk.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, lookAgainMaxMs)));
     const askAny = this.#about(group, again);
     askAny({ kind: "look" }, (first) => {
-      // What was found out about one member says nothing of another one.
+      // Start over if the member was replaced, because earlier results do not apply to the new member.
       const ask: Ask = (question, next) =>
         askAny(question, (here, answer) =>
           here.member?.serial === first.member?.serial ? next(here, answer) : again(),
@@ -102,7 +107,7 @@ export class Reunion {
       this.#desk.emit({ kind: "stand", group, news: "yields" });
     }
     const voters = member?.voters ?? promisees[0]?.voters ?? [];
-    // Its steward decides.
+    // If the cohort still has a leader, that leader decides.
     ask({ kind: "poll", cohort: { group, voters } }, (now, { words }) =>
       isLedBy(words) ? again() : this.#giveWay(round, now),
     );
@@ -110,7 +115,7 @@ export class Reunion {
 
   #giveWay(round: Round, here: Here): void {
     const { group, holding, again } = round;
-    // L1: while this node waits for an answer its cohort can be led, and hold.
+    // L1: while this node waited for a response, its cohort may have elected a leader and won.
     if (hasHeld(here, holding)) return again();
     if (!holding.deleted && isRelatedHere(group, here, holding))
       return this.#bring(round, here, (now, isTaken) => {
@@ -136,7 +141,7 @@ export class Reunion {
     if (brought === undefined && !here.isRunning) return next(here, true);
     ask({ kind: "hand-over", to: holding }, (now, { reply }) => {
       if (reply === "forgotten") this.#foundAnew.forgotten(holding);
-      // Meanwhile it may have been led, and have taken a change.
+      // In the meantime, the cohort may have had a leader and accepted a new spec.
       const version = versionIn(now);
       next(now, reply === "taken" && (version === undefined || version === (brought ?? 0)));
     });
@@ -148,7 +153,10 @@ export class Reunion {
     this.#about(group, again)({ kind: "drop" }, over);
   }
 
-  /** R7: nobody has taken what this node's steward brought. */
+  /**
+   * R7: after a failed handover by this node's leader, checks whether the winner's voters still know their
+   * cohort.
+   */
   #doubt(round: Round, here: Here): void {
     const { holding, ask, again } = round;
     if (here.member?.isYielding !== true) return again();
@@ -157,7 +165,10 @@ export class Reunion {
     );
   }
 
-  /** The other one may be forgotten because it has yielded itself: then the lineage that it has yielded to is met. */
+  /**
+   * Makes this cohort win, unless the other cohort is gone because it yielded to a third lineage. In that
+   * case, merges into the third.
+   */
   #holdUnlessOvertaken(round: Round): void {
     const { group, holding, ask, again } = round;
     ask({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
@@ -170,13 +181,16 @@ export class Reunion {
     });
   }
 
-  /** A deletion is all that was declared elsewhere, or something was declared here as well. */
+  /**
+   * Proposes a new epoch so that this cohort wins. Proposes the deletion instead if the other lineage was
+   * deleted and the spec has not changed here.
+   */
   #hold({ group, holding, ask, over, again }: Round, { applied, charter }: Member): void {
     if (holding.deleted && applied?.status !== "active") return over();
     const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
     this.#desk.tell({ kind: isDeletedThere ? "deleted-elsewhere" : "holds", charter, other: holding.group });
-    // The other one may rank higher with a smaller epoch.
+    // The other cohort may rank higher despite a lower epoch.
     const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
@@ -184,7 +198,7 @@ export class Reunion {
   }
 }
 
-/** A cohort with this state is the living one. */
+/** Returns true if a cohort with this state outranks `other`. */
 export function holds(state: LineageState, other: Charter): boolean {
   return compareCharters(state.charter, other) > 0;
 }
@@ -193,7 +207,7 @@ export function holdAfter(epoch: number): LineageChange {
   return { kind: "hold", epoch: epoch + 1 };
 }
 
-/** Meanwhile this one holds against the other: its epoch has risen. */
+/** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
 function hasHeld({ member, promisees }: Here, holding: Charter): boolean {
   if (member?.applied !== undefined) return holds(member.applied, holding);
   return !holding.deleted && promisees.some((promisee) => !isDeposedBy(holding, promisee));
@@ -206,13 +220,15 @@ function isRelatedHere(group: GroupId, { member, promisees: [own] }: Here, holdi
   return isRelated({ group, ...(ancestry === undefined ? {} : { ancestry }) }, before, holding);
 }
 
-/** Of the spec, with what is about to be committed: its user may hear so yet. */
+/**
+ * Returns the spec version. Includes uncommitted entries, because they may still be acknowledged to a user.
+ */
 function versionIn({ member }: Here): number | undefined {
   const state = member?.newest ?? member?.applied;
   return state === undefined ? undefined : branchOf(state).specVersion;
 }
 
-/** What was declared here since the deletion has no history to stand in any more. */
+/** Returns true if the spec changed here after the lineages diverged. The deletion discards that change. */
 function isDeclaredInVain(state: LineageState, { group, ancestry }: Charter): boolean {
   const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
   return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);

@@ -1,4 +1,7 @@
-/** Seeded fleets that are cut and lose their power while users change one deployment. `RECOVERY_SEEDS=20000` takes a long look. */
+/**
+ * Seeded simulations with network partitions and power loss while users change one deployment. Set
+ * `RECOVERY_SEEDS=20000` for a long run.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { createRng, type Rng } from "../../rng.ts";
@@ -11,7 +14,7 @@ function strike(played: PlayedRecovery, rng: Rng): void {
   const node = defined(nodes[rng.int(nodes.length)], "a node");
   const fault = rng.int(8);
   if (fault < 3) {
-    // One cut after the other, or none.
+    // Replace the previous partition with a new one, or with none.
     played.unlinked.clear();
     for (const one of nodes) one.side = rng.int(fault + 1);
   } else if (fault === 3) {
@@ -44,7 +47,7 @@ function play(seed: number): PlayedRecovery {
   return played;
 }
 
-test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages come of what is left, lose nothing, and become one", () => {
+test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages are recovered from surviving state, lose nothing, and merge into one", () => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= seeds; seed++) {
     const played = play(seed);

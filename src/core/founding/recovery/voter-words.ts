@@ -1,17 +1,17 @@
-/** What the words of a cohort's voters come to. */
+/** Functions that interpret the voters' responses to a poll. */
 import type { VoterWord } from "./protocol.ts";
 
-/** So that it is not for others to take what is promised to the cohort. */
+/** Returns true if the cohort has a leader. Other cohorts must then not adopt its promises. */
 export function isLedBy(words: readonly VoterWord[]): boolean {
   return words.includes("leads") || words.includes("leads-without-asker");
 }
 
-/** Voters that are up and do not know the cohort. */
+/** Counts the voters that are up and do not know the cohort. */
 export function strangersIn(words: readonly VoterWord[]): number {
   return words.filter((word) => word === "unknown-group").length;
 }
 
-/** Nobody can lead the cohort again. `words`: of all its voters. */
+/** Returns true if the cohort can never elect a leader again. `words` must have an entry for every voter. */
 export function isForgottenBy(words: readonly VoterWord[]): boolean {
   return strangersIn(words) > words.length / 2;
 }

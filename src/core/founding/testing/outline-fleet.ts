@@ -1,6 +1,6 @@
 /**
- * The lineages of one deployment on a few nodes, in outline: a steward commits at once to the voters that it reaches, if they are a
- * majority, and every node is a guardian. Standings are those that ship.
+ * A simplified model of one deployment's lineages on a few nodes. A leader commits instantly to the voters
+ * that it reaches, if they are a majority. Every node is a directory node. Standings use the production code.
  */
 import { defined } from "../../../model/assert.ts";
 import { compareCharters, type Charter } from "../../../model/charter.ts";
@@ -15,18 +15,18 @@ export interface OutlineMember {
   readonly serial: number;
   log: OutlineLog;
   standing: Standing;
-  /** `elected`: it leads in Raft, and may not speak for its cohort. */
+  /** `elected` is a Raft leader that is not yet confirmed to act for its cohort. */
   role: "follower" | "elected" | "steward";
 }
 
 export interface OutlineNode {
   readonly id: NodeId;
   isUp: boolean;
-  /** Nodes reach those of their own side. */
+  /** The node's side of the partition. Only nodes on the same side reach each other. */
   side: number;
   charter: Charter | undefined;
   readonly members: Map<GroupId, OutlineMember>;
-  /** It runs one replica, or none. */
+  /** The cohort of the node's only replica, if it runs one. */
   promisee: CohortRef | undefined;
 }
 
@@ -52,7 +52,7 @@ export class OutlineFleet {
     }));
   }
 
-  /** Itself included. */
+  /** Returns the nodes that a node can reach, including itself. */
   reachedBy({ isUp, side }: OutlineNode): readonly OutlineNode[] {
     return isUp ? this.nodes.filter((node) => node.isUp && node.side === side) : [];
   }
@@ -61,14 +61,14 @@ export class OutlineFleet {
     return this.reachedBy(from).find(({ members }) => members.get(group)?.role === "steward");
   }
 
-  /** The first voter leads. */
+  /** Creates a cohort, with the first voter as its leader. */
   found(log: OutlineLog): void {
     const voters = log.voters.map((id) => this.#node(id));
     for (const [at, node] of voters.entries()) this.#make(node, log).role = at === 0 ? "steward" : "follower";
     this.commit(this.#node(log.founder), log.group, (first) => first);
   }
 
-  /** False where the node does not speak for the cohort, or reaches no majority. */
+  /** Commits a change. Returns false if the node is not the confirmed leader or cannot reach a majority. */
   commit(node: OutlineNode, group: GroupId, change: (log: OutlineLog) => OutlineLog): boolean {
     const steward = node.members.get(group);
     const majority = this.#majorityAt(node, group);
@@ -135,13 +135,13 @@ export class OutlineFleet {
     };
   }
 
-  /** Members as a new life of the agent finds them on disk. */
+  /** Recreates a node's members as a restarted agent would load them from disk. */
   resume(node: OutlineNode): void {
     for (const { log } of node.members.values())
       this.#make(node, log).standing = firstStanding({ isFounding: false, isWritten: true });
   }
 
-  /** What consensus, stewards and guardians do by themselves in some hundred milliseconds. */
+  /** Simulates a few hundred milliseconds of elections, replication and directory synchronization. */
   beat(): void {
     for (const node of this.nodes)
       for (const [group, member] of node.members)
