@@ -11,7 +11,7 @@ function play(inputs: readonly VoterInput[], isFounding = true) {
   return { machine, effects: effects.map((effect) => (effect.kind === "make" ? effect : effect.kind)) };
 }
 
-test("F1: a voter acknowledges when it has the founding on disk, and makes its member when what was promised is under way", () => {
+test("F1: a voter acks once the cohort is on disk, and creates its member after a delay", () => {
   expect(play([{ kind: "timeout" }]).effects).toEqual([]);
   const { machine, effects } = play([durable]);
   expect(effects).toEqual(["acknowledge"]);
@@ -22,7 +22,7 @@ test("F1: a voter acknowledges when it has the founding on disk, and makes its m
   expect(machine.step(needed, 2_000)).toEqual([]);
 });
 
-test("who asks for the member has it at once, but never before it is on disk", () => {
+test("a member is created on demand, but never before it is on disk", () => {
   const made = { kind: "make", isToLead: false } as const;
   expect(play([needed]).effects).toEqual([]);
   expect(play([needed, durable]).effects).toEqual(["acknowledge", made]);
@@ -30,7 +30,7 @@ test("who asks for the member has it at once, but never before it is on disk", (
   expect(play([durable], false).effects).toEqual(["acknowledge", made]);
 });
 
-test("the first steward begins to lead when its member is made, at once when there is more to do", () => {
+test("the first leader starts to lead when its member is created, and immediately if it has more work", () => {
   const later = play([durable, { kind: "founded", isUrgent: false }]);
   expect(later.effects).toEqual(["acknowledge"]);
   expect(later.machine.step(needed, 1_001)).toEqual([{ kind: "make", isToLead: true }]);
@@ -38,19 +38,19 @@ test("the first steward begins to lead when its member is made, at once when the
   expect(play([durable, { kind: "founded", isUrgent: true }]).effects).toEqual(["acknowledge", leading]);
 });
 
-test("F8: what is taken back before the member is made is off the disk at once, and is acknowledged by nobody", () => {
+test("F8: a rollback before the member is created deletes the state immediately and suppresses a pending ack", () => {
   expect(play([takenBack]).effects).toEqual([]);
   expect(play([takenBack, durable]).effects).toEqual(["forget"]);
   expect(play([takenBack, needed, durable, needed]).effects).toEqual(["forget"]);
   expect(play([durable, takenBack]).effects).toEqual(["acknowledge", "forget"]);
-  // One that was let into a cohort that lives already is no part of its founding.
+  // A node that joins an existing cohort is not part of its bootstrap, and ignores the rollback.
   expect(play([takenBack, durable], false).effects).toEqual([
     "acknowledge",
     { kind: "make", isToLead: false },
   ]);
 });
 
-test("F8: a voter takes back at its sponsor's word until it has voted, and then at its steward's", () => {
+test("F8: a voter accepts a rollback from the bootstrap node until it has voted, then only from its leader", () => {
   const member = { isUntouched: true, hasVoted: false, steward: undefined };
   expect(isTakenBack(member, "sponsor")).toBe(true);
   expect(isTakenBack({ ...member, hasVoted: true }, "sponsor")).toBe(false);

@@ -1,9 +1,9 @@
 /**
- * One node on its way to be a member of a cohort: from the first writes until the member is made, or the founding is
- * taken back. What was just promised goes first, so a founding voter makes its member when somebody asks for it,
- * which the steward's first message and the first report do, or after a pause.
+ * State machine for a node that joins a cohort, from its first disk writes until its member is created or the
+ * bootstrap is rolled back. Starting the new replicas has priority, so an initial voter creates its member
+ * lazily: after a delay, or when the leader's first message or the first report needs it.
  *
- * The rules F1.. are in docs/internals/protocols/bootstrap.md; here are F1 and F8.
+ * The bootstrap rules are in docs/internals/protocols/bootstrap.md. This file implements F1 and F8.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
@@ -11,23 +11,24 @@ import type { Instant, Machine } from "../machine.ts";
 export type VoterInput =
   /** The first writes are on disk. */
   | { readonly kind: "durable" }
-  /** Somebody asks for the member. */
+  /** A caller needs the member. */
   | { readonly kind: "needed" }
   /**
-   * A majority has what this node founded, so it leads. `isUrgent`: there is more to do than what was awarded already.
+   * A majority has persisted the cohort, and this node is its first leader. `isUrgent` means that it has more
+   * work than the awards already sent.
    */
   | { readonly kind: "founded"; readonly isUrgent: boolean }
   | { readonly kind: "taken-back" }
   | { readonly kind: "timeout" };
 
 export type VoterEffect =
-  /** To whoever wanted it to become durable. */
+  /** Confirm to the requesting node that the writes are durable. */
   | { readonly kind: "acknowledge" }
   | { readonly kind: "make"; readonly isToLead: boolean }
-  /** Take what was written off the disk. */
+  /** Delete the written state from disk. */
   | { readonly kind: "forget" };
 
-/** No voter would wait so short for a steward before it stands for election. */
+/** Delay before the member is created. It is shorter than any voter's election timeout. */
 export const makePauseMs = 250;
 
 export class VoterMachine implements Machine<VoterInput, VoterEffect> {
@@ -38,7 +39,10 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
   #isTakenBack = false;
   #makeAt: Instant | undefined;
 
-  /** A learner of a cohort that lives already is made at once. */
+  /**
+   * Without `isFounding`, the node is a learner in an existing cohort, and its member is created without a
+   * delay.
+   */
   constructor({ isFounding }: { readonly isFounding: boolean }) {
     this.#isFounding = isFounding;
     this.#isNeeded = !isFounding;
@@ -55,7 +59,8 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
       this.#isNeeded ||= input.isUrgent;
     } else if (input.kind === "taken-back" && this.#isFounding) this.#isTakenBack = true;
     if (this.#stage !== "waiting") return [];
-    // What is still on disk when the agent dies would stand for election, and might win over the one that was kept.
+    // Delete immediately. If the agent died first, the state on disk would campaign after the restart and
+    // might beat the surviving cohort.
     if (this.#isTakenBack) return this.#end({ kind: "forget" });
     // F1
     const acknowledgement = wasWriting ? [{ kind: "acknowledge" } as const] : [];
@@ -73,16 +78,19 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
   }
 }
 
-/** What a member knows when it is told that its founding is taken back. */
+/** The state that a member checks when it is asked to roll back its bootstrap. */
 export interface FoundedMember {
-  /** No steward has written anything. */
+  /** True if no leader has written anything. */
   readonly isUntouched: boolean;
-  /** In an election, which a steward may have come of. */
+  /** True if the member has voted in an election, which may have produced a leader. */
   readonly hasVoted: boolean;
   readonly steward: NodeId | undefined;
 }
 
-/** F8: that steward counts on this voter, and so only its own word is heard then. */
+/**
+ * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
+ * roll back, because it relies on this voter.
+ */
 export function isTakenBack({ isUntouched, hasVoted, steward }: FoundedMember, by: NodeId): boolean {
   return isUntouched && (!hasVoted || steward === by);
 }

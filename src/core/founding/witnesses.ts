@@ -1,22 +1,30 @@
 /**
- * F10: whether an exclusive deployment may be founded here. On both sides of a cut two cohorts of one name could be, and both would run
- * it. So most of its witnesses have to answer, the nodes that would keep its charter if every machine were up: two sides cannot both have
- * most of them, and a witness knows of a cohort that there is.
+ * F10: the witness check before an exclusive deployment is created. Without it, each side of a network
+ * partition could create a cohort with the same name, and both would run the deployment.
+ *
+ * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
+ * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
  */
 import type { Charter } from "../../model/charter.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
 export type Testimony =
-  /** `new`: it knows no cohort, but has joined a moment ago and may not have been told yet. It is no witness. */
+  /**
+   * `new`: the node knows no cohort, but it has just joined and may not have the records yet. It does not
+   * count as a witness.
+   */
   | { readonly node: NodeId; readonly kind: "silent" | "new" | "none" }
-  /** The living cohort that it knows. */
+  /** The node knows this active cohort. */
   | { readonly node: NodeId; readonly kind: "cohort"; readonly group: GroupId };
 
 export function knownCohorts(testimonies: readonly Testimony[]): readonly GroupId[] {
   return testimonies.flatMap((said) => (said.kind === "cohort" ? [said.group] : []));
 }
 
-/** The silent witnesses, unless most have answered. `testimonies`: the nearest node first. */
+/**
+ * Returns the unresponsive witnesses, or none if a majority has responded. `testimonies` is sorted nearest
+ * node first.
+ */
 export function missingWitnesses(testimonies: readonly Testimony[], count: number): readonly NodeId[] {
   const witnesses = testimonies.filter(({ kind }) => kind !== "new").slice(0, count);
   const silent = witnesses.filter(({ kind }) => kind === "silent").map(({ node }) => node);
@@ -24,8 +32,9 @@ export function missingWitnesses(testimonies: readonly Testimony[], count: numbe
 }
 
 /**
- * Another cohort came before this founding, whatever the guardians say. It is left to them where this one was published as well, for a
- * user may have been told so, and where the other one is of an earlier epoch: deleted since, or the ancestor of this one.
+ * Returns true if another cohort preceded this one, regardless of the directory. Two cases are left to the
+ * directory: this cohort was also published, so a user may have been told that it exists; or the other cohort
+ * has an earlier epoch, so it was deleted or is this one's ancestor.
  */
 export function isForestalled({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
   return !known.includes(group) && known.some((other) => epochOf(other) >= epoch);

@@ -1,4 +1,4 @@
-/** What a new agent makes of the book it finds and of what the machine runs. */
+/** Reconciles the stored promise table with the machine's containers and endpoints when an agent starts. */
 import { defined } from "../../model/assert.ts";
 import type { Instant } from "../machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -22,11 +22,14 @@ import { beginProbing, resumeProbing } from "./probing.ts";
 export interface Adoption {
   /** In order of admission. */
   readonly instances: readonly Instance[];
-  /** What no promise wants. */
+  /** Containers and endpoints that belong to no promise. */
   readonly strays: readonly SweepTarget[];
 }
 
-/** Containers that run go on running (K6); those that ended or are gone meet their restart policy. */
+/**
+ * Rebuilds the instances. Running containers keep running (K6). The restart policy applies to containers that
+ * have exited or are missing.
+ */
 export function adoptAll(
   entries: readonly BookEntry[],
   containers: readonly ObservedContainer[],
@@ -60,7 +63,10 @@ export function adoptAll(
   return { instances, strays };
 }
 
-/** An endpoint that was here before its node had a part in the fleet's network gets one later. */
+/**
+ * Records changed endpoint addresses. An endpoint that was created before its node joined the fleet's network
+ * gets its address later.
+ */
 export function noteNetworks(
   instances: ReadonlyMap<PromiseId, Instance>,
   endpoints: readonly ObservedEndpoint[],
@@ -87,7 +93,7 @@ function byPromise(containers: readonly ObservedContainer[]): Map<PromiseId, Obs
   return result;
 }
 
-/** One that runs before all others, else the one of the highest attempt. */
+/** Sorts running containers first, then by descending attempt. */
 function newestFirst(containers: readonly ObservedContainer[]): readonly ObservedContainer[] {
   const rank = (one: ObservedContainer): number => (one.phase === "running" ? 2 ** 40 : 0) + attemptOf(one);
   return containers.toSorted((a, b) => rank(b) - rank(a) || (a.id < b.id ? -1 : 1));
@@ -97,7 +103,10 @@ function attemptOf({ labels }: ObservedContainer): number {
   return defined(ownerOf(labels), "the owner of a container of ours").attempt;
 }
 
-/** Both by name and by id: an attempt that a container names is its own. */
+/**
+ * Returns a predicate for the containers of `part`. Both the name label and the id must match, so the attempt
+ * label can be trusted.
+ */
 function isOf(instance: Instance, part: Part): (container: ObservedContainer) => boolean {
   return ({ id, labels }) => {
     const owner = ownerOf(labels);
@@ -106,7 +115,10 @@ function isOf(instance: Instance, part: Part): (container: ObservedContainer) =>
   };
 }
 
-/** Ids of what stays: the newest run, and the ended one whose place it was to take. */
+/**
+ * Adopts the containers of one part. Returns the ids to keep: the newest run and, if that is incomplete, the
+ * exited run that it was going to replace.
+ */
 function adopt(
   instance: Instance,
   part: Part,
@@ -131,7 +143,7 @@ function adopt(
   return [newest.id];
 }
 
-/** One that is half made, or was to join a network which is gone, cannot start any more. */
+/** Returns true if the container can never start, because it is half-created or its network is gone. */
 function isUseless({ phase, isUnbegun }: ObservedContainer, { endpoint }: Instance): boolean {
   return phase === "created" ? endpoint !== "ready" : isUnbegun === true;
 }
@@ -139,7 +151,7 @@ function isUseless({ phase, isUnbegun }: ObservedContainer, { endpoint }: Instan
 function adoptBegun(instance: Instance, part: Part, container: ObservedContainer, now: Instant): void {
   const entry = entryOf(instance, part);
   const attempt = attemptOf(container);
-  // As it was before an end is applied to it: what ended must have run.
+  // An exited container must have run, so start from `running`. The exit is applied below.
   part.state = { kind: "running", attempt, since: now };
   const isNews = attempt > entry.startedAttempt;
   noteStart(instance, part, attempt);
@@ -149,7 +161,7 @@ function adoptBegun(instance: Instance, part: Part, container: ObservedContainer
     else resumeProbing(instance, part, now);
     return;
   }
-  // What is older than the newest attempt has been judged before, perhaps in another network.
+  // The exit of an older attempt has already been handled, and it may have run in an earlier network.
   if (attempt < entry.attempt) part.hasStarted = false;
   else if (!entry.isDone) {
     containerEnded(instance, part, container, now);
@@ -160,7 +172,7 @@ function adoptBegun(instance: Instance, part: Part, container: ObservedContainer
   part.state = { kind: "ended", attempt, exitCode, ranMs: 0, isSettled: true, remains };
 }
 
-/** No container: it is started again, unless it ran and is to run only once. */
+/** Handles a part without a container. It is started again, unless it has run and must run only once. */
 function adoptMissing(instance: Instance, part: Part, now: Instant): void {
   const { attempt, isDone, startedAttempt } = entryOf(instance, part);
   if (instance.entry.desired === "released" || isDone || startedAttempt !== attempt) return;
@@ -168,7 +180,10 @@ function adoptMissing(instance: Instance, part: Part, now: Instant): void {
   containerEnded(instance, part, undefined, now);
 }
 
-/** What a list shows that no promise wants; `skips` says of which containers the list is too old to tell. */
+/**
+ * Returns the listed containers that belong to no promise. `skips` selects the parts for which the list is
+ * outdated.
+ */
 export function straysOf(
   instances: ReadonlyMap<PromiseId, Instance>,
   containers: readonly ObservedContainer[],

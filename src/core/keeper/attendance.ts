@@ -1,6 +1,6 @@
 /**
- * The container of a one-off is made, and started only when somebody is attached to it: no byte of its output is missed, and no other
- * container of it, here or elsewhere, begins behind the caller's back.
+ * Delays the start of a one-off's container until a client has attached to it. The client then misses no
+ * output, and no other container of the one-off starts without its knowledge, on this node or another.
  */
 import { containerIdOf } from "./container-ids.ts";
 import type { Instance } from "./instance.ts";

@@ -1,4 +1,4 @@
-/** How containers and endpoints are named, so that a new agent knows what belongs to which promise. */
+/** Ids and labels of containers and endpoints. A restarted agent uses them to match each to its promise. */
 import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 
@@ -10,7 +10,7 @@ export const containerLabel = "muster.container";
 
 const nameCharactersMax = 63;
 
-/** `name-replica-hash`: readable, and unique on the node by the 64-bit hash of the promise id. */
+/** Returns `name-replica-hash`. The 64-bit hash of the promise id makes it unique on the node. */
 export function endpointIdOf(terms: PromiseTerms): string {
   const safe = terms.name
     .toLowerCase()
@@ -20,7 +20,10 @@ export function endpointIdOf(terms: PromiseTerms): string {
   return `${safe === "" ? "x" : safe}-${terms.replica}-${hash64(terms.id)}`;
 }
 
-/** The endpoint's id, the container's place among the template's, and the attempt; never the same for two runs. */
+/**
+ * Returns a container id built from the endpoint id, the container's index in the template, and the attempt.
+ * Every run has a different id.
+ */
 export function containerIdOf(terms: PromiseTerms, index: number, attempt: number): string {
   return containerIdAt(endpointIdOf(terms), index, attempt);
 }
@@ -43,7 +46,7 @@ export function containerLabels(
   };
 }
 
-/** Whose run a container is. */
+/** The promise, container and attempt that a runtime container belongs to. */
 export interface ContainerOwner {
   readonly promise: PromiseId;
   /** The container's name in the template. */
@@ -51,7 +54,7 @@ export interface ContainerOwner {
   readonly attempt: number;
 }
 
-/** Undefined when the keeper did not make it. */
+/** Parses a container's labels. Returns undefined if the supervisor did not create the container. */
 export function ownerOf(labels: Readonly<Record<string, string>>): ContainerOwner | undefined {
   const promise = labels[promiseLabel];
   const container = labels[containerLabel];

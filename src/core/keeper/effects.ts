@@ -1,19 +1,19 @@
 import type { PromiseId } from "../../model/ids.ts";
 import type { BookRecord, KeeperEffect, KeeperEvent } from "./messages.ts";
 
-/** Collects the effects of one input and puts them in the order that the contract asks for (K1). */
+/** Collects the effects of one input and orders them around the `persist` effect, as K1 requires. */
 export class Effects {
   readonly #before: KeeperEffect[] = [];
   readonly #records: BookRecord[] = [];
   readonly #removed: PromiseId[] = [];
   readonly #after: KeeperEffect[] = [];
 
-  /** Rests on nothing that this input changed. */
+  /** Adds an effect that does not depend on this input's changes. */
   atOnce(effect: KeeperEffect): void {
     this.#before.push(effect);
   }
 
-  /** Rests on what this input changed in the book. */
+  /** Adds an effect that must wait until this input's changes to the promise table are durable. */
   afterPersist(effect: KeeperEffect): void {
     this.#after.push(effect);
   }

@@ -1,4 +1,4 @@
-/** What follows when a container ends: whatever ended it, its restart policy is asked once. */
+/** Container exit handling. The restart policy is applied exactly once per exit, whatever the cause. */
 import { isPlannedEnd } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
 import { amendPart, entryOf, isCompleted, setEnd, setPartMessage, type Instance } from "./instance.ts";
@@ -7,7 +7,7 @@ import type { KeeperOptions } from "./options.ts";
 import { isSidecar, noRun, type Part } from "./part.ts";
 import { crashDelayMs, describeEnd, shouldRestart } from "./restart.ts";
 
-/** The container has ended; `status` is undefined when it is not even there any more. */
+/** Records a container's exit. `status` is undefined if the container does not exist any more. */
 export function containerEnded(
   instance: Instance,
   part: Part,
@@ -31,7 +31,7 @@ export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "
   return status?.phase === "unknown" && status.pid !== undefined ? "doubtful" : "logs";
 }
 
-/** A program that SIGKILL has not ended in time is taken for ended: removing it is the last means. */
+/** Treats a container as exited if it survives SIGKILL for too long. Removing it is the last resort. */
 export function giveUpOn(instance: Instance, part: Part, now: Instant): void {
   const { ending, state } = part;
   if (state.kind !== "running" || part.inFlight !== undefined) return;
@@ -40,7 +40,10 @@ export function giveUpOn(instance: Instance, part: Part, now: Instant): void {
   if (part.state.kind === "ended") part.state = { ...part.state, remains: "doubtful" };
 }
 
-/** Applies the restart policy to an end, once no step is under way; the answer is why it ended, at the first time. */
+/**
+ * Applies the restart policy to an exit, once no step is in flight. Returns the cause of the exit on the
+ * first call, and undefined afterwards.
+ */
 export function settleEnd(
   instance: Instance,
   part: Part,
@@ -54,16 +57,17 @@ export function settleEnd(
   if (state.ranMs >= options.backoffResetMs) part.crashes = 0;
   const entry = entryOf(instance, part);
   const cause = entry.message ?? "ended";
-  // A container that was made and ended without ever running is a failed start, which no policy forbids to repeat.
+  // A container that exited without ever running is a failed start, which is retried under every restart
+  // policy.
   const hasRun = entry.startedAttempt === state.attempt;
-  // What the node ended is a failure, whatever the program made of it.
+  // If the node stopped the container, that counts as a failure regardless of the exit code.
   const exitCode = part.ending === undefined ? state.exitCode : undefined;
   part.ending = undefined;
   if (hasRun && isFinal(instance, part, exitCode)) {
     amendPart(instance, part, { isDone: true });
     if (part.isInit && exitCode === 0) {
       setPartMessage(instance, part, undefined);
-      // With a new network it begins anew.
+      // Reset the count, because the init container runs again if the network is recreated.
       if (entry.retries !== undefined) amendPart(instance, part, { retries: 0 });
     }
     return cause;
@@ -84,14 +88,17 @@ export function settleEnd(
   return cause;
 }
 
-/** An init container is done by success alone; failing for good is an end as well. Only `stopSidecars` ends a sidecar for good. */
+/**
+ * Returns true if the container must not restart. An init container is final after success, or after any exit
+ * under `restart: never`. A sidecar is stopped permanently only by `stopSidecars`.
+ */
 function isFinal(instance: Instance, part: Part, exitCode: number | undefined): boolean {
   const { restart } = instance.entry.terms.template;
   if (part.isInit) return exitCode === 0 || restart === "never";
   return !isSidecar(part) && !shouldRestart(restart, exitCode);
 }
 
-/** Each run is another attempt: a container id never means two runs (K5). */
+/** Allocates a new attempt number for the next run, so that a container id is never reused (K5). */
 export function renewAttempt(instance: Instance, part: Part): void {
   if (part.isAttemptFresh || part.inFlight !== undefined) return;
   if (instance.entry.desired === "released" || isCompleted(instance)) return;
@@ -102,14 +109,17 @@ export function renewAttempt(instance: Instance, part: Part): void {
   instance.isDirty = true;
 }
 
-/** Another run is wanted, and the ends before it count no more: what runs is ended, what waits begins now. */
+/**
+ * Requests a new run and resets the crash backoff. A running container is stopped, and a waiting one starts
+ * immediately.
+ */
 export function renewRun(part: Part, cause: string, now: Instant): void {
   part.crashes = 0;
   if (part.state.kind === "running") beginEnding(part, cause, now);
   else part.retryAt = undefined;
 }
 
-/** Begins to end a container that is promised; its restart policy decides what follows. */
+/** Starts to stop a container whose promise is still active. Its restart policy decides what happens next. */
 export function beginEnding(part: Part, cause: string, now: Instant): void {
   part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
 }

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { Bench } from "./testing/bench.ts";
 import { containerOf, replicaOf } from "./testing/simulated-terms.ts";
 
-test("containers end in their own way and order, and the next agent starts them whatever they exited with", () => {
+test("halt stops containers gracefully and in order, and the next agent restarts them regardless of exit code", () => {
   const hooked = containerOf("app", { preStop: { kind: "exec", command: ["flush"] } });
   const policy = { restart: "on-failure", restartLimit: 0, stopTimeoutMs: 40_000 } as const;
   const bench = new Bench(replicaOf([hooked, containerOf("proxy")], policy)).settle();
@@ -19,7 +19,7 @@ test("containers end in their own way and order, and the next agent starts them 
   expect(bench.report.containers[0]?.lastEnd).toBe("its machine was shut down");
 });
 
-test("what was about to start does not", () => {
+test("halt cancels a pending container start", () => {
   const bench = new Bench(replicaOf([containerOf("app")])).feed({ kind: "halt" }).settle();
   expect(bench.said).not.toContain("create app");
   expect(bench.machine.isHalted()).toBe(true);

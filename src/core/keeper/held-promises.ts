@@ -1,4 +1,7 @@
-/** The promises of one node: how they come in, whom they are reported to, and how they leave. */
+/**
+ * The promise table of one node. Handles admission, release and removal of promises, and tracks the cohort
+ * that each one reports to.
+ */
 import { compareRanks } from "../../model/charter.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../model/promise.ts";
@@ -36,9 +39,9 @@ export class HeldPromises {
   /** Promises of each slot, in order of admission. */
   readonly #slots = new Map<string, Set<PromiseId>>();
   readonly #tombstones: Tombstones;
-  /** Ids of all promises that were released and are remembered, in the book or as tombstones. */
+  /** Ids of all released promises that are still known, as table entries or as tombstones. */
   readonly #released = new Set<PromiseId>();
-  /** Wall clock minus `now`, as last told. */
+  /** The wall clock minus `now`, as of the last `setWallClock`. */
   #wallOffsetMs = 0;
   #nextOrder = 0;
   #isLeaving = false;
@@ -76,14 +79,18 @@ export class HeldPromises {
   }
 
   /**
-   * The seconds since 1970: reports are fewer. A disk that was set back would count on from a number that the cohort has long heard, and
-   * nobody would believe what it says.
+   * Returns the lowest report sequence number for a new agent run: the Unix time in seconds, which grows
+   * faster than reports are sent. Otherwise a rolled-back disk would reuse numbers that the cohort has
+   * already seen, and its reports would be ignored.
    */
   #firstSeq(now: Instant): number {
     return Math.floor(this.wallMs(now) / 1_000);
   }
 
-  /** A minute ahead: the other machine's clock may be, too. */
+  /**
+   * Raises all report sequence numbers and resends the reports. Adds a minute, because the other machine's
+   * clock may be ahead.
+   */
   numberAnew(now: Instant): void {
     for (const instance of this.#instances.values()) {
       amend(instance, { seq: Math.max(instance.entry.seq, this.#firstSeq(now)) + 60 });
@@ -109,7 +116,7 @@ export class HeldPromises {
       }
       admitted.push(terms.id);
       if (known !== undefined) {
-        // Written once more, so that this answer too comes after a commit that holds the promise.
+        // Write the entry again, so that this response also follows a commit that contains the promise.
         known.isDirty = true;
         known.isStirred = true;
         continue;
@@ -129,7 +136,7 @@ export class HeldPromises {
       for (const part of instance.parts) part.isAttemptFresh = true;
       noteReported(instance);
       instance.isDirty = true;
-      // The answer to the award is as good as a first report.
+      // The response to the award counts as the first report.
       instance.ackedSeq = 1;
       this.#add(instance, now);
       effects.event({ name: "admitted", promise: terms.id });
@@ -153,7 +160,7 @@ export class HeldPromises {
       return;
     }
     if (instance.entry.desired === "released") {
-      // Asked again: the steward may not have heard the report that it is stopped.
+      // A repeated release means that the leader may have missed the `stopped` report.
       if (instance.entry.phase === "stopped") resend(instance, now);
       instance.isStirred = true;
       return;
@@ -179,7 +186,7 @@ export class HeldPromises {
     effects.event({ name: "releasing", promise, reason });
   }
 
-  /** The node leaves: everything is released, and nothing more admitted. */
+  /** Releases all promises and refuses new ones, because the node is leaving the fleet. */
   releaseAll(reason: string, effects: Effects, now: Instant): void {
     this.#isLeaving = true;
     for (const { entry } of this.#instances.values()) {
@@ -198,13 +205,13 @@ export class HeldPromises {
     for (const instance of this.#instances.values()) instance.isStirred = true;
   }
 
-  /** Why nothing of it may run now; undefined when it may. */
+  /** Returns the reason why the instance must not run, or undefined if it may. */
   haltCauseOf({ entry }: Instance): string | undefined {
     if (this.#isHalting) return haltCause;
     return this.#isHeld(entry.terms) ? moveCause : undefined;
   }
 
-  /** The oldest promise of the slot that is not gone from it, when that is another one. */
+  /** Returns the oldest promise of the same slot that has not stopped, unless that is this instance. */
   blockerOf({ entry, slot }: Instance): PromiseId | undefined {
     for (const promise of this.#slots.get(slot) ?? []) {
       if (promise === entry.terms.id) return undefined;
@@ -213,13 +220,16 @@ export class HeldPromises {
     return undefined;
   }
 
-  /** Promises to a lineage that has yielded to this one are this one's from here on. Terms of two lineages tell nothing of each other. */
+  /**
+   * Transfers the promises of lineages that have yielded to this cohort. Raft terms are not compared, because
+   * they are unrelated across lineages.
+   */
   #takeOver(cohort: CohortRef, now: Instant): void {
     for (const group of cohort.groupsBefore ?? [])
       for (const instance of this.ofGroup(group)) {
         const { terms, cohort: known } = instance.entry;
         if (compareRanks(cohort, known) < 0) continue;
-        // A greater epoch in the book would refuse this cohort's awards as stale.
+        // A higher epoch in the promise table would reject this cohort's awards as stale.
         const epoch = Math.min(terms.epoch, cohort.epoch);
         amend(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
         instance.isDirty = true;
@@ -242,7 +252,7 @@ export class HeldPromises {
     }
   }
 
-  /** Later runs of its containers begin with these copies. */
+  /** Stores reloaded configs, so that later runs of the promise's containers start with them. */
   reloaded({ promise, copies }: Extract<KeeperInput, { readonly kind: "reloaded" }>): void {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
@@ -284,7 +294,10 @@ export class HeldPromises {
     instance.isStirred = true;
   }
 
-  /** Takes a stopped promise out of the book once it is acked or too old; the answer says when to look again. */
+  /**
+   * Replaces a stopped promise with a tombstone once its report is acked or has expired. Otherwise returns
+   * the time to check again.
+   */
   forgetStopped(instance: Instance, effects: Effects, now: Instant): Instant | undefined {
     instance.forgetAt ??= now + this.#options.forgetAfterMs;
     const isAcked = instance.ackedSeq >= instance.entry.seq;
@@ -300,7 +313,7 @@ export class HeldPromises {
     return undefined;
   }
 
-  /** Hands everything that changed to the effects. */
+  /** Adds all changed and removed records to `effects`. */
   collectChanges(effects: Effects, now: Instant): void {
     for (const instance of this.#instances.values()) {
       if (!instance.isDirty) continue;
@@ -328,18 +341,18 @@ export class HeldPromises {
     return held;
   }
 
-  /** Grows and shrinks with the book. */
+  /** A live view that changes with the promise table. */
   get released(): ReadonlySet<PromiseId> {
     return this.#released;
   }
 }
 
-/** From a steward that was deposed without hearing of it, or overtaken by a later word. */
+/** Returns true if `cohort` comes from a deposed leader, or if a later update has superseded it. */
 function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
   return cohort.term < known.term || (cohort.asOf ?? Infinity) < (known.asOf ?? 0);
 }
 
-/** Splits what was stored. */
+/** Splits stored records into entries and tombstones. */
 export function sortRecords(records: readonly BookRecord[]): {
   readonly entries: readonly BookEntry[];
   readonly tombstones: readonly Tombstone[];
@@ -368,7 +381,10 @@ function heldPromise({ terms, cohort, desired }: BookEntry): HeldPromise {
   };
 }
 
-/** A steward whose disk was set back gives ids a second time. */
+/**
+ * Returns true if a known promise id arrives with different terms. A leader whose disk was rolled back reuses
+ * ids.
+ */
 function isAnother(known: PromiseTerms | undefined, { replica, templateHash }: PromiseTerms): boolean {
   return known !== undefined && (known.replica !== replica || known.templateHash !== templateHash);
 }

@@ -1,4 +1,4 @@
-/** What the keeper knows of one promise while the agent runs. */
+/** The supervisor's in-memory state of one promise. */
 import { defined } from "../../model/assert.ts";
 import { pinFor, type Pin } from "../../model/images/pin.ts";
 import type { Probe } from "../../model/container/probe.ts";
@@ -11,48 +11,54 @@ import type { Lease } from "./lease.ts";
 import { isSidecar, partsOf, type Lane, type Part, type StepUnderWay } from "./part.ts";
 
 export interface Instance {
-  /** When the time limit of a job's try is reached, once something of it runs. */
+  /** The deadline of a job attempt's time limit. Set once a container runs. */
   limitAt?: Instant;
-  /** As it is, or is about to be, on disk. */
+  /** The entry that is on disk or about to be written. */
   entry: BookEntry;
-  /** The entry differs from what was last given to `persist`. */
+  /** True if the entry has changes that must be passed to `persist`. */
   isDirty: boolean;
   /** Identity of the replica slot on this node. */
   readonly slot: string;
   readonly endpointId: string;
-  /** Its containers, init containers first. */
+  /** The replica's containers, init containers first. */
   readonly parts: readonly Part[];
   endpoint: "none" | "unsure" | "ready";
   networkNamespace: string | undefined;
-  /** `attach` or `detach`. */
+  /** The `attach` or `detach` step in flight. */
   inFlight: StepUnderWay | undefined;
-  /** `attach` or `detach` is not begun before. */
+  /** Earliest time for the next `attach` or `detach`. */
   retryAt: Instant | undefined;
   networkFailures: number;
-  /** By which it runs; undefined: it needs none. */
+  /** The lease that allows the instance to run. Undefined if it needs none. */
   lease: Lease | undefined;
-  /** It is about to be stopped: it is not ready for new connections any more, whatever its probes say. */
+  /** True if the instance is about to stop. It then reports not ready, regardless of its probes. */
   isWithdrawn: boolean;
-  /** Some input concerned it since the last pass. */
+  /** True if an input has affected the instance since the last pass. */
   isStirred: boolean;
-  /** Of a one-off: the container that somebody has attached to. Not durable, as the attachment ends with the agent. */
+  /**
+   * For a one-off: the container that a client has attached to. Not persisted, because the attachment ends
+   * with the agent.
+   */
   attendedId?: string;
-  /** It waits for another promise: for room in a lane, or for its slot. */
+  /** True if the instance waits for other promises to free a lane or its slot. */
   isQueued: boolean;
-  /** The one lane that it waits for; undefined when it waits for something else, and each pass looks at it. */
+  /**
+   * The only lane that the instance waits for. Undefined if it waits for something else, in which case every
+   * pass visits it.
+   */
   queuedFor: Lane | undefined;
-  /** The next pass that has to look at it. */
+  /** The time at which a pass must visit the instance. */
   wakeAt: Instant | undefined;
-  /** An unreported start is reported then. */
+  /** The time at which a start that is still in progress is reported. */
   startingReportAt: Instant | undefined;
-  /** What the newest report said, to tell when there is news. */
+  /** A fingerprint of the latest report, used to detect changes. */
   reported: string;
-  /** The entry as it was found to hold no news. */
+  /** The last entry that was compared with `reported` and had no changes. */
   reportedEntry: BookEntry | undefined;
   ackedSeq: number;
   resendAt: Instant | undefined;
   resendDelayMs: number;
-  /** A stopped promise leaves the book then, acked or not. */
+  /** The time at which a stopped promise leaves the table, acked or not. */
   forgetAt: Instant | undefined;
 }
 
@@ -84,19 +90,19 @@ export function createInstance(entry: BookEntry, reported = ""): Instance {
   };
 }
 
-/** Id of the run that there is, or else of the one that comes next. */
+/** Returns the container id of the current run, or of the next run if none exists. */
 export function runIdOf({ endpointId, entry }: Instance, { index, state }: Part): string {
   const attempt = state.kind === "none" ? (entry.containers[index]?.attempt ?? 0) : state.attempt;
   return containerIdAt(endpointId, index, attempt);
 }
 
-/** Id of the ended run whose place the one being made takes. */
+/** Returns the id of the exited container that the one being created replaces. */
 export function replacedIdOf({ endpointId }: Instance, { index, state }: Part): string | undefined {
   if (state.kind !== "unsure" || state.replaces === undefined) return undefined;
   return containerIdAt(endpointId, index, state.replaces);
 }
 
-/** Changes the entry; it reaches the disk with the next change that has to. */
+/** Changes the entry in memory. The change reaches the disk with the next change that must be persisted. */
 export function amend(instance: Instance, change: Partial<BookEntry>): void {
   instance.entry = { ...instance.entry, ...change };
 }
@@ -117,13 +123,19 @@ export function pinOf(instance: Instance, part: Part): Pin | undefined {
   return entryOf(instance, part).pin ?? pinFor(instance.entry.terms.pins, part.template.image);
 }
 
-/** Where the terms do not say it, durable before a container is made: the next agent has to know which image runs. */
+/**
+ * Records the pinned image. Unless the terms contain the pin, it is persisted before the container is
+ * created, because the next agent must know which image runs.
+ */
 export function setPin(instance: Instance, part: Part, pin: Pin): void {
   if (pinOf(instance, part)?.digest !== pin.digest) instance.isDirty = true;
   amendPart(instance, part, { pin });
 }
 
-/** Durable before a container of the image is made, so that an agent that finds it running goes on asking. */
+/**
+ * Records the image's health check. It is persisted before the container is created, so that the next agent
+ * keeps probing.
+ */
 export function setImageProbe(instance: Instance, part: Part, probe: Probe | undefined): void {
   const { imageProbe: before, ...entry } = entryOf(instance, part);
   if (before === undefined && probe === undefined) return;
@@ -131,7 +143,7 @@ export function setImageProbe(instance: Instance, part: Part, probe: Probe | und
   instance.isDirty = true;
 }
 
-/** What the next report says in words of the replica as a whole; undefined clears it. */
+/** Sets the replica's status message for the next report. Undefined clears it. */
 export function setMessage(instance: Instance, message: string | undefined): void {
   if (instance.entry.message === message) return;
   const { message: _, ...entry } = instance.entry;
@@ -151,8 +163,8 @@ export function setProblems(instance: Instance, { problems, ttlMs }: ProblemRepo
 }
 
 /**
- * Where the node published the ports that it was free to choose, and how others reach the endpoint. No ports are as good as undefined.
- * What its programs listen on is known of the program and not of the endpoint: it stays with the address.
+ * Records the endpoint's addresses and the host ports that the node chose. An empty port list is omitted. The
+ * known address families are kept, because they depend on the program and not on the endpoint.
  */
 export function setEndpoint(
   instance: Instance,
@@ -167,7 +179,7 @@ export function setEndpoint(
   };
 }
 
-/** What the next report says in words of one container; undefined clears it. */
+/** Sets one container's status message for the next report. Undefined clears it. */
 export function setPartMessage(
   instance: Instance,
   part: Part,
@@ -180,7 +192,7 @@ export function setPartMessage(
   else replacePart(instance, part, { ...entry, message, ...(needsChange ? { needsChange } : {}) });
 }
 
-/** How the last run of a container ended; an undefined code: nobody knows. */
+/** Records how a container's last run exited. `exitCode` is undefined if it is unknown. */
 export function setEnd(
   instance: Instance,
   part: Part,
@@ -198,7 +210,7 @@ export function setEnd(
   instance.entry = end.exitCode === undefined ? whole : { ...whole, exitCode: end.exitCode };
 }
 
-/** Nothing of the promise is left on the node. */
+/** Returns true if the promise has no container, endpoint or step left on the node. */
 export function isGone(instance: Instance): boolean {
   return (
     instance.inFlight === undefined &&
@@ -207,7 +219,10 @@ export function isGone(instance: Instance): boolean {
   );
 }
 
-/** An init container that may not be tried again failed: the others never start. */
+/**
+ * Returns true if an init container has failed and will not be retried. The other containers then never
+ * start.
+ */
 export function hasFailedInit(instance: Instance): boolean {
   return instance.parts.some((part) => {
     if (!part.isInit) return false;
@@ -216,7 +231,7 @@ export function hasFailedInit(instance: Instance): boolean {
   });
 }
 
-/** Nothing more is to be started: by the restart policy, that is all. */
+/** Returns true if the restart policy will not start any more containers. */
 export function isCompleted(instance: Instance): boolean {
   return (
     instance.parts.every((part) => part.isInit || entryOf(instance, part).isDone) || hasFailedInit(instance)

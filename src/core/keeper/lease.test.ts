@@ -10,7 +10,7 @@ function exclusive(): Bench {
   return new Bench(singleContainer({ image: "web" }), { guarantee: "exclusive" });
 }
 
-/** An instance that runs by a lease from 0 on. */
+/** Returns a harness with a running instance whose lease starts at time 0. */
 function running(): Bench {
   const bench = exclusive().settle().feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle();
   expect(bench.said).toEqual(["ensure-image main", "attach", "create main", "start main"]);
@@ -18,12 +18,12 @@ function running(): Bench {
 }
 
 describe("K12: an exclusive instance", () => {
-  test("gets its image and its network without a lease, and starts with one", () => {
+  test("pulls its image and creates its network without a lease, but needs one to start", () => {
     const bench = exclusive().settle();
     expect(bench.said).toEqual(["ensure-image main", "attach"]);
     bench.at(leaseWordMs);
     expect(bench.report.message).toContain("waits for its lease");
-    // It counts from when it was asked for: this one has almost gone.
+    // A lease counts from the time of the request, so this one has almost expired.
     bench.at(leaseMs).feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs });
     expect(bench.said).toEqual([]);
     bench.feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs + 1 }).settle();
@@ -31,7 +31,7 @@ describe("K12: an exclusive instance", () => {
     expect(bench.report.message).toBeUndefined();
   });
 
-  test("runs on while its lease is renewed", () => {
+  test("keeps running while its lease is renewed", () => {
     const bench = running();
     for (let now = leaseAskMs; now < 10 * leaseMs; now += leaseAskMs) {
       bench.at(now);
@@ -41,7 +41,7 @@ describe("K12: an exclusive instance", () => {
     expect(bench.phases).toEqual(["main running ready"]);
   });
 
-  test("is told to end before its lease does, has no more time than that, and starts again with the next one", () => {
+  test("is stopped before its lease expires, is killed at expiry, and restarts with the next lease", () => {
     const bench = running();
     bench.at(leaseMs - leaseEndMs - 1);
     expect(bench.said).toEqual([]);
@@ -57,7 +57,7 @@ describe("K12: an exclusive instance", () => {
     expect(bench.said).toEqual(["create main", "start main"]);
   });
 
-  test("that a new agent finds running is let run for as long as the agent before may have been allowed", () => {
+  test("keeps running after an agent restart for as long as the previous agent's lease could last", () => {
     const bench = running();
     bench.at(1_000).restart([bench.observed("main", "running")]);
     expect(bench.asked).toEqual([1_000]);
@@ -67,7 +67,7 @@ describe("K12: an exclusive instance", () => {
     expect(bench.said).toEqual(["stop main"]);
   });
 
-  test("that has done its work asks for nothing", () => {
+  test("requests no lease after it has completed", () => {
     const job = singleContainer({ image: "job" }, { restart: "never" });
     const bench = new Bench(job, { guarantee: "exclusive" }).settle();
     bench.feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle().ended("main", 0);

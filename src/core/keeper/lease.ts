@@ -1,6 +1,7 @@
 /**
- * An instance of an exclusive deployment runs by a lease, which its steward renews. Nothing of it starts without one, and what runs is
- * told to end before it is over. Whatever becomes of this agent, a guard beside it ends what is left by then.
+ * The lease of an exclusive deployment's instance, which the deployment's leader renews. No container starts
+ * without a lease, and running containers are stopped before it expires. A separate guard process kills any
+ * that remain at expiry, even if the agent has died.
  */
 import { leaseMs } from "../../model/lease.ts";
 import type { Instant } from "../machine.ts";
@@ -9,28 +10,34 @@ import { isCompleted, setMessage, type Instance } from "./instance.ts";
 import type { KeeperOptions } from "./options.ts";
 
 export interface Lease {
-  /** As granted in this life of the agent; undefined before. */
+  /** The expiry of the lease granted in this agent run. Undefined before the first grant. */
   readonly until: Instant | undefined;
-  /** What runs may go on until then: an earlier life may have been granted so much. */
+  /**
+   * The time until which running containers may continue. It covers a lease that an earlier agent run may
+   * have been granted.
+   */
   readonly endsAt: Instant;
   readonly askAt: Instant;
-  /** When the first question was asked since the last answer. */
+  /** The time of the first request since the last grant. */
   readonly askingSince: Instant | undefined;
 }
 
-/** Of an instance that this life of the agent begins with. */
+/** Returns an instance's initial lease state in this agent run, before any request. */
 export function unaskedLease(now: Instant): Lease {
   return { until: undefined, endsAt: now + leaseMs, askAt: now, askingSince: undefined };
 }
 
 const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
 
-/** Something of it may be started now. */
+/** Returns true if the instance needs no lease, or has enough of it left to start a container. */
 export function mayStart({ lease }: Instance, now: Instant, { leaseEndMs }: KeeperOptions): boolean {
   return lease === undefined || (lease.until !== undefined && now < lease.until - leaseEndMs);
 }
 
-/** It may run for a lease from when that was asked for; a late answer to an earlier question takes nothing away. */
+/**
+ * Records a grant, which counts from the time of the request. A late response to an earlier request never
+ * shortens the lease.
+ */
 export function granted(instance: Instance, askedAt: Instant, options: KeeperOptions): void {
   const { lease } = instance;
   if (lease === undefined) return;
@@ -38,7 +45,7 @@ export function granted(instance: Instance, askedAt: Instant, options: KeeperOpt
   instance.lease = { until, endsAt: until, askAt: askedAt + options.leaseAskMs, askingSince: undefined };
 }
 
-/** Whether the steward is to be asked now; then it is asked again a little later unless it answers. */
+/** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
 export function takeDueAsk(instance: Instance, now: Instant, options: KeeperOptions): boolean {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance) || now < lease.askAt) return false;
@@ -46,13 +53,13 @@ export function takeDueAsk(instance: Instance, now: Instant, options: KeeperOpti
   return true;
 }
 
-/** What has done its work, or is gone, needs none. */
+/** Returns false if the instance has completed or stopped, and so needs no lease. */
 function isNeeded(instance: Instance): boolean {
   if (instance.entry.phase === "stopped") return false;
   return !isCompleted(instance) || instance.parts.some(({ state }) => state.kind === "running");
 }
 
-/** When the lease matters next; undefined where there is none. */
+/** Returns the time of the next renewal, stop or expiry. Returns undefined if no lease is needed. */
 export function leaseDueAt(
   instance: Instance,
   now: Instant,
@@ -64,7 +71,10 @@ export function leaseDueAt(
   return Math.min(lease.askAt, ...ends);
 }
 
-/** Ends what runs when the lease is almost over, and leaves it no more time than there is. The answer is why, at the first time. */
+/**
+ * Stops running containers when the lease is about to expire, and caps their stop timeout at the expiry.
+ * Returns the cause if this call started a stop.
+ */
 export function endUnleased(instance: Instance, now: Instant, options: KeeperOptions): string | undefined {
   const { lease } = instance;
   if (lease === undefined || now < lease.endsAt - options.leaseEndMs) return undefined;
@@ -81,7 +91,7 @@ export function endUnleased(instance: Instance, now: Instant, options: KeeperOpt
   return hasBegun ? cause : undefined;
 }
 
-/** Says so once it is more than a moment. */
+/** Sets a status message once the instance has waited for its lease for `leaseWordMs`. */
 export function noteWaiting(instance: Instance, now: Instant, options: KeeperOptions): void {
   const since = instance.lease?.askingSince;
   const isLong = since !== undefined && now >= since + options.leaseWordMs;

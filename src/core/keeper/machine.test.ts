@@ -18,7 +18,7 @@ import { simulatedTerms } from "./testing/simulated-terms.ts";
 const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
 const web = simulatedTerms(1, 0, "always");
 
-/** A keeper with a clock that the test sets; what it asked for last is in `effects`. */
+/** Drives a supervisor with a fake clock. `effects` holds the effects of the last input. */
 class Bench {
   readonly machine = new KeeperMachine(keeperDefaults);
   readonly disk = new Map<string, BookRecord>();
@@ -88,7 +88,7 @@ class Bench {
     return this.feed({ kind: "timeout" });
   }
 
-  /** To a running container. */
+  /** Completes all steps until the container is running. */
   up(): this {
     return this.done("ensure-image").done("attach").done("create").done("start");
   }
@@ -129,7 +129,7 @@ function container(
 const endpoint = { id: endpointIdOf(web), networkNamespace: "/netns/1" };
 
 describe("starting", () => {
-  test("one step after another, the first after the book is durable", () => {
+  test("runs the steps in order, after the promise is persisted", () => {
     const bench = new Bench().admit(web);
     expect(bench.kinds[0]).toBe("persist");
     expect(bench.kinds.toSorted()).toEqual(["admission", "persist", "step"]);
@@ -142,31 +142,31 @@ describe("starting", () => {
     expect(bench.reports).toEqual(["running 0"]);
   });
 
-  test("an award that comes twice is answered twice and begun once", () => {
+  test("a duplicate award gets a second response but starts only once", () => {
     const bench = new Bench().admit(web).admit(web);
     expect(bench.kinds).toEqual(["persist", "admission"]);
     expect(bench.machine.entries().length).toBe(1);
   });
 
-  test("a start is reported once it takes long", () => {
+  test("a slow start is reported", () => {
     const bench = new Bench().admit(web);
     expect(bench.machine.deadline()).toBe(250);
     expect(bench.at(249).reports).toEqual([]);
     expect(bench.at(250).reports).toEqual(["starting 0"]);
   });
 
-  test("no more than so many pulls, starts and stops at a time, oldest first", () => {
+  test("concurrent pulls, starts and stops are limited, and the oldest promise goes first", () => {
     const many = Array.from({ length: 20 }, (_, i) => simulatedTerms(i, i, "always"));
     const bench = new Bench().admit(...many);
     expect(bench.steps.length).toBe(keeperDefaults.stepsMax);
     bench.done("ensure-image", "g/0");
-    // The pull that ended makes room for another, and its promise goes on in a lane of its own.
+    // The finished pull frees capacity for another pull, and its promise continues in the start lane.
     expect(bench.steps).toEqual(["attach", "ensure-image 0"]);
     bench.feed({ kind: "stop-all", reason: "leaving" });
     expect(bench.kinds.filter((kind) => kind === "abort").length).toBe(keeperDefaults.stepsMax);
   });
 
-  test("a slot's next promise waits until the one before is gone", () => {
+  test("a slot's next promise waits until the previous one has stopped", () => {
     const next = simulatedTerms(2, 0, "always");
     const bench = new Bench().admit(web).up().release();
     bench.admit(next);
@@ -179,7 +179,7 @@ describe("starting", () => {
   });
 });
 
-test("an address that an endpoint gets later is reported, and again to whoever asks for it anew", () => {
+test("an address that an endpoint gets later is reported, and reported again on request", () => {
   const bench = new Bench().admit(web).up();
   const reports = () => bench.effects.flatMap((effect) => (effect.kind === "report" ? [effect.report] : []));
   const before = defined(bench.machine.get(web.id), "its entry").report.seq;
@@ -196,7 +196,7 @@ test("an address that an endpoint gets later is reported, and again to whoever a
   expect(reports()).toMatchObject([{ phase: "running", seq: before + 2, network }]);
 });
 
-test("ports that the node chose are reported, also by the next agent", () => {
+test("host ports that the node chose are reported, also after an agent restart", () => {
   const chosenPorts = [{ container: 80, protocol: "tcp", published: 20_123 }] as const;
   const bench = new Bench().admit(web).done("ensure-image");
   bench.feed({
@@ -220,7 +220,7 @@ test("ports that the node chose are reported, also by the next agent", () => {
 });
 
 describe("restarts", () => {
-  /** Ends the running attempt, and says after how long the next one is begun. */
+  /** Makes the running attempt exit, and returns the delay until the next one starts. */
   const delayAfterEnd = (bench: Bench, attempt: number): number => {
     const before = bench.now;
     bench.ended(attempt, 1);
@@ -230,13 +230,13 @@ describe("restarts", () => {
     return bench.now - before;
   };
 
-  test("at once, then 1 s, 2 s, 4 s and so on to 60 s", () => {
+  test("the first is immediate, then the backoff doubles from 1 s to 60 s", () => {
     const bench = new Bench().admit(web).up();
     const delays = Array.from({ length: 9 }, (_, attempt) => delayAfterEnd(bench, attempt) / 1_000);
     expect(delays).toEqual([0, 1, 2, 4, 8, 16, 32, 60, 60]);
   });
 
-  test("a long run starts the count over", () => {
+  test("a long run resets the backoff", () => {
     const bench = new Bench().admit(web).up();
     delayAfterEnd(bench, 0);
     expect(delayAfterEnd(bench, 1)).toBe(1_000);
@@ -244,7 +244,7 @@ describe("restarts", () => {
     expect(delayAfterEnd(bench, 2)).toBe(0);
   });
 
-  test("the first restart is one report with the exit code", () => {
+  test("the first restart produces one report, which has the exit code", () => {
     const bench = new Bench().admit(web).up();
     expect(bench.ended(0, 3).reports).toEqual([]);
     bench.done("create").done("start");
@@ -252,7 +252,7 @@ describe("restarts", () => {
     expect(bench.machine.get(web.id)?.report.exitCode).toBe(3);
   });
 
-  test("never and on-failure complete, and nothing more is done", () => {
+  test("a replica completes under `never`, and under `on-failure` after exit code 0", () => {
     for (const [policy, exitCode] of [
       ["never", 1],
       ["never", 0],
@@ -270,12 +270,12 @@ describe("restarts", () => {
     expect(failing.steps).toEqual(["create 1"]);
   });
 
-  test("a run takes the place of the one before it, which is there until the next is made", () => {
+  test("the previous container is kept until its replacement is created", () => {
     const bench = new Bench().admit(web).up().ended(0, 1);
     const replaced = (): string | undefined =>
       bench.effects.find((effect) => effect.kind === "step")?.container?.replaces;
     expect(replaced()).toBe(container(0, "exited").id);
-    // Its logs are those that there are.
+    // The previous container is still listed, because only it has logs.
     expect(bench.machine.get(web.id)?.containers[0]?.id).toBe(container(0, "exited").id);
     bench.fail("create").at(1_000);
     expect(bench.steps).toEqual(["remove 1"]);
@@ -287,7 +287,7 @@ describe("restarts", () => {
     expect(bench.done("remove").steps).toEqual(["detach"]);
   });
 
-  test("an end told twice, or before the answer to the start, counts once", () => {
+  test("an exit counts once, even if it is reported twice or before the start completes", () => {
     const bench = new Bench().admit(web).done("ensure-image").done("attach").done("create");
     expect(bench.ended(0, 1).steps).toEqual([]);
     expect(bench.done("start").steps).toEqual(["create 1"]);
@@ -298,7 +298,7 @@ describe("restarts", () => {
 });
 
 describe("failures", () => {
-  test("are tried again, later each time, and say why", () => {
+  test("are retried with backoff, and the report has the reason", () => {
     const bench = new Bench().admit(web).fail("ensure-image", { message: "no route" });
     expect(bench.reports).toEqual(["backoff 0 cannot get the image: no route"]);
     expect(bench.at(999).steps).toEqual([]);
@@ -308,13 +308,13 @@ describe("failures", () => {
     expect(bench.at(3_000).steps.length).toBe(1);
   });
 
-  test("that do not pass are tried seldom", () => {
+  test("that are permanent are retried after a long delay", () => {
     const bench = new Bench().admit(web).fail("ensure-image", { permanent: true });
     expect(bench.at(29_999).steps).toEqual([]);
     expect(bench.at(30_000).steps.length).toBe(1);
   });
 
-  test("that are the machine's own give the promise back after some tries, and say why", () => {
+  test("caused by the machine return the promise after a few attempts, with the reason", () => {
     const bench = new Bench().admit(web).done("ensure-image").done("attach");
     const error = { owner: "machine", message: "no space left on device" } as const;
     for (const tries of [1, 2]) {
@@ -328,13 +328,13 @@ describe("failures", () => {
     expect(bench.machine.released().has(web.id)).toBe(true);
   });
 
-  test("a container that may be half made is removed, and its id not used again", () => {
+  test("remove a possibly half-created container, and its id is not reused", () => {
     const bench = new Bench().admit(web).done("ensure-image").done("attach").fail("create");
     expect(bench.at(1_000).steps).toEqual(["remove 0"]);
     expect(bench.done("remove").steps).toEqual(["create 1"]);
   });
 
-  test("a container that vanished is made again", () => {
+  test("recreate a container that has disappeared", () => {
     const bench = new Bench().admit(web).up();
     bench.at(defined(bench.machine.deadline(), "the next resend or observation"));
     while (!bench.kinds.includes("observe")) bench.at(defined(bench.machine.deadline(), "a deadline"));
@@ -348,7 +348,7 @@ describe("failures", () => {
 });
 
 describe("release", () => {
-  test("asks, waits, kills, removes, detaches, and is forgotten once acked", () => {
+  test("stops, waits, kills, removes and detaches, then drops the promise after the ack", () => {
     const bench = new Bench().admit(web).up().release();
     expect(bench.steps).toEqual(["stop 0"]);
     expect(bench.reports).toEqual(["stopping 0"]);
@@ -371,18 +371,18 @@ describe("release", () => {
     expect(bench.effects).toEqual([{ kind: "admission", admitted: [], refused: [web.id] }]);
   });
 
-  test("what stops by itself is not killed", () => {
+  test("does not kill a container that exits in time", () => {
     const bench = new Bench().admit(web).up().release().done("stop").ended(0, 0);
     expect(bench.steps).toEqual(["remove 0"]);
   });
 
-  test("a pull under way is given up, and nothing is left to stop", () => {
+  test("aborts a pull in progress and has nothing to stop", () => {
     const bench = new Bench().admit(web).release();
     expect(bench.kinds).toContain("abort");
     expect(bench.fail("ensure-image").reports).toEqual(["stopped 0"]);
   });
 
-  test("of what is not here is answered, and a late award refused, also after a restart", () => {
+  test("of an unknown promise is confirmed, and a late award is refused even after a restart", () => {
     const bench = new Bench().release();
     expect(bench.reports).toEqual(["stopped 0 not in this node's book"]);
     expect(bench.kinds).toEqual(["persist", "report"]);
@@ -393,13 +393,13 @@ describe("release", () => {
     expect(again.machine.released().size).toBe(0);
   });
 
-  test("without any ack a stopped promise is forgotten after an hour", () => {
+  test("drops a stopped promise after an hour without an ack", () => {
     const bench = new Bench().admit(web).release().fail("ensure-image");
     bench.at(keeperDefaults.forgetAfterMs);
     expect(bench.machine.entries()).toEqual([]);
   });
 
-  test("another promise of an id that is here is refused: its steward has forgotten this one", () => {
+  test("a different promise that reuses a known id is refused", () => {
     const bench = new Bench().admit(web).up().admit(web);
     expect(bench.effects).toContainEqual({ kind: "admission", admitted: [web.id], refused: [] });
     bench.admit({ ...web, replica: web.replica + 1 });
@@ -407,7 +407,7 @@ describe("release", () => {
     expect(bench.machine.get(web.id)?.terms.replica).toBe(web.replica);
   });
 
-  test("a node that leaves stops everything and admits nothing", () => {
+  test("a leaving node stops all replicas and admits no new ones", () => {
     const bench = new Bench().admit(web).up().feed({ kind: "stop-all", reason: "the node leaves" });
     expect(bench.steps).toEqual(["stop 0"]);
     bench.admit(simulatedTerms(2, 1, "always"));
@@ -416,7 +416,7 @@ describe("release", () => {
 });
 
 describe("reports", () => {
-  test("of a book that was set back are newer than what the cohort has heard", () => {
+  test("from a rolled-back promise table are numbered higher than those the cohort has seen", () => {
     const bench = new Bench().admit(web);
     const records = [...bench.disk.values()];
     const heard = new Bench({ records }).machine.get(web.id)?.report.seq ?? 0;
@@ -424,7 +424,7 @@ describe("reports", () => {
     expect(defined(again.machine.get(web.id), "the promise").report.seq).toBeGreaterThan(heard);
   });
 
-  test("are sent again until they are acked, later each time", () => {
+  test("are resent with backoff until they are acked", () => {
     const bench = new Bench().admit(web).up();
     const times: number[] = [];
     for (let i = 0; i < 6; i++) {
@@ -432,7 +432,7 @@ describe("reports", () => {
       if (bench.reports.length > 0) times.push(bench.now / 1_000);
     }
     expect(times).toEqual([1, 3, 7, 15, 31]);
-    // Nothing is left to wait for but the observation under way.
+    // After the ack, only the observation in flight is pending.
     bench.feed({ kind: "acked", acks: [{ promise: web.id, seq: 2 }] });
     expect(bench.machine.deadline()).toBeUndefined();
   });
@@ -448,7 +448,7 @@ describe("reports", () => {
   });
 });
 
-test("of two words of one steward the later one holds, in whatever order they come", () => {
+test("the later of two cohort updates from one leader wins, in any order of arrival", () => {
   const bench = new Bench().admit(web).up();
   const at = (asOf: number, disk: string): CohortRef => ({
     ...cohort,
@@ -465,7 +465,7 @@ test("of two words of one steward the later one holds, in whatever order they co
   expect(hear(at(10, "hdd"))).toEqual(["disk=hdd"]);
 });
 
-test("promises to a cohort that another one follows are that one's from then on", () => {
+test("promises are transferred to the cohort that succeeds their own", () => {
   const bench = new Bench().admit(web).up();
   const next: CohortRef = { ...cohort, group: "next", voters: ["n2"], groupsBefore: ["g"] };
   const deposed: CohortRef = { ...next, epoch: 0 };
@@ -475,20 +475,20 @@ test("promises to a cohort that another one follows are that one's from then on"
   expect(bench.steps).toEqual([]);
 });
 
-describe("a new agent", () => {
+describe("a restarted agent", () => {
   const after = (
     bench: Bench,
     containers: ObservedContainer[],
     endpoints: ObservedEndpoint[] = [endpoint],
   ): Bench => new Bench({ records: [...bench.disk.values()], containers, endpoints });
 
-  test("leaves what runs alone", () => {
+  test("leaves running containers alone", () => {
     const bench = after(new Bench().admit(web).up(), [container(0, "running")]);
     expect(bench.steps).toEqual([]);
     expect(bench.reports).toEqual(["running 0"]);
   });
 
-  test("counts a start that the old one did not live to note", () => {
+  test("counts a start that the previous agent did not record", () => {
     const bench = after(new Bench().admit(web).done("ensure-image").done("attach").done("create"), [
       container(0, "running"),
     ]);
@@ -498,23 +498,23 @@ describe("a new agent", () => {
     ]);
   });
 
-  test("restarts what ended meanwhile", () => {
+  test("restarts a container that exited while the agent was down", () => {
     const bench = after(new Bench().admit(web).up(), [container(0, "exited", { exitCode: 1 })]);
     expect(bench.steps).toEqual(["ensure-image 0"]);
     expect(bench.done("ensure-image").steps).toEqual(["create 1"]);
   });
 
-  test("makes anew what was half made, which has not run: also what is to run only once", () => {
+  test("recreates a half-created container, even if it must run only once", () => {
     const once = simulatedTerms(1, 0, "never");
     const halfMade = { ...container(0, "unknown", {}, once), isUnbegun: true };
     const bench = after(new Bench().admit(once).done("ensure-image").done("attach"), [halfMade]);
-    // Whoever makes it may still be at work.
+    // The process that was creating the container may still be running.
     expect(bench.steps).toEqual(["remove 0"]);
     expect(bench.done("remove").done("ensure-image").steps).toEqual(["create 1"]);
     expect(bench.done("create").done("start").reports).toEqual(["running 0"]);
   });
 
-  test("the output of the run that a half made one was to replace is kept for the next", () => {
+  test("keeps the output of the run that a half-created container was going to replace", () => {
     const bench = new Bench().admit(web).up().ended(0, 1);
     const halfMade = { ...container(1, "unknown"), isUnbegun: true };
     const next = after(bench, [container(0, "exited", { exitCode: 1 }), halfMade]);
@@ -524,25 +524,25 @@ describe("a new agent", () => {
     expect(create).toMatchObject({ container: { replaces: container(0, "exited").id } });
   });
 
-  test("starts what is missing, with a new id and a new network", () => {
+  test("starts a missing container with a new id and a new network", () => {
     const bench = after(new Bench().admit(web).up(), [], []);
     bench.done("remove").done("ensure-image");
     expect(bench.steps).toEqual(["attach"]);
   });
 
-  test("does not run again what ran once and was to", () => {
+  test("does not rerun a container that must run only once", () => {
     const once = simulatedTerms(1, 0, "never");
     const bench = after(new Bench().admit(once).up(), []);
     expect(bench.machine.get(once.id)?.report.phase).toBe("completed");
     expect(bench.steps).toEqual([]);
   });
 
-  test("goes on with a release", () => {
+  test("continues a release", () => {
     const bench = after(new Bench().admit(web).up().release(), [container(0, "running")]);
     expect(bench.steps).toEqual(["stop 0"]);
   });
 
-  test("removes what nobody promised, and leaves strangers alone", () => {
+  test("removes containers without a promise, and leaves foreign containers alone", () => {
     const other = simulatedTerms(9, 0, "always");
     const stranger: ObservedContainer = { id: "theirs", labels: {}, phase: "running" };
     const stray = { id: endpointIdOf(other), networkNamespace: "/netns/9" };
@@ -554,7 +554,7 @@ describe("a new agent", () => {
     expect(swept).toEqual([containerIdOf(other, 0, 0), endpointIdOf(other)]);
   });
 
-  test("removes what a step of its predecessor left behind later", () => {
+  test("removes resources that a step of the previous agent created late", () => {
     const other = simulatedTerms(9, 1, "always");
     const bench = after(new Bench().admit(web).up(), [container(0, "running")]);
     while (!bench.kinds.includes("observe")) bench.at(defined(bench.machine.deadline(), "a deadline"));
@@ -568,7 +568,7 @@ describe("a new agent", () => {
     const swept = bench.effects.flatMap((effect) => (effect.kind === "sweep" ? [effect.target.id] : []));
     expect(swept).toEqual([containerIdOf(web, 0, 1), containerIdOf(other, 0, 3), endpointIdOf(other)]);
     expect(bench.steps).toEqual([]);
-    // A failed sweep is tried again by itself.
+    // A failed sweep is retried automatically.
     const target = { what: "container", id: containerIdOf(web, 0, 1) } as const;
     const error = { code: "failed", message: "busy", permanent: false, owner: "machine" } as const;
     bench.feed({ kind: "sweep-ended", target, error });
@@ -577,7 +577,7 @@ describe("a new agent", () => {
     expect(bench.now - failedAt).toBe(1_000);
   });
 
-  test("hears of ends that came before it had listed", () => {
+  test("handles exits that arrive before the initial container list", () => {
     const before = new Bench().admit(web).up();
     const machine = new KeeperMachine(keeperDefaults);
     expect(
@@ -592,8 +592,8 @@ describe("a new agent", () => {
   });
 });
 
-describe("names", () => {
-  test("are safe, readable, and different for each run of each promise", () => {
+describe("container ids", () => {
+  test("are safe, readable, and unique for each run of each promise", () => {
     const odd = { ...web, name: `-Shop_${"x".repeat(80)}` };
     for (const id of [containerIdOf(web, 0, 12), containerIdOf(odd, 0, 1_000_000), endpointIdOf(odd)])
       expect(id).toMatch(/^[a-z0-9][a-z0-9.-]{0,126}$/);

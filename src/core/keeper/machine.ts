@@ -1,8 +1,10 @@
 /**
- * The keeper: one node's promise book, and the single next step for each promise in it. It knows
- * nothing of cohorts but whom to report to, and needs nobody to keep what was promised. Level-based:
- * after every input the next steps follow from the whole picture, not from the input.
- * docs/internals/protocols/supervisor.md has the picture and the invariants K1 to K9.
+ * The supervisor: the state machine that holds one node's promise table and decides the next step for each
+ * promise. It knows cohorts only as recipients of reports, and keeps its promises without help from other
+ * nodes.
+ *
+ * It is level-triggered: after every input, the next steps follow from the whole state, not from the input.
+ * docs/internals/protocols/supervisor.md describes the state and the invariants K1 to K9.
  */
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -52,13 +54,15 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
   readonly #pass: Pass;
   #effects = new Effects();
   #isStarted = false;
-  /** Ends told before the start. */
+  /** Container exits that arrived before the `start` input. */
   #early: ObservedContainer[] = [];
-  /** Counts steps begun and ended, so that an observation knows what it is too old for. */
+  /**
+   * Incremented when a step starts or finishes. Used to detect changes that are newer than an observation.
+   */
   #serial = 0;
-  /** The observation under way. */
+  /** The serial of the observation in flight. */
   #observation: number | undefined;
-  /** The last one that was answered. */
+  /** The serial of the last completed observation. */
   #lastObservation: number | undefined;
   #observeAt: Instant | undefined;
   #observesAgain = false;
@@ -72,10 +76,11 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
 
   step(input: KeeperInput, now: Instant): readonly KeeperEffect[] {
     this.#effects = new Effects();
-    // The start brings all that runs.
+    // These inputs can be ignored, because `start` provides the complete state.
     if (!this.#isStarted && (input.kind === "timeout" || input.kind === "endpoints-changed")) return [];
     if (!this.#isStarted && input.kind === "container-ended") {
-      // The watch begins before the list that `start` brings, which may be older than this end.
+      // The exit watch starts before containers are listed, so the list in `start` may be older than this
+      // exit.
       this.#early.push(input.status);
       return [];
     }
@@ -93,12 +98,14 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     return this.#deadline;
   }
 
-  /** What the node has promised and not stopped yet: the placement core counts with it. */
+  /**
+   * Returns the promises that have not stopped yet. The placement core uses them to compute free capacity.
+   */
   summary(): readonly HeldPromise[] {
     return this.#held.summary();
   }
 
-  /** The book's promises in order of admission, stopped ones that nobody acked included. */
+  /** Returns all promises in order of admission, including stopped ones that are not acked yet. */
   entries(): readonly BookView[] {
     return [...this.#held.instances.values()].map(viewOf);
   }
@@ -108,17 +115,20 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     return instance === undefined ? undefined : viewOf(instance);
   }
 
-  /** After `halt`: nothing runs any more. */
+  /** Returns true once all containers have stopped after `halt`. */
   isHalted(): boolean {
     return [...this.#held.instances.values()].every(isHalted);
   }
 
-  /** After `hold`: nothing of these promises writes any more. */
+  /** Returns true once the selected promises cannot write to their volumes any more after `hold`. */
   isStill(isMeant: (terms: PromiseTerms) => boolean): boolean {
     return this.#held.instances.values().every((one) => !isMeant(one.entry.terms) || isStill(one));
   }
 
-  /** Promises that were released here and are remembered: an award of one is a late duplicate. Changes with the book. */
+  /**
+   * Returns a live view of the released promises that are still known. An award for one of them is a late
+   * duplicate.
+   */
   released(): ReadonlySet<PromiseId> {
     return this.#held.released;
   }
@@ -166,7 +176,7 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
         return attended(this.#held.instances.get(input.promise), input.containerId);
       case "endpoints-changed":
         this.#observeAt = now;
-        // What is under way may have been told before.
+        // An observation in flight may predate the change.
         this.#observesAgain = this.#observation !== undefined;
         return;
       case "families-seen":
@@ -217,7 +227,10 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     this.#early = [];
   }
 
-  /** What this step is under way for; undefined for an answer nobody waits for. */
+  /**
+   * Finds the instance and part that a finished step belongs to, and frees its lane. Returns undefined if no
+   * such step is in flight.
+   */
   #takeUnderWay({
     promise,
     step,
@@ -265,7 +278,9 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     this.#effects.event({ name: "gave-up", promise: id, deployment, reason });
   }
 
-  /** As if it were released; the steward hears that nothing is left, and why. */
+  /**
+   * Releases a promise on the node's own initiative. The leader receives a `stopped` report with the reason.
+   */
   #giveBack(promise: PromiseId, reason: string, now: Instant): void {
     const instance = this.#held.instances.get(promise);
     if (instance === undefined || instance.entry.desired === "released") return;
@@ -356,12 +371,15 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     if (part.state.attempt !== owner?.attempt) return;
     part.touched = ++this.#serial;
     instance.isStirred = true;
-    // The guard may have been faster.
+    // The lease guard may have killed the container before the supervisor noticed the expiry.
     endUnleased(instance, now, this.#options);
     containerEnded(instance, part, status, now);
   }
 
-  /** Compares the picture with the list. What changed since the list was asked for is left to the next one. */
+  /**
+   * Reconciles the state with the runtime's list. Parts that changed since the list was requested are left to
+   * the next observation.
+   */
   #observed(input: Input<"observed">, now: Instant): void {
     if (input.observation !== this.#observation) return;
     this.#observation = undefined;
@@ -391,7 +409,7 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     }
   }
 
-  /** What follows from the picture as it is. */
+  /** Derives the next effects from the current state. */
   #advance(now: Instant): void {
     this.#deadline = this.#pass.run(this.#effects, now);
     this.#held.collectChanges(this.#effects, now);
@@ -402,7 +420,7 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
 
   #observe(now: Instant): void {
     if (this.#observation !== undefined) return;
-    // An empty book is looked at once more: a step of an agent that died may take effect late.
+    // Observe once more after the table becomes empty, because a step of a dead agent may take effect late.
     if (this.#held.instances.size === 0 && this.#lastObservation === this.#serial) {
       this.#observeAt = undefined;
       return;

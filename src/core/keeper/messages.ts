@@ -1,4 +1,4 @@
-/** What goes into the keeper and what comes out. All of it is plain data. */
+/** The supervisor's inputs, effects and stored records. Most are plain data. */
 import type { AddressFamily, ReplicaNetwork } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LimitCounts, LimitHits } from "../../model/limit-hits.ts";
@@ -18,21 +18,30 @@ import type { ContainerTemplate, PortSpec, Resources } from "../../model/spec.ts
 import type { PortNeeds } from "../../model/template.ts";
 import type { ConfigCopy } from "../../model/config.ts";
 
-/** What the book keeps of one container of a promise. */
+/** The stored state of one container of a promise. */
 export interface ContainerEntry {
-  /** The highest attempt that a container may have been created for; each run is another attempt. */
+  /** The highest attempt for which a container may have been created. Each run is a new attempt. */
   readonly attempt: number;
   /** The last attempt that is known to have started; -1 before the first. */
   readonly startedAttempt: number;
   /** Successful starts; all but the first are restarts. */
   readonly starts: number;
-  /** Ends since a user asked for it to run that were followed by another start; undefined: none, or no limit counts them. */
+  /**
+   * Restarts that count towards `restartLimit`, since a user last requested a run. Undefined if there are
+   * none or no limit applies.
+   */
   readonly retries?: number;
-  /** It ended and is not started again: an init container that succeeded, or by the restart policy. */
+  /**
+   * True if the container has exited and will not restart: it is a successful init container, or the restart
+   * policy forbids it.
+   */
   readonly isDone: boolean;
-  /** The startup probe of the newest run has succeeded, or there is none. */
+  /** True if the latest run passed its startup probe, or has none. */
   readonly hasStartedUp: boolean;
-  /** Its port was waited for in vain, and has not answered since: later runs are ready at once. */
+  /**
+   * True if the wait for the container's port timed out and the port has not opened since. Later runs are
+   * then ready immediately.
+   */
   readonly isPortSilent?: boolean;
   readonly phase: ContainerPhase;
   readonly ready: boolean;
@@ -41,20 +50,20 @@ export interface ContainerEntry {
   readonly limitHits?: LimitHits;
   readonly lastEnd?: string;
   readonly message?: string;
-  /** Of what the message says: it is the declaration's fault. */
+  /** Set if `message` describes a problem that only a change of the spec can fix. */
   readonly needsChange?: true;
   readonly imageDigest?: string;
-  /** What its tag meant for the first run, and means for all others. */
+  /** The image that the tag resolved to for the first run. All later runs use the same image. */
   readonly pin?: Pin;
-  /** The health check of that image, where the template asks for it. */
+  /** The image's health check, if the template asks for it. */
   readonly imageProbe?: Probe;
 }
 
-/** A promise as the book keeps it on disk. */
+/** A promise as stored in the promise table on disk. */
 export interface BookEntry {
   readonly kind: "promise";
   readonly terms: PromiseTerms;
-  /** Whom to report to. */
+  /** The cohort that receives the reports. */
   readonly cohort: CohortRef;
   /** Position in the order of admission; older promises are started first. */
   readonly order: number;
@@ -64,13 +73,13 @@ export interface BookEntry {
   readonly containers: readonly ContainerEntry[];
   readonly phase: InstancePhase;
   readonly ready: boolean;
-  /** Of the newest report. */
+  /** The sequence number of the latest report. */
   readonly seq: number;
-  /** Of the last container that ended; the success of an init container does not count. */
+  /** The exit code of the last container that exited. A successful init container does not count. */
   readonly exitCode?: number;
-  /** What the replica as a whole waits for or failed in. */
+  /** The replica's status message: the reason why it is waiting or has failed. */
   readonly message?: string;
-  /** Of the endpoint, as the next one too. */
+  /** The host ports chosen for the endpoint. `network` also belongs to the endpoint. */
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
   /** The problems that its program reports; absent when there are none. */
@@ -79,7 +88,7 @@ export interface BookEntry {
   readonly sinceMs: number;
 }
 
-/** What is left of a released promise, so that a late duplicate of its award is refused. */
+/** The marker of a released promise, kept so that a late duplicate of its award is refused. */
 export interface Tombstone {
   readonly kind: "tombstone";
   readonly promise: PromiseId;
@@ -87,69 +96,76 @@ export interface Tombstone {
   readonly atMs: number;
 }
 
-/** One record of the book; its key is the promise's id. */
+/** One record of the promise table, keyed by promise id. */
 export type BookRecord = BookEntry | Tombstone;
 
-/** What of a container the keeper looks at; the runtime port's ContainerStatus is one. */
+/** The container fields that the supervisor reads. A subset of the runtime port's `ContainerStatus`. */
 export interface ObservedContainer {
   readonly id: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly phase: "created" | "running" | "exited" | "unknown";
-  /** An `unknown` one that has a process runs on without a monitor; one without has ended. */
+  /**
+   * In phase `unknown`, a container with a pid is still running without a monitor. Without a pid, it has
+   * exited.
+   */
   readonly pid?: number;
-  /** Its program never began: whoever made it died before. */
+  /** True if the program never started, because the process that created the container died first. */
   readonly isUnbegun?: boolean;
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
-  /** Why the node ended it, for people. */
+  /** A human-readable reason why the node stopped the container. */
   readonly message?: string;
 }
 
-/** What of an endpoint the keeper looks at; the fabric port's Endpoint is one. */
+/** The endpoint fields that the supervisor reads. A subset of the fabric port's `Endpoint`. */
 export interface ObservedEndpoint {
   readonly id: string;
   readonly networkNamespace: string;
-  /** The template's ports with `anyPort`, as they are published. */
+  /** The template's `anyPort` ports, with the host ports that were chosen for them. */
   readonly chosenPorts?: readonly PortSpec[];
-  /** How other machines reach it. */
+  /** The address at which other machines reach the endpoint. */
   readonly network?: ReplicaNetwork;
 }
 
 export type StepName =
-  /** Have the container's image on the node, by its pin or else its pull policy. Ended early by `abort`. */
+  /**
+   * Ensure that the container's image is on the node, by its pin or else its pull policy. `abort` cancels
+   * this step.
+   */
   | "ensure-image"
-  /** Make the replica's endpoint. */
+  /** Create the replica's endpoint. */
   | "attach"
-  /** Make the container, joined to the network namespace. */
+  /** Create the container in the endpoint's network namespace. */
   | "create"
   | "start"
-  /** Run the container's hook; given up at the stop timeout. */
+  /** Run the container's pre-stop hook, for at most the stop timeout. */
   | "pre-stop"
-  /** The stop signal to the container's program. */
+  /** Send the stop signal to the container's program. */
   | "stop"
-  /** SIGKILL to the container's program. */
+  /** Send SIGKILL to the container's program. */
   | "kill"
   | "remove"
   | "detach";
 
 export interface StepFailure {
-  /** The port's error code; `no-such-container` and `not-running` are understood. */
+  /** The port's error code. The supervisor handles `no-such-container` and `not-running` specially. */
   readonly code: string;
-  /** For people. */
+  /** A human-readable description. */
   readonly message: string;
-  /** Trying again soon will not help: `bad-command`, a digest that does not match. */
+  /** True if an early retry cannot help, as with `bad-command` or a digest mismatch. */
   readonly permanent: boolean;
   /**
-   * Whose failure it is. `machine`: another one may run the same, as with a full disk, a path that is missing or a runtime that
-   * fails. `spec`: none will, until it is declared otherwise.
+   * The source of the failure.
+   * - `machine`: another machine may succeed, as with a full disk, a missing path or a failing runtime.
+   * - `spec`: no machine can succeed until the spec changes.
    */
   readonly owner: "machine" | "spec";
 }
 
 export type KeeperInput =
-  /** Newer versions of configs that only files with `reload` have. */
+  /** Newer versions of configs that are used only by files with `reload`. */
   | { readonly kind: "reloaded"; readonly promise: PromiseId; readonly copies: readonly ConfigCopy[] }
-  /** First of all and once: the book as it was stored, and what the node runs. */
+  /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
   | {
       readonly kind: "start";
       readonly records: readonly BookRecord[];
@@ -157,27 +173,40 @@ export type KeeperInput =
       readonly endpoints: readonly ObservedEndpoint[];
       readonly wallMs: number;
     }
-  /** New promises that the placement core found room for. Answered by an `admission` effect. */
+  /** New promises for which the placement core found capacity. The response is an `admission` effect. */
   | {
       readonly kind: "admit";
       readonly terms: readonly PromiseTerms[];
       readonly cohort: CohortRef;
       readonly wallMs: number;
     }
-  /** Of a promise that is not in the book, a late award is refused from now on. */
+  /**
+   * Release these promises. For a promise that is not in the table, a late award is refused from this point.
+   */
   | {
       readonly kind: "release";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
-      /** Whom to tell of those that are not in the book; undefined: nobody. */
+      /**
+       * The cohort that gets a `stopped` report for promises that are not in the table. If undefined, no such
+       * report is sent.
+       */
       readonly cohort?: CohortRef;
     }
-  /** The cohort's members changed, or it was founded again: everything is reported to the new ones. */
+  /** The cohort's members changed, or it was recovered. All reports are resent to the new members. */
   | { readonly kind: "cohort-changed"; readonly cohort: CohortRef }
-  /** A steward asks for a report of everything held for its group; `isAnew`: under greater numbers than before. */
+  /**
+   * A leader requests reports for all of its group's promises. With `isAnew`, they get higher sequence
+   * numbers.
+   */
   | { readonly kind: "inquired"; readonly group: GroupId; readonly isAnew: boolean }
-  /** The steward has these reports; a promise reported as stopped may leave the book. */
-  /** Another machine has reported in this node's name: what is so here is told under greater numbers. */
+  /**
+   * `number-anew`: another machine has reported under this node's identity, so all reports are resent with
+   * higher sequence numbers.
+   *
+   * `acked`: the leader has received these reports. A promise that was reported as stopped may leave the
+   * table.
+   */
   | { readonly kind: "number-anew" }
   | {
       readonly kind: "acked";
@@ -187,8 +216,8 @@ export type KeeperInput =
       }[];
     }
   /**
-   * A user wants new runs, of one container or of all but the init containers: what runs is ended,
-   * what waits is not kept waiting.
+   * A user requests a restart of one container, or of all except the init containers. Running containers are
+   * stopped, and containers in backoff start immediately.
    */
   | {
       readonly kind: "restart";
@@ -202,12 +231,12 @@ export type KeeperInput =
       readonly step: StepName;
       /** Name of the container that the step was for; undefined for `attach` and `detach`. */
       readonly container?: string;
-      /** Of `ensure-image`. */
+      /** Set by `ensure-image`. */
       readonly imageDigest?: string;
       readonly pin?: Pin;
-      /** Of `ensure-image`, where the template asks for it and the image has one. */
+      /** Set by `ensure-image` if the template asks for the image's health check and the image has one. */
       readonly imageProbe?: Probe;
-      /** Of `attach`. */
+      /** Set by `attach`. */
       readonly networkNamespace?: string;
       readonly chosenPorts?: readonly PortSpec[];
       readonly network?: ReplicaNetwork;
@@ -222,14 +251,14 @@ export type KeeperInput =
   | {
       readonly kind: "sweep-ended";
       readonly target: SweepTarget;
-      /** Undefined: it is gone. */
+      /** Undefined if the target was removed. */
       readonly error?: StepFailure;
     }
-  /** Its steward says that it may run for a lease from when that was asked for. */
+  /** The leader has granted a lease, which counts from `askedAt`. */
   | { readonly kind: "leased"; readonly promise: PromiseId; readonly askedAt: Instant }
-  /** Somebody is attached to this container of a one-off, which waits for that. */
+  /** A client has attached to this container of a one-off, so it may start. */
   | { readonly kind: "attended"; readonly promise: PromiseId; readonly containerId: string }
-  /** How a `probe` went; one of a container that is not there any more is ignored. */
+  /** The result of a `probe` effect. Ignored if the container is gone. */
   | {
       readonly kind: "probed";
       readonly promise: PromiseId;
@@ -237,12 +266,12 @@ export type KeeperInput =
       readonly containerId: string;
       readonly purpose: ProbePurpose;
       readonly isWell: boolean;
-      /** What was found, in words for people. */
+      /** A human-readable description of the result. */
       readonly detail: string;
     }
-  /** Endpoints have other addresses than before: all that runs is looked at now. */
+  /** Endpoint addresses have changed. Triggers an immediate observation. */
   | { readonly kind: "endpoints-changed" }
-  /** By whose addresses a replica's programs are reached, as far as its node sees. */
+  /** The address families on which the replica's programs listen, as far as the node can tell. */
   | {
       readonly kind: "families-seen";
       readonly promise: PromiseId;
@@ -250,33 +279,47 @@ export type KeeperInput =
     }
   /** The program's problems have changed or expired. */
   | { readonly kind: "problems-reported"; readonly promise: PromiseId; readonly report: ProblemReport }
-  /** What the kernel has counted of a run; that of one which is over is ignored. */
+  /** The kernel's counters of limit hits for a run. Ignored if the run is over. */
   | {
       readonly kind: "limits-counted";
       readonly promise: PromiseId;
       readonly containerId: string;
       readonly counts: LimitCounts;
     }
-  /** The runtime says so; repetitions and strangers are harmless, and it may come before `start`. */
+  /**
+   * The runtime reports an exit. Duplicates and unknown containers are ignored. May arrive before `start`.
+   */
   | { readonly kind: "container-ended"; readonly status: ObservedContainer }
-  /** The answer to `observe`; when listing fails the driver tries until it has one. */
+  /** The response to `observe`. The driver retries until listing succeeds. */
   | {
       readonly kind: "observed";
       readonly observation: number;
       readonly containers: readonly ObservedContainer[];
-      /** Without them, endpoints left by an agent that died in mid-attach wait for the next start. */
+      /**
+       * If omitted, endpoints left by an agent that died during `attach` are not removed until the next agent
+       * start.
+       */
       readonly endpoints?: readonly ObservedEndpoint[];
     }
   | { readonly kind: "timeout" }
-  /** These are about to stop: they run on, and are to be given no new connections. Without `promises` it is all, as the node leaves soon. */
+  /**
+   * These promises are about to stop. They keep running but must get no new connections. Without `promises`,
+   * this applies to all, because the node is about to leave.
+   */
   | { readonly kind: "withdraw"; readonly promises?: readonly PromiseId[]; readonly reason: string }
-  /** The node gives these back to their cohorts, which look for other places. */
+  /** The node returns these promises to their cohorts, which schedule the replicas elsewhere. */
   | { readonly kind: "give-back"; readonly promises: readonly PromiseId[]; readonly reason: string }
-  /** The machine goes off: what runs is ended, and nothing more is started or admitted. The promises stay for the next agent. */
+  /**
+   * The machine is shutting down. Containers are stopped, and nothing more is started or admitted. The
+   * promises are kept for the next agent.
+   */
   | { readonly kind: "halt" }
-  /** These promises are halted until the next `hold`, later ones too: their data moves. It may come before `start`. */
+  /**
+   * Halts the matching promises, including ones admitted later, while their data is moved. Applies until the
+   * next `hold`. May arrive before `start`.
+   */
   | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
-  /** The node leaves: everything is released and nothing more admitted. */
+  /** The node is leaving the fleet. All promises are released, and no more are admitted. */
   | { readonly kind: "stop-all"; readonly reason: string };
 
 export interface SweepTarget {
@@ -285,40 +328,45 @@ export interface SweepTarget {
 }
 
 /**
- * Effects are carried out in array order, those of an earlier step before those of a later one, and
- * nothing after a `persist` before it is durable. `step`, `sweep` and `observe` are only begun
- * in that order; their ends come back as inputs.
+ * The driver executes effects in array order, and those of an earlier input first. Effects after a `persist`
+ * wait until it is durable. `step`, `sweep` and `observe` are only started in that order, and their results
+ * come back as inputs.
  */
 export type KeeperEffect =
-  /** All of it in one commit. A record replaces the one of the same promise. */
+  /** Write all changes in one commit. A record replaces the existing record of the same promise. */
   | {
       readonly kind: "persist";
       readonly records: readonly BookRecord[];
       readonly removed: readonly PromiseId[];
     }
-  /** Answer to `admit`, durable by the time it is carried out. Refused: released before, another promise of this id is here, or the node leaves. */
+  /**
+   * The response to `admit`, executed after the promises are durable. A promise is refused if it was already
+   * released, if a different promise has its id, or if the node is leaving.
+   */
   | {
       readonly kind: "admission";
       readonly admitted: readonly PromiseId[];
       readonly refused: readonly PromiseId[];
     }
-  /** Begin this step; at most one is under way per container. Ends as `step-done` or `step-failed`. */
+  /**
+   * Start a step. Each container has at most one step in flight. The result is `step-done` or `step-failed`.
+   */
   | StepEffect
-  /** Give up the `ensure-image` under way; it still ends as `step-done` or `step-failed`. */
+  /** Cancel the `ensure-image` step in flight. It still results in `step-done` or `step-failed`. */
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
   | ProbeEffect
-  /** Ask the cohort's steward whether it may run on; a yes comes back as `leased`. */
+  /** Request a lease from the cohort's leader. A grant comes back as `leased`. */
   | {
       readonly kind: "ask-lease";
       readonly terms: PromiseTerms;
       readonly cohort: CohortRef;
       readonly askedAt: Instant;
     }
-  /** Remove what no promise wants. Ends as `sweep-ended`. */
+  /** Remove a container or endpoint that belongs to no promise. The result is `sweep-ended`. */
   | { readonly kind: "sweep"; readonly target: SweepTarget }
-  /** List the containers and endpoints and give them back as `observed`. */
+  /** List the containers and endpoints. The result is `observed`. */
   | { readonly kind: "observe"; readonly observation: number }
-  /** Bring it to the cohort's steward; sent again until it is acked. */
+  /** Send a report to the cohort's leader. The supervisor repeats this effect until the report is acked. */
   | {
       readonly kind: "report";
       readonly report: InstanceReport;
@@ -332,9 +380,9 @@ export interface StepEffect {
   readonly promise: PromiseId;
   readonly terms: PromiseTerms;
   readonly endpointId: string;
-  /** What the step is for; undefined for `attach` and `detach`. */
+  /** The container that the step applies to. Undefined for `attach` and `detach`. */
   readonly container?: ContainerRun;
-  /** What the container joins; set for `create`. */
+  /** The network namespace that the container joins. Set for `create`. */
   readonly networkNamespace?: string;
 }
 
@@ -342,20 +390,23 @@ export interface StepEffect {
 export interface ContainerRun {
   readonly id: string;
   readonly attempt: number;
-  /** Its name is unique in the replica. */
+  /** The container's template. Its name is unique within the replica. */
   readonly template: ContainerTemplate;
-  /** What its tag is to mean; undefined: that is open. */
+  /** The image that the tag must resolve to. Undefined if it is not pinned yet. */
   readonly pin?: Pin;
-  /** Of the image that was fetched for it. */
+  /** The digest of the image that was pulled for the container. */
   readonly imageDigest?: string;
-  /** With `create`: the ended run before it, which goes once this one is made, and whose output this one keeps. */
+  /**
+   * For `create`: the id of the previous, exited container. It is removed once the new one is created, and
+   * the new one inherits its output.
+   */
   readonly replaces?: string;
 }
 
-/** `port`: whether a container without a probe listens yet. */
+/** `port` checks whether a container without a probe is listening yet. */
 export type ProbePurpose = "startup" | "readiness" | "liveness" | "port";
 
-/** Ask a running container whether it is well. Ends as `probed`, after `timeoutMs` at the latest. */
+/** Probe a running container. The result is `probed`, after `timeoutMs` at the latest. */
 export interface ProbeEffect {
   readonly kind: "probe";
   readonly promise: PromiseId;
@@ -367,7 +418,7 @@ export interface ProbeEffect {
   readonly timeoutMs: number;
 }
 
-/** For logs and streams. */
+/** Events for logs and event streams. */
 export type KeeperEvent =
   | { readonly name: "admitted"; readonly promise: PromiseId }
   | {
@@ -381,7 +432,7 @@ export type KeeperEvent =
       readonly promise: PromiseId;
       readonly reason: string;
     }
-  /** Out of the book. */
+  /** The promise was removed from the table. */
   | {
       readonly name: "forgotten";
       readonly promise: PromiseId;
@@ -397,7 +448,7 @@ export type KeeperEvent =
       readonly code: string;
       readonly message: string;
     }
-  /** This machine cannot run it: the promise is given back, so that another one may. */
+  /** This machine cannot run the replica. The promise is returned, so that another machine can. */
   | {
       readonly name: "gave-up";
       readonly promise: PromiseId;
@@ -410,14 +461,16 @@ export type KeeperEvent =
       readonly container: string;
       readonly cause: string;
     }
-  /** A run has ended otherwise than by doing its work, or is released without being ready. Told before any step takes it away. */
+  /**
+   * A run has failed, or was released before it became ready. Emitted before any step removes the container.
+   */
   | {
       readonly name: "run-failed";
       readonly promise: PromiseId;
       readonly container: string;
       readonly containerId: string;
     }
-  /** A container became ready, or is not any more. */
+  /** A container's readiness has changed. */
   | {
       readonly name: "readiness";
       readonly promise: PromiseId;
@@ -425,7 +478,7 @@ export type KeeperEvent =
       readonly ready: boolean;
       readonly cause: string;
     }
-  /** A running container is to be ended, and its restart policy decides what follows. */
+  /** A running container is about to be stopped. Its restart policy decides what happens next. */
   | {
       readonly name: "ending";
       readonly promise: PromiseId;
@@ -438,19 +491,19 @@ export type KeeperEvent =
       readonly target: SweepTarget;
       readonly message: string;
     }
-  /** The runtime's list contradicts what it had said. */
+  /** A container that should be running is missing or stopped in the runtime's list. */
   | {
       readonly name: "vanished";
       readonly promise: PromiseId;
       readonly containerId: string;
     };
 
-/** A promise in the book, as the node shows it. */
+/** A read-only view of a promise in the table. */
 export interface BookView {
   readonly terms: PromiseTerms;
   readonly cohort: CohortRef;
   readonly desired: "running" | "released";
-  /** As the template has them, init containers first. */
+  /** In template order, init containers first. */
   readonly containers: readonly HeldContainer[];
   readonly releaseReason?: string;
   readonly reported?: ProblemReport;
@@ -458,13 +511,13 @@ export interface BookView {
   readonly report: InstanceReport;
 }
 
-/** A container of a promise, also while it is being stopped. */
+/** A container of a promise, including one that is being stopped. */
 export interface HeldContainer {
   readonly name: string;
   readonly isInit: boolean;
-  /** Of the newest run that has been made. */
+  /** The id of the latest container that was created. */
   readonly id: string;
-  /** Of the image that was fetched for it. */
+  /** The digest of the image that was pulled for the container. */
   readonly imageDigest?: string;
   /** The container runs, and its startup probe has not succeeded yet. */
   readonly isStartingUp?: true;
@@ -481,13 +534,16 @@ export interface HeldPromise extends PortNeeds {
   readonly holder: string;
   readonly resources: Resources;
   readonly place?: Place;
-  /** It cannot run elsewhere as well. */
+  /** Set if the replica cannot run on two nodes at the same time. */
   readonly isBound?: true;
-  /** It was released, and has yet to stop. */
+  /** Set if the promise was released but has not stopped yet. */
   readonly isGoing?: true;
 }
 
-/** Whoever leads it: the voters of a cohort in another order compare equal. */
+/**
+ * Returns true if two references describe the same cohort. The leader and the order of the voters are
+ * ignored.
+ */
 export function sameCohort(a: CohortRef, b: CohortRef): boolean {
   const voters = (ref: CohortRef): readonly NodeId[] => ref.voters.toSorted();
   const theirs = voters(b);

@@ -1,4 +1,4 @@
-/** The next step of each container of a promise, and of its network. */
+/** Decides the next step for each container of a promise, and for its network. */
 import type { Instant } from "../machine.ts";
 import { entryOf, isCompleted, type Instance } from "./instance.ts";
 import type { StepName } from "./messages.ts";
@@ -8,7 +8,7 @@ import { awaitsCaller } from "./attendance.ts";
 export type Move =
   | { readonly kind: "step"; readonly step: StepName }
   | { readonly kind: "abort" }
-  /** A step is under way, or nothing is left to do until something changes. */
+  /** A step is in flight, or there is nothing to do until the state changes. */
   | { readonly kind: "rest" }
   /** Nothing to do before `until`. */
   | { readonly kind: "wait"; readonly until: Instant }
@@ -21,7 +21,10 @@ function step(name: StepName): Move {
   return { kind: "step", step: name };
 }
 
-/** `isBlocked`: an earlier promise of the same slot is still here. `mayStart`: it has a lease, or needs none. */
+/**
+ * Returns a container's next move. `isBlocked` means that an earlier promise of the same slot is still on the
+ * node. `mayStart` means that the instance has a lease or needs none.
+ */
 export function partMove(
   instance: Instance,
   part: Part,
@@ -37,7 +40,7 @@ export function partMove(
   if (isReleased) return releaseMove(instance, part, now);
   if (part.state.kind === "running")
     return part.ending === undefined ? rest : endingMove(instance, part, now);
-  // It may run on: also one that is not started again has to be gone for certain.
+  // The container may still be running, so it must be removed even if it will not restart.
   if (part.state.kind === "ended" && part.state.remains === "doubtful") return step("remove");
   return isCompleted(instance) || entryOf(instance, part).isDone
     ? rest
@@ -58,7 +61,10 @@ function startMove(
   return step(state.kind === "created" ? "start" : "create");
 }
 
-/** Init containers one after another, each to its success; the others in order, each once the one before has started. */
+/**
+ * Returns true if it is this container's turn to start. Each init container must succeed before the next
+ * starts. Each other container waits until the previous one has started.
+ */
 export function isTurnOf(instance: Instance, part: Part): boolean {
   return instance.parts.every((earlier) => {
     if (!startsBefore(earlier, part)) return true;
@@ -67,7 +73,7 @@ export function isTurnOf(instance: Instance, part: Part): boolean {
   });
 }
 
-/** The last container goes first, and the one before it once that has ended. */
+/** Returns the next move of a released container. Containers stop one at a time, in reverse start order. */
 function releaseMove(instance: Instance, part: Part, now: Instant): Move {
   const { kind } = part.state;
   if (kind === "none") return rest;
@@ -93,7 +99,10 @@ function endingMove(instance: Instance, { ending, template, isInit }: Part, now:
   return ending.sent === "stop" ? step("kill") : rest;
 }
 
-/** Of the replica's network: made once all images are here, taken away once all containers are. */
+/**
+ * Returns the next move for the replica's network. It is created once all images are present, and removed
+ * once all containers are gone.
+ */
 export function networkMove(instance: Instance, now: Instant, isBlocked: boolean): Move {
   const { endpoint, entry, inFlight, parts, retryAt } = instance;
   if (inFlight !== undefined) return rest;
@@ -109,7 +118,7 @@ function wantsDetach({ parts }: Instance): boolean {
   return parts.every(({ state }) => state.kind === "none");
 }
 
-/** A container that joined a network which is gone has to end first. */
+/** Returns true if the network should be created. Containers that joined a lost network must stop first. */
 function wantsAttach(instance: Instance): boolean {
   if (isCompleted(instance)) return false;
   return instance.parts.every((part) => {
@@ -118,7 +127,10 @@ function wantsAttach(instance: Instance): boolean {
   });
 }
 
-/** Whether a container waits for a network that those which run do not have. */
+/**
+ * Returns true if a container is waiting to start but the network is missing. The running containers must
+ * then restart in a new network.
+ */
 export function lacksNetwork(instance: Instance): boolean {
   if (instance.endpoint === "ready" || isCompleted(instance)) return false;
   return instance.parts.some((part) => {

@@ -1,42 +1,45 @@
 /** Settings of the keeper. All times are milliseconds. */
 export interface KeeperOptions {
-  /**
-   * Most steps of each kind under way at a time: fetching images, starting, stopping, hooks.
-   * Each kind has a bound of its own.
-   */
+  /** Maximum number of concurrent steps in each lane: image pulls, starts, stops and hooks. */
   readonly stepsMax: number;
-  /** Most probes under way at a time on the node. */
+  /** Maximum number of concurrent probes on the node. */
   readonly probesMax: number;
   /** Delay before the second restart in a row; it doubles from there. The first restart is immediate. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
-  /** An instance that ran this long starts over with an immediate restart. */
+  /** A run of at least this duration resets the backoff, so the next restart is immediate. */
   readonly backoffResetMs: number;
-  /** Least delay after a failure that trying again soon does not cure. */
+  /** Minimum delay after a permanent failure. */
   readonly permanentBackoffMs: number;
-  /** So many failures in a row that are the machine's own, and it gives the promise back. */
+  /** Number of consecutive failures caused by the machine after which the node returns the promise. */
   readonly ownFailuresMax: number;
-  /** Least time between the stop signal and SIGKILL, however much of the stop timeout a hook has used. */
+  /** Minimum time between the stop signal and SIGKILL, even if a hook has used up the stop timeout. */
   readonly stopGraceMs: number;
-  /** After SIGKILL, how long the end may take before the container is removed all the same. */
+  /** Time to wait for an exit after SIGKILL, before the container is removed anyway. */
   readonly killGraceMs: number;
   /** A start that takes no longer than this is not reported as `starting`. */
   readonly startingReportDelayMs: number;
-  /** How often the lease of an exclusive instance is renewed, and how soon its steward is asked again that has not answered. */
+  /**
+   * Interval between lease renewals of an exclusive instance. `leaseRetryMs` is the retry delay if the leader
+   * does not respond.
+   */
   readonly leaseAskMs: number;
   readonly leaseRetryMs: number;
-  /** So long before the end of its lease an instance is told to end. */
+  /** Time before the lease expires at which the instance is asked to stop. */
   readonly leaseEndMs: number;
-  /** An instance that waits for its lease for longer says so. */
+  /** Time that an instance waits for its lease before its status message mentions the wait. */
   readonly leaseWordMs: number;
-  /** First wait before a report without an ack is sent again; it doubles from there. */
+  /** Initial delay before an unacked report is resent. The delay doubles after each attempt. */
   readonly reportRetryMinMs: number;
   readonly reportRetryMaxMs: number;
-  /** How often the keeper's picture is compared with the runtime's list. */
+  /** Interval at which the supervisor's state is compared with the runtime's list. */
   readonly observeIntervalMs: number;
-  /** A stopped promise that no steward acked leaves the book after this; its tombstone stays as long again. */
+  /**
+   * Time after which a stopped promise is removed even without an ack. Its tombstone is kept for the same
+   * time again.
+   */
   readonly forgetAfterMs: number;
-  /** Most tombstones kept; the oldest go first. */
+  /** Maximum number of tombstones. The oldest are removed first. */
   readonly tombstonesMax: number;
 }
 

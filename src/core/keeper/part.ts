@@ -1,18 +1,21 @@
-/** One container of a replica while the agent runs: which run of it there is, and what is under way for it. */
+/** The in-memory state of one container of a replica (a "part"): its current run and the step in flight. */
 import type { Probe } from "../../model/container/probe.ts";
 import type { ContainerPhase, InstancePhase } from "../../model/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
 import type { Instant } from "../machine.ts";
 import type { ContainerEntry, ProbePurpose, StepName } from "./messages.ts";
 
-/** The run that exists, or may exist; there is one at most. */
+/** The state of the run that exists or may exist. A part has at most one run. */
 export type RunState =
   | { readonly kind: "none" }
-  /** Being made, or a step failed: it may be there in any state. */
+  /** The container is being created, or a step failed. It may exist in any state. */
   | {
       readonly kind: "unsure";
       readonly attempt: number;
-      /** The ended run whose place it takes, which may be there until this one is made. */
+      /**
+       * The attempt of the exited run that this one replaces. That container may exist until this one is
+       * created.
+       */
       readonly replaces: number | undefined;
     }
   | { readonly kind: "created"; readonly attempt: number }
@@ -24,32 +27,35 @@ export type RunState =
   | {
       readonly kind: "ended";
       readonly attempt: number;
-      /** Undefined: nobody saw how it ended. */
+      /** Undefined if the exit status is unknown. */
       readonly exitCode: number | undefined;
-      /** How long it ran; 0 when unknown. */
+      /** The duration of the run, or 0 if unknown. */
       readonly ranMs: number;
-      /** The restart policy has been applied to this end. */
+      /** True once the restart policy has been applied to this exit. */
       readonly isSettled: boolean;
       /**
-       * What is there of it. `doubtful`: it was given up, or runs on without a monitor, so only its removal
-       * ends it for certain, and no policy is applied before.
+       * The remains of the container. `doubtful` means that it may still be running, because it survived
+       * SIGKILL or lost its monitor. It must then be removed before the restart policy is applied.
        */
       readonly remains: "logs" | "doubtful" | "nothing";
     };
 
-/** On the way to an end that the node wants. */
+/** The progress of a stop that the node has initiated. */
 export interface Ending {
-  /** What was done towards it so far. */
+  /** The last action taken to stop the container. */
   readonly sent: "nothing" | "hook" | "stop" | "kill";
-  /** What comes next waits until then. */
+  /** Earliest time for the next action. */
   readonly until: Instant;
-  /** SIGKILL is due; undefined before anything was sent. */
+  /** The time at which SIGKILL is due. Undefined before the first action. */
   readonly killAt: Instant | undefined;
-  /** Why it is ended although it is promised; undefined for a release. */
+  /** The reason for stopping a container whose promise is still active. Undefined for a release. */
   readonly cause: string | undefined;
 }
 
-/** Steps of one lane share a bound, so that slow pulls hold up no starts, starts no stops, and hooks none of them. */
+/**
+ * A class of steps with its own concurrency limit. Slow pulls then do not delay starts, starts do not delay
+ * stops, and hooks delay none of them.
+ */
 export type Lane = "image" | "start" | "stop" | "hook";
 
 export interface StepUnderWay {
@@ -57,43 +63,48 @@ export interface StepUnderWay {
   readonly lane: Lane;
 }
 
-/** One probe of the run that there is. */
+/** The state of one probe of the current run. */
 export interface ProbeRun {
   readonly purpose: ProbePurpose;
   probe: Probe;
   nextAt: Instant;
   isInFlight: boolean;
-  /** In a row. */
+  /** The number of consecutive successes. `failures` is also consecutive. */
   successes: number;
   failures: number;
 }
 
 export interface Part {
   readonly name: string;
-  /** Among the init containers and then the others. */
+  /** The position in the template, counting init containers first. */
   readonly index: number;
   readonly isInit: boolean;
   readonly template: ContainerTemplate;
   state: RunState;
   hasImage: boolean;
-  /** No container was ever created under the entry's attempt. */
+  /** True if no container was ever created with the entry's attempt number. */
   isAttemptFresh: boolean;
-  /** It has been started since the replica's network was made, so those behind it may start. */
+  /**
+   * True if the container has started since the replica's network was created, so later containers may start.
+   */
   hasStarted: boolean;
-  /** Some step towards running was begun since the agent started. */
+  /** True if any startup step has begun in this agent run. */
   isBegun: boolean;
   inFlight: StepUnderWay | undefined;
   isAborting: boolean;
-  /** Nothing is begun before. */
+  /** Earliest time for the next step. */
   retryAt: Instant | undefined;
-  /** Steps that failed since one led to a running container. */
+  /** The number of failed steps since the container last started. */
   stepFailures: number;
-  /** Ends in a row without a long run in between. */
+  /** The number of consecutive exits without a long run in between. */
   crashes: number;
   ending: Ending | undefined;
-  /** Of the run that there is; empty unless it runs. */
+  /** The probes of the current run. Empty unless the container is running. */
   probes: ProbeRun[];
-  /** Serial of the last step begun or ended; an observation begun before says nothing of this part. */
+  /**
+   * The serial of the last step that started or finished. Observations with a lower serial are outdated for
+   * this part.
+   */
   touched: number;
 }
 
@@ -109,7 +120,7 @@ export function startsBefore(part: Part, other: Part): boolean {
 
 export const noRun: RunState = { kind: "none" };
 
-/** Of which nothing but its output is left to be of use. */
+/** Returns the state of an exited run that is kept only for its logs. */
 export function endedRun(attempt: number): RunState {
   return { kind: "ended", attempt, exitCode: undefined, ranMs: 0, isSettled: true, remains: "logs" };
 }
@@ -136,7 +147,7 @@ export function partsOf({ initContainers, containers }: ReplicaTemplate): Part[]
   }));
 }
 
-/** Of every container of a template, before anything was begun. */
+/** Returns the initial entry of every container in a template. */
 export function freshEntries({ initContainers, containers }: ReplicaTemplate): readonly ContainerEntry[] {
   return [...initContainers, ...containers].map(() => ({
     attempt: 0,

@@ -1,6 +1,6 @@
 /**
- * One pass over the book, oldest promise first: what follows for each from the picture as it is.
- * Promises that nothing has happened to, and for which nothing is due, are passed over.
+ * One reconciliation pass over the promise table, oldest promise first. It derives each promise's next steps
+ * from the current state, and skips promises that are unchanged and have no timer due.
  */
 import { isPlannedEnd } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
@@ -22,16 +22,16 @@ import { endOverdue } from "./time-limit.ts";
 
 export interface PassPorts {
   readonly held: HeldPromises;
-  /** Counts steps begun and ended. */
+  /** Returns the next value of the counter of step starts and completions. */
   readonly nextSerial: () => number;
 }
 
 export class Pass {
   readonly #ports: PassPorts;
   readonly #options: KeeperOptions;
-  /** Steps under way. */
+  /** The number of steps in flight in each lane. */
   readonly #lanes: Record<Lane, number> = { image: 0, start: 0, stop: 0, hook: 0 };
-  /** Probes under way, those of containers that are gone included. */
+  /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
   #now: Instant = 0;
 
@@ -48,7 +48,7 @@ export class Pass {
     this.#probes--;
   }
 
-  /** When the next one is due, whatever happens. */
+  /** Runs a pass. Returns the time at which the next pass is due if no input arrives. */
   run(effects: Effects, now: Instant): Instant | undefined {
     this.#now = now;
     let next: Instant | undefined;
@@ -61,7 +61,10 @@ export class Pass {
     return next;
   }
 
-  /** It waits in a queue whose head may have moved. While a hundred wait for one full lane, no input looks at them all. */
+  /**
+   * Returns true if a queued instance may be able to proceed. Avoids visiting all instances on every input
+   * while they wait for the same full lane.
+   */
   #canGoOn({ isQueued, queuedFor }: Instance): boolean {
     if (!isQueued) return false;
     return queuedFor === undefined || this.#lanes[queuedFor] < this.#options.stepsMax;
@@ -110,7 +113,7 @@ export class Pass {
     wakeAt(instance, leaseDueAt(instance, now, this.#options));
   }
 
-  /** Applies what time and earlier inputs have decided. */
+  /** Applies expired timers and pending exits. */
   #settle(instance: Instance, effects: Effects): void {
     const now = this.#now;
     const promise = instance.entry.terms.id;
@@ -138,7 +141,7 @@ export class Pass {
     }
   }
 
-  /** Without a part the move is the network's. */
+  /** Executes a move. If `part` is undefined, the move applies to the network. */
   #follow(instance: Instance, part: Part | undefined, move: Move, effects: Effects): void {
     switch (move.kind) {
       case "rest":
@@ -181,7 +184,7 @@ export class Pass {
       ...(part === undefined ? {} : { container: runOf(instance, part) }),
       ...(underWay.step === "create" && networkNamespace !== undefined ? { networkNamespace } : {}),
     };
-    // A clean entry is on disk, or will be before this is carried out.
+    // A clean entry is already on disk, or will be before this effect is executed.
     if (instance.isDirty) effects.afterPersist(effect);
     else effects.atOnce(effect);
   }
@@ -240,7 +243,7 @@ function runOf(instance: Instance, part: Part): ContainerRun {
   };
 }
 
-/** What waits for several things is looked at whenever one of them may have come. */
+/** Marks an instance as waiting. If it waits for several different things, every pass visits it. */
 function enqueue(instance: Instance, lane: Lane | undefined): void {
   instance.queuedFor = instance.isQueued && instance.queuedFor !== lane ? undefined : lane;
   instance.isQueued = true;

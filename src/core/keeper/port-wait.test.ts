@@ -6,7 +6,7 @@ const ports = [{ container: 80, protocol: "tcp" }] as const;
 const successor = (more: Parameters<typeof containerOf>[1] = { ports }): Bench =>
   new Bench(replicaOf([containerOf("app", more)]), { portWaitMs: 30_000 }).settle();
 
-test("a replica in the place of another one is ready when its port answers, also for the next agent", () => {
+test("a replacement replica is ready once its port is open, also after an agent restart", () => {
   const bench = successor().probed("app", "port", false);
   expect(bench.report).toMatchObject({ ready: false, message: "waits for port 80 to answer, 30 s at most" });
   bench.restart([bench.observed("app", "running")]);
@@ -16,7 +16,7 @@ test("a replica in the place of another one is ready when its port answers, also
   expect(bench.at(20_000).said).toEqual([]);
 });
 
-test("a port that never answers is waited for once, and is said until it does", () => {
+test("a port that never opens is awaited only once, and is reported until it opens", () => {
   const bench = successor().probed("app", "port", false);
   const silent = { ready: true, message: "nothing answers on port 80; it counts as ready all the same" };
   expect(bench.at(29_999).probed("app", "port", false).report.ready).toBe(false);
@@ -25,7 +25,7 @@ test("a port that never answers is waited for once, and is said until it does", 
   expect(bench.probed("app", "port", true, 1).report.message).toBeUndefined();
 });
 
-test("nothing is waited for in a first replica, without a TCP port, or where a probe decides", () => {
+test("no port is awaited for a first replica, without a TCP port, or with a readiness probe", () => {
   expect(new Bench(replicaOf([containerOf("app", { ports })])).settle().report.ready).toBe(true);
   expect(successor({ ports: [{ container: 53, protocol: "udp" }] }).report.ready).toBe(true);
   const probed = successor({ ports, probes: { readiness: probeOf() } });

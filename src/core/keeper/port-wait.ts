@@ -1,26 +1,29 @@
 /**
- * A replica that takes the place of another one is ready once its port answers, where no probe says better: a program runs before it
- * listens. A declared port may be one on which nobody ever listens, so the wait is bounded, and its end is said.
+ * The default readiness check for a replacement replica without probes. The replica is ready once its port
+ * accepts connections, because a program starts some time before it listens. A declared port may never be
+ * opened, so the wait has a timeout, which the status message reports.
  */
 import type { Probe } from "../../model/container/probe.ts";
 import type { Instant } from "../machine.ts";
 import { amendPart, entryOf, setPartMessage, type Instance } from "./instance.ts";
 import type { Part, ProbeRun } from "./part.ts";
 
-/** Who is waited for is asked often; who counts already is asked only to take the word back. */
+/**
+ * The port is probed often during the wait. After the timeout, it is probed only to clear the status message.
+ */
 const awaitedPeriodMs = 200;
 const silentPeriodMs = 10_000;
 const timeoutMs = 1_000;
 const namedMax = 3;
 
-/** Any of them will do. Empty where nothing is waited for. */
+/** Returns the TCP ports to wait for, of which any one is enough. Empty if there is no wait. */
 function awaitedPorts({ entry: { terms } }: Instance, { template }: Part): readonly number[] {
   if (terms.portWaitMs === undefined || terms.template.networkMode === "none") return [];
   const tcp = template.ports.filter(({ protocol }) => protocol === "tcp");
   return [...new Set(tcp.map(({ container }) => container))];
 }
 
-/** One port after the other. */
+/** Returns the next probe. Each failure moves on to the next port. */
 function probeAfter(failures: number, ports: readonly number[], periodMs: number): Probe {
   const action = { kind: "tcp", port: ports[failures % ports.length] ?? 0 } as const;
   return { action, initialDelayMs: 0, periodMs, timeoutMs, successThreshold: 1, failureThreshold: 1 };
@@ -30,7 +33,10 @@ function portWords(ports: readonly number[]): string {
   return `port ${ports.slice(0, namedMax).join(" or ")}${ports.length > namedMax ? " or another" : ""}`;
 }
 
-/** For a running container without a startup or readiness probe; false when it has no port to wait for. */
+/**
+ * Starts the wait for a running container without a startup or readiness probe. Returns false if there is no
+ * port to wait for.
+ */
 export function beginPortWait(instance: Instance, part: Part, now: Instant): boolean {
   const ports = awaitedPorts(instance, part);
   if (ports.length === 0) return false;

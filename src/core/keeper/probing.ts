@@ -1,7 +1,7 @@
 /**
- * When containers are asked whether they are well, and what their answers mean. The startup probe
- * goes first and ends with its first success; the others wait for it. A container without a startup
- * probe has started up at once, and one without a readiness probe is ready from then on, but for `port-wait.ts`.
+ * Schedules health probes and applies their results. The startup probe runs first, until its first success,
+ * and the other probes wait for it. A container without a startup probe counts as started immediately. A
+ * container without a readiness probe is ready from then on, unless `port-wait.ts` applies.
  */
 import { isHealthCheck } from "../../model/container/health-check.ts";
 import type { Probes } from "../../model/container/probe.ts";
@@ -16,7 +16,7 @@ type Probed = Extract<KeeperInput, { readonly kind: "probed" }>;
 
 const purposes = ["startup", "readiness", "liveness"] as const;
 
-/** A run has begun. */
+/** Sets up the probes of a new run. */
 export function beginProbing(instance: Instance, part: Part, now: Instant): void {
   const { startup, readiness } = probesFor(instance, part);
   amendPart(instance, part, {
@@ -27,14 +27,15 @@ export function beginProbing(instance: Instance, part: Part, now: Instant): void
   if (entryOf(instance, part).ready) beginPortWait(instance, part, now);
 }
 
-/** A run that another agent began goes on with what that one had found out. */
+/** Sets up the probes of a run that a previous agent started, keeping the results that it recorded. */
 export function resumeProbing(instance: Instance, part: Part, now: Instant): void {
   part.probes = probeRuns(instance, part, now);
   const { startup, readiness } = probesFor(instance, part);
   const hasStartedUp = entryOf(instance, part).hasStartedUp || startup === undefined;
   const { ready, isPortSilent } = entryOf(instance, part);
   if (part.isInit) return;
-  // It may have been on its way to an end: whether it is well is for its liveness probe to say, again.
+  // The previous agent may have been stopping the container. The liveness probe decides again whether it is
+  // healthy.
   amendPart(instance, part, { hasStartedUp });
   const isUnanswered = startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
   if (isUnanswered && beginPortWait(instance, part, now)) return;
@@ -43,7 +44,10 @@ export function resumeProbing(instance: Instance, part: Part, now: Instant): voi
   setPartMessage(instance, part, undefined);
 }
 
-/** Where the template leaves readiness to the image, an image without a health check leaves it to nobody. */
+/**
+ * Returns the container's probes. If the template delegates readiness to the image and the image has no
+ * health check, there is no readiness probe.
+ */
 function probesFor(instance: Instance, part: Part): Omit<Probes, "asksImage"> {
   if (part.isInit) return {};
   const { asksImage, ...probes } = part.template.probes;
@@ -69,19 +73,20 @@ function probeRuns(instance: Instance, part: Part, now: Instant): ProbeRun[] {
   });
 }
 
-/** The probes that have their turn: a container on its way to an end is not asked any more. */
+/** Returns the probes that should currently run. A container that is being stopped is not probed. */
 export function activeProbes(instance: Instance, part: Part): readonly ProbeRun[] {
   if (part.probes.length === 0 || part.state.kind !== "running" || part.ending !== undefined) return [];
   const { hasStartedUp } = entryOf(instance, part);
   return part.probes.filter(({ purpose }) => (purpose === "startup") !== hasStartedUp);
 }
 
-/** Whatever a template from another node asks for, a node does not probe without pause. */
+/** Minimum probe interval, regardless of what a template from another node specifies. */
 const periodMsMin = 100;
 
 /**
- * Nobody waits for half a minute because a program was not ready a moment earlier. Who is awaited is asked again after as long
- * as it has run, within these bounds: so what takes a second to start is not taken for one that takes five.
+ * Bounds of the readiness probe interval while a container is not ready, so that a near miss does not cost a
+ * full period. The interval equals the container's uptime within these bounds, so a fast starter is detected
+ * early.
  */
 const unreadyPeriodMsMin = 1_000;
 const unreadyPeriodMsMax = 5_000;
@@ -98,7 +103,7 @@ export function probeBegun(instance: Instance, part: Part, run: ProbeRun, now: I
   run.nextAt = now + periodOf(instance, part, run, now);
 }
 
-/** What an answer changes; the caller has checked that it is of the run that there is. */
+/** Applies a probe result. The caller has checked that it belongs to the current run. */
 export function probed(instance: Instance, part: Part, answer: Probed, now: Instant): void {
   const run = part.probes.find(({ purpose }) => purpose === answer.purpose);
   if (run === undefined || !run.isInFlight) return;
@@ -129,7 +134,8 @@ function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now
   const cause = `${purpose} probe failed: ${detail}`;
   const { ready, message } = entryOf(instance, part);
   if (purpose !== "readiness") beginEnding(part, cause, now);
-  // One word for as long as it lasts: details that change with each try are not news.
+  // Keep the first message while the failure lasts. Details that change with each probe should not cause new
+  // reports.
   else if (!ready && message !== undefined) return;
   if (ready) amendPart(instance, part, { ready: false });
   setPartMessage(instance, part, cause);

@@ -1,4 +1,4 @@
-/** How an instance changes when a step begins or ends. */
+/** State transitions of an instance when a step starts, succeeds or fails. */
 import { defined } from "../../model/assert.ts";
 import type { Instant } from "../machine.ts";
 import { containerEnded } from "./ends.ts";
@@ -25,14 +25,15 @@ export function networkStepBegun(instance: Instance, underWay: StepUnderWay): vo
   if (underWay.step !== "attach") return;
   setMessage(instance, undefined);
   instance.endpoint = "unsure";
-  // A new network is a new beginning: what its init containers did may be gone with the old one.
+  // Init containers run again for a new network, because their work may have been lost with the old one.
   for (const part of instance.parts) {
     part.hasStarted = false;
     const { attempt, isDone } = entryOf(instance, part);
     if (!part.isInit || !isDone) continue;
     amendPart(instance, part, { isDone: false, attempt: part.isAttemptFresh ? attempt : attempt + 1 });
     part.isAttemptFresh = true;
-    // Durable before the network is there, or the next agent takes it for the old one.
+    // Persist this before the network exists, or the next agent would mistake the new network for the old
+    // one.
     instance.isDirty = true;
   }
 }
@@ -46,7 +47,7 @@ export function partStepBegun(instance: Instance, part: Part, underWay: StepUnde
     return;
   }
   if (instance.entry.desired === "running") {
-    // What it waited for before is over.
+    // Clear the messages about earlier waits.
     if (!part.isBegun) setPartMessage(instance, part, undefined);
     setMessage(instance, undefined);
     part.isBegun = true;
@@ -57,7 +58,7 @@ export function partStepBegun(instance: Instance, part: Part, underWay: StepUnde
   part.isAttemptFresh = false;
 }
 
-/** The hook's time counts towards the stop timeout. */
+/** Records a stop action. The hook's duration counts towards the stop timeout. */
 function sent(instance: Instance, part: Part, step: "pre-stop" | "stop" | "kill", now: Instant): void {
   const { ending } = part;
   part.ending = {
@@ -104,7 +105,7 @@ export function partStepDone(
       started(instance, part, now);
       return;
     case "stop": {
-      // However long the hook took, the signal is given a moment.
+      // The stop signal gets a minimum grace period, however long the hook took.
       const { stopTimeoutMs } = instance.entry.terms.template;
       const least = now + Math.min(stopTimeoutMs, options.stopGraceMs);
       waitForEnd(part, Math.max(least, part.ending?.killAt ?? now));
@@ -122,7 +123,10 @@ export function partStepDone(
   }
 }
 
-/** An end that was in doubt is certain now, and meets its policy. */
+/**
+ * Handles a removed container. A doubtful exit is certain after the removal, so the restart policy can be
+ * applied.
+ */
 function removed(instance: Instance, part: Part): void {
   const { state } = part;
   if (instance.entry.desired === "running" && state.kind === "ended" && !state.isSettled) {
@@ -142,14 +146,14 @@ function started(instance: Instance, part: Part, now: Instant): void {
   if (state.kind === "none") return;
   noteStart(instance, part, state.attempt);
   part.ending = undefined;
-  // It may have ended before the answer to its start arrived.
+  // The container may have exited before the result of the start arrived.
   if (state.kind === "ended") return;
   part.state = { kind: "running", attempt: state.attempt, since: now };
   setPartMessage(instance, part, undefined);
   beginProbing(instance, part, now);
 }
 
-/** The attempt is known to have run; counted once. */
+/** Records that an attempt has started. Each attempt is counted once. */
 export function noteStart(instance: Instance, part: Part, attempt: number): void {
   const { startedAttempt, starts } = entryOf(instance, part);
   part.stepFailures = 0;
@@ -178,7 +182,7 @@ export function networkStepFailed(
   options: KeeperOptions,
 ): void {
   instance.inFlight = undefined;
-  // Once released, a failed start is of no interest: cleaning up goes on at once.
+  // After a release, a failed `attach` does not matter, and cleanup continues without a backoff.
   if (instance.entry.desired === "released" && step === "attach") return;
   instance.networkFailures++;
   instance.retryAt = now + failureDelayMs(instance.networkFailures, error.permanent, options);
@@ -228,7 +232,7 @@ export function partStepFailed(
   setPartMessage(instance, part, `cannot ${doing[step]}: ${error.message}`, error.owner === "spec");
 }
 
-/** A signal that cannot be sent is not waited for: the next, harder means follows. So is a hook that fails. */
+/** Handles a failed signal or hook by escalating to the next action without waiting. */
 function signalFailed(
   instance: Instance,
   part: Part,

@@ -1,4 +1,7 @@
-/** A cohort's log in outline: all that the recovery machine is told of it, and which declarations it has taken. */
+/**
+ * A simplified cohort log, with the fields that the recovery machine sees and the specs that the log has
+ * accepted.
+ */
 import { branchOf, commonVersion, hasMet, lineAfter, type BranchState } from "../../../model/ancestry.ts";
 import { defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
@@ -16,9 +19,9 @@ export interface OutlineLog extends BranchState {
   readonly epoch: number;
   readonly founder: NodeId;
   readonly voters: readonly NodeId[];
-  /** Declarations differ in their number of replicas. */
+  /** Specs are distinguished by their replica count. */
   readonly spec: DeploymentSpec;
-  /** All that it has heard of, by that number: those in conflict too. */
+  /** The replica counts of all specs that the log has recorded, including conflicting ones. */
   readonly taken: readonly number[];
 }
 
@@ -63,7 +66,7 @@ export function promiseeOf({ group, epoch, founder, voters, term, relations }: O
   return { deployment, group, epoch, founder, voters, term, ...first };
 }
 
-/** What the guardians know, as a log. */
+/** Builds a log from a directory record. */
 export function declaredLog({ group, epoch, founder, voters, ancestry, declaration }: Charter): OutlineLog {
   const { spec, specVersion } = defined(declaration, "a declaration");
   const relations = ancestry === undefined ? undefined : { ...ancestry, met: [] };
@@ -81,7 +84,10 @@ export function changed(log: OutlineLog, change: LineageChange): OutlineLog {
   return change.epoch > log.epoch ? { ...log, epoch: change.epoch, relations: { line, met } } : log;
 }
 
-/** What was declared in the other lineage alone holds; of two declarations the other one is only noted. */
+/**
+ * Merges `other` into `log`. A change made only in the other lineage is applied. If both changed the spec,
+ * the other spec is only recorded.
+ */
 export function afterMeeting(log: OutlineLog, other: OutlineLog): OutlineLog {
   const from = branchOf(other);
   const common = commonVersion(branchOf(log), from);

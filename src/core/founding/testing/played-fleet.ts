@@ -1,7 +1,7 @@
 /**
- * A few nodes that found one deployment at the same time, in virtual time: founding and voter machines as they ship,
- * guardians that are directory machines, and elections as Raft holds them, in outline. Messages take their time, one
- * node may lose its power, and no cut parts the fleet.
+ * A simulation in virtual time of nodes that create the same deployment concurrently. It uses the production
+ * bootstrap, voter and directory machines, and a simplified model of Raft elections. Messages are delayed and
+ * one node may lose power. There are no network partitions.
  */
 import { defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
@@ -27,7 +27,7 @@ interface Member {
   readonly charter: Charter;
   hasVoted: boolean;
   steward: NodeId | undefined;
-  /** Some steward has written to its log. */
+  /** True once a leader has written to the member's log. */
   isTouched: boolean;
 }
 
@@ -40,11 +40,11 @@ interface Joining {
 export interface PlayedNode {
   readonly id: NodeId;
   isUp: boolean;
-  /** Counts its starts: what was begun in an earlier one is void. */
+  /** Incremented on power loss, which cancels the node's pending timers and messages. */
   life: number;
   directory: DirectoryMachine;
   readonly records: Map<string, DirectoryRecord>;
-  /** On disk: what this node was asked to remember. */
+  /** The members that this node has persisted. */
   readonly disk: Map<GroupId, Member>;
   readonly joining: Map<GroupId, Joining>;
   readonly members: Map<GroupId, Member>;
@@ -78,10 +78,10 @@ export class PlayedFleet {
     this.#look();
   }
 
-  /** A user declares the deployment, as often as the fleet says that another founding is under way. */
+  /** Creates the deployment as a user would, retrying while another bootstrap is in progress. */
   declare(node: PlayedNode, attempts = 15): void {
     if (!node.isUp) return;
-    // What this node founds or remembers itself it knows without asking.
+    // A node that already has a member knows that the deployment exists.
     if (node.members.size + node.joining.size > 0) return;
     this.#ask(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (known) => {
       if (known === undefined)
@@ -109,7 +109,7 @@ export class PlayedFleet {
     this.#announce();
   }
 
-  /** Groups that have had a steward who spoke for them. */
+  /** Returns the groups in which a confirmed leader has written. */
   touched(): readonly GroupId[] {
     const members = this.nodes.flatMap(({ disk }) => [...disk.values()]);
     return [...new Set(members.filter(({ isTouched }) => isTouched).map(({ charter }) => charter.group))];
@@ -131,7 +131,7 @@ export class PlayedFleet {
     for (const node of this.nodes) this.#tell(node, { kind: "members-changed", live });
   }
 
-  /** Reaches the other node a little later, if both are up then and now. */
+  /** Delivers a message after a short delay, if the sender is up and the receiver stays up. */
   #send(from: PlayedNode, to: PlayedNode, run: () => void): void {
     if (!from.isUp) return;
     const { life } = to;
@@ -209,7 +209,7 @@ export class PlayedFleet {
     });
   }
 
-  /** Drives one founding machine, which is fed by what this returns. */
+  /** Drives one bootstrap machine. Returns the function that passes inputs to it. */
   #found(
     node: PlayedNode,
     machine: FoundingMachine,
@@ -330,14 +330,16 @@ export class PlayedFleet {
     node.disk.delete(group);
   }
 
-  /** The sponsor's word, which counts for as long as no majority has voted since. */
+  /**
+   * Makes the node the leader on the bootstrap node's instruction, unless an election has taken place since.
+   */
   #lead(node: PlayedNode, group: GroupId): void {
     if (node.joining.has(group)) return this.#join(node, group, { kind: "founded", isUrgent: false });
     const peers = this.#upIn(group);
     if (node.members.has(group) && peers.every(({ hasVoted }) => !hasVoted)) this.#write(group, node.id);
   }
 
-  /** Members of a group that are up, if they are a majority of its voters. */
+  /** Returns the group's members that are up, or none if they are not a majority of the voters. */
   #upIn(group: GroupId): readonly Member[] {
     for (const node of this.nodes) this.#join(node, group, { kind: "needed" });
     const members = this.nodes.flatMap(({ members }) => members.get(group) ?? []);
@@ -345,7 +347,7 @@ export class PlayedFleet {
     return first !== undefined && members.length > first.charter.voters.length / 2 ? members : [];
   }
 
-  /** A steward writes: it speaks for its cohort from then on. */
+  /** Simulates a leader's write, after which it acts for its cohort. */
   #write(group: GroupId, steward: NodeId): void {
     for (const member of this.#upIn(group)) {
       member.steward = steward;
@@ -353,7 +355,7 @@ export class PlayedFleet {
     }
   }
 
-  /** Voters without a steward elect one, a little later. */
+  /** Periodically elects a leader in each group that has none. */
   #elections(): void {
     this.time.at(electionMs * (1 + this.#rng.next()), () => this.#elections());
     const groups = new Set(this.nodes.flatMap(({ members }) => [...members.keys()]));
@@ -384,7 +386,7 @@ export class PlayedFleet {
     feed({ kind: "elected", charter, isExclusive: false });
   }
 
-  /** Each node looks at what it keeps, as it does now and then. */
+  /** Runs the periodic scan for stale members on every node. */
   #look(): void {
     this.time.at(10_000, () => this.#look());
     for (const node of this.nodes)

@@ -1,6 +1,7 @@
 /**
- * Recovery machines as they ship, one on each node of an outline fleet, in virtual time. Questions are lost, arrive late or twice, and so do
- * their answers; nodes lose their power, and cuts part the fleet. What breaks a rule of docs/internals/protocols/bootstrap.md goes into `breaches`.
+ * A simulation in virtual time with a production recovery machine on each node of an `OutlineFleet`. Requests
+ * and responses are lost, delayed or duplicated, nodes lose power, and the network is partitioned. Violations
+ * of the rules in docs/internals/protocols/bootstrap.md are collected in `breaches`.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import {
@@ -41,16 +42,16 @@ import { Timeline } from "./timeline.ts";
 
 const recoverAfterMs = 5_000;
 const beatMs = 400;
-/** Until membership knows of a death or a return. */
+/** Maximum time until membership detects that a node has died or returned. */
 const noticeMs = 1_000;
 const lateMs = 1_000;
 
-/** One life of a node's agent. */
+/** One run of a node's agent. */
 interface Life {
   readonly machine: RecoveryMachine;
   timerAt: number | undefined;
   alive: readonly OutlineNode[];
-  /** When it first took each node for dead. */
+  /** The time at which this agent first saw each node as dead. */
   readonly diedAt: Map<NodeId, number>;
   linkedAt: number;
   readonly elections: Map<number, Election>;
@@ -59,7 +60,10 @@ interface Life {
 interface Election {
   readonly member: OutlineMember;
   readonly term: number;
-  /** The lineage that was founded anew from it, by this node's own charter. Undefined once a question has failed. */
+  /**
+   * The lineage that was recovered from this cohort, according to the node's own directory record. Undefined
+   * once a request has failed.
+   */
   successor: GroupId | undefined;
 }
 
@@ -69,11 +73,11 @@ export class PlayedRecovery {
   readonly time = new Timeline();
   readonly fleet: OutlineFleet;
   readonly breaches: string[] = [];
-  /** Kinds of questions and events, so that a test sees what its seeds have reached. */
+  /** The kinds of requests and events that occurred, so that a test can check its coverage. */
   readonly seen = new Set<string>();
   /** Nodes whose own link is down. */
   readonly unlinked = new Set<OutlineNode>();
-  /** Whether questions and answers are lost, late and doubled. */
+  /** If true, requests and responses may be lost, delayed or duplicated. */
   isStormy = true;
   readonly #rng: Rng;
   readonly #lives = new Map<OutlineNode, Life>();
@@ -114,13 +118,13 @@ export class PlayedRecovery {
     this.changed();
   }
 
-  /** Who reaches whom is another than before. */
+  /** Notifies every node, after a delay, that connectivity has changed. */
   changed(): void {
     for (const node of this.fleet.nodes)
       this.#soon(node, noticeMs * this.#rng.next(), (life) => this.#notice(node, life));
   }
 
-  /** A user at this node changes or deletes the deployment, if its steward can be found. */
+  /** Changes or deletes the deployment as a user on this node would, if the leader is reachable. */
   declare(node: OutlineNode, isDeletion: boolean): void {
     const living = this.fleet.lookUp(node);
     const replicas = ++this.#numbers;
@@ -132,7 +136,7 @@ export class PlayedRecovery {
 
   recover(node: OutlineNode, mayRunTwice: boolean): void {
     const charter = this.fleet.lookUp(node);
-    // The sign of the number tells the checker what the person said.
+    // A negative request number tells the checker that the user set `mayRunTwice`.
     const request = ++this.#numbers * (mayRunTwice ? -1 : 1);
     if (charter?.deleted === false) this.#feed(node, { kind: "recover", request, charter, mayRunTwice });
   }
@@ -142,7 +146,7 @@ export class PlayedRecovery {
     this.time.at(beatMs, () => this.#beat());
   }
 
-  /** Unless the node has lost its power meanwhile. */
+  /** Runs a callback after a delay, unless the node loses power first. */
   #soon(node: OutlineNode, inMs: number, run: (life: Life) => void): void {
     const life = this.#lives.get(node);
     this.time.at(inMs, () => {
@@ -227,13 +231,16 @@ export class PlayedRecovery {
     return this.isStormy && this.#rng.int(oneIn) === 0;
   }
 
-  /** Once, or twice. */
+  /** Runs a callback after a random delay, and sometimes twice. */
   #deliver(node: OutlineNode, run: () => void): void {
     for (let copies = this.#happens(8) ? 2 : 1; copies > 0; copies--)
       this.#soon(node, this.#rng.next() * (this.#happens(6) ? lateMs : 3), run);
   }
 
-  /** What a question does on this node is done at once, as by the driver. What it asks of others takes its time. */
+  /**
+   * Executes a request. Local requests run immediately, as in the real driver. Requests to other nodes are
+   * delayed.
+   */
   #ask(node: OutlineNode, life: Life, { ticket, group, question }: Asked): void {
     this.seen.add(question.kind);
     const fail = (): void => {
@@ -287,7 +294,7 @@ export class PlayedRecovery {
       }
       case "remind":
       case "ask-steward":
-        // No disk is set back here.
+        // This simulation never rolls back a disk.
         return { kind, reply: "taken" };
       case "propose":
         return { kind, isTaken: fleet.commit(node, group, (log) => changed(log, question.change)) };
@@ -359,7 +366,9 @@ export class PlayedRecovery {
     return nodes.slice(0, nodes.length < 3 ? 1 : 3).map(({ id }) => id);
   }
 
-  /** The guardians let the first one in. */
+  /**
+   * Creates the recovered cohort, unless the directory already has a rival. Returns the reason for a refusal.
+   */
   #foundAnew(node: OutlineNode, { charter, newest }: Left): string | undefined {
     const left = newest === undefined ? declaredLog(charter) : this.#logIn(newest.state);
     const reached = this.fleet.reachedBy(node);

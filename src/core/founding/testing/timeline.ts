@@ -1,7 +1,7 @@
-/** Virtual time: what is to happen, in its order. */
+/** An event queue that runs callbacks in virtual time. */
 export class Timeline {
   now = 0;
-  /** The last one comes first. */
+  /** Sorted by descending time, so the next event is at the end. */
   readonly #queue: { readonly at: number; readonly run: () => void }[] = [];
 
   at(inMs: number, run: () => void): void {
