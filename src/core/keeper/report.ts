@@ -1,4 +1,4 @@
-/** When a holder speaks of a promise, and what it says. */
+/** Status reports of a promise: their content, and when the replica's node sends them. */
 import type { Instant } from "../machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../model/promise.ts";
@@ -10,7 +10,7 @@ import { partPhaseOf } from "./part.ts";
 export function reportOf(entry: BookEntry): InstanceReport {
   const { chosenPorts, network, containers, phase, ready, reported, sinceMs } = entry;
   const isStopping = phase === "stopping";
-  // How it ends is not news while it is being stopped: the report of the end brings it.
+  // Omit the exit code while stopping. The final report includes it.
   const exitCode = isStopping ? undefined : entry.exitCode;
   const message = entry.message ?? troubleOf(entry);
   const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
@@ -54,7 +54,10 @@ function containerReports(entry: BookEntry): readonly ContainerReport[] {
   }));
 }
 
-/** The first container that has something to say; named where there are several. */
+/**
+ * Returns the first relevant container message, prefixed with the container's name if the replica has
+ * several.
+ */
 function troubleOf(entry: BookEntry): string | undefined {
   const names = namesOf(entry);
   const isTold = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
@@ -64,12 +67,15 @@ function troubleOf(entry: BookEntry): string | undefined {
   return message === undefined || names.length === 1 ? message : `${names[index]}: ${message}`;
 }
 
-/** Everything of a report but its number; equal contents need no new report. */
+/** Serializes a report without its sequence number. Equal content needs no new report. */
 function contentOf(entry: BookEntry): string {
   return JSON.stringify({ ...reportOf(entry), seq: 0 });
 }
 
-/** Where a run has ended and the next one is not made yet, it is the one that ended: its logs are there. */
+/**
+ * Returns the view of a promise. Between two runs, it shows the exited container, because that container has
+ * the logs.
+ */
 export function viewOf(instance: Instance): BookView {
   const { entry, parts } = instance;
   const { terms, cohort, desired, releaseReason, reported } = entry;
@@ -95,12 +101,12 @@ export function viewOf(instance: Instance): BookView {
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }
 
-/** An admission that was answered is as good as a report of what it says. */
+/** Marks the current state as reported. The response to an admission counts as a report. */
 export function noteReported(instance: Instance): void {
   instance.reported = contentOf(instance.entry);
 }
 
-/** Of a promise that the book does not hold, and will not. */
+/** Returns the report for a promise that is not in the table and will never be admitted. */
 export function stoppedReport(promise: PromiseId, sinceMs: number): InstanceReport {
   return {
     promise,
@@ -114,7 +120,7 @@ export function stoppedReport(promise: PromiseId, sinceMs: number): InstanceRepo
   };
 }
 
-/** Everything is reported again, until it is acked. */
+/** Schedules the current report to be resent until it is acked. */
 export function resend(instance: Instance, now: Instant): void {
   instance.ackedSeq = -1;
   instance.resendAt = now;
@@ -122,8 +128,8 @@ export function resend(instance: Instance, now: Instant): void {
 }
 
 /**
- * Brings the entry's phase up to date and makes a new report of news. A start is news only once it
- * takes long, because most are over before anybody could read it.
+ * Updates the entry's phase and readiness, and creates a new report if anything changed. The `starting` phase
+ * is reported only after a delay, because most starts finish before anyone could see it.
  */
 export function noteNews(instance: Instance, now: Instant, wallMs: number, options: KeeperOptions): void {
   const phase = phaseOf(instance);
@@ -135,7 +141,7 @@ export function noteNews(instance: Instance, now: Instant, wallMs: number, optio
   }
   const ready = !instance.isWithdrawn && isReady(instance.entry);
   if (ready !== instance.entry.ready) amend(instance, { ready });
-  // Most passes change nothing, and entries are replaced when they change.
+  // Most passes change nothing. Entries are immutable, so an identity check is enough.
   if (instance.entry === instance.reportedEntry) return;
   const content = contentOf(instance.entry);
   if (content === instance.reported) {
@@ -145,7 +151,7 @@ export function noteNews(instance: Instance, now: Instant, wallMs: number, optio
   }
   if (phase === "starting") {
     instance.startingReportAt ??= now + options.startingReportDelayMs;
-    // A report that is due anyway says how things are, under a number of its own.
+    // If a report is due anyway, it must carry the current state under a new sequence number.
     if (now < instance.startingReportAt && !isReportDue(instance, now)) return;
   }
   instance.startingReportAt = undefined;
@@ -159,7 +165,7 @@ export function noteNews(instance: Instance, now: Instant, wallMs: number, optio
 
 function isReady({ phase, containers, terms: { template } }: BookEntry): boolean {
   const own = containers.slice(template.initContainers.length);
-  // One that failed for good is missed.
+  // A container that has failed permanently makes the replica not ready.
   return phase === "running" && own.every(({ isDone, ready, exitCode }) => (isDone ? exitCode === 0 : ready));
 }
 
@@ -167,7 +173,10 @@ function isReportDue({ ackedSeq, entry, resendAt }: Instance, now: Instant): boo
   return ackedSeq < entry.seq && resendAt !== undefined && now >= resendAt;
 }
 
-/** The report to send now, if any; without an ack it is due again, later each time. */
+/**
+ * Returns the report to send, if one is due. Schedules a retry with exponential backoff in case no ack
+ * arrives.
+ */
 export function takeDueReport(
   instance: Instance,
   now: Instant,

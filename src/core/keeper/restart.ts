@@ -1,9 +1,9 @@
-/** When an instance that ended, or a step that failed, is tried again. */
+/** Restart policy and backoff for exited containers and failed steps. */
 import type { RestartPolicy } from "../../model/spec.ts";
 import type { ObservedContainer } from "./messages.ts";
 import type { KeeperOptions } from "./options.ts";
 
-/** Whether an instance that ended runs again; without an exit code nobody can say how it ended. */
+/** Returns true if the policy restarts an exited container. An unknown exit code counts as a failure. */
 export function shouldRestart(policy: RestartPolicy, exitCode: number | undefined): boolean {
   switch (policy) {
     case "always":
@@ -15,23 +15,29 @@ export function shouldRestart(policy: RestartPolicy, exitCode: number | undefine
   }
 }
 
-/** Wait before the restart after the `crashes`-th end in a row: 0, then doubling from the least. */
+/**
+ * Returns the restart delay after `crashes` consecutive exits: 0 for the first, then doubling from
+ * `backoffMinMs`.
+ */
 export function crashDelayMs(crashes: number, options: KeeperOptions): number {
   return crashes <= 1 ? 0 : doubled(crashes - 2, options);
 }
 
-/** Wait after the `failures`-th failed step in a row. */
+/** Returns the retry delay after `failures` consecutive failed steps. */
 export function failureDelayMs(failures: number, isPermanent: boolean, options: KeeperOptions): number {
   const delay = doubled(failures - 1, options);
   return isPermanent ? Math.max(delay, options.permanentBackoffMs) : delay;
 }
 
 function doubled(times: number, options: KeeperOptions): number {
-  // Bounded before the shift, so that no count of failures overflows it.
+  // Cap the exponent, so that no number of failures overflows.
   return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
 }
 
-/** How a container ended, for people. */
+/**
+ * Returns a human-readable cause of a container's exit. The text enters the history, and
+ * `format/event-cause.ts` matches it.
+ */
 export function describeEnd(status: ObservedContainer | undefined): string {
   if (status?.message !== undefined) return status.message;
   if (status?.oomKilled === true) return "killed: out of memory";

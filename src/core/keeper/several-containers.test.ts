@@ -12,8 +12,8 @@ import { containerOf, probeOf, replicaOf, simulatedTerms } from "./testing/simul
 const [app, proxy] = [containerOf("app"), containerOf("proxy")];
 const fetcher = containerOf("fetch");
 
-describe("the order", () => {
-  test("images side by side, the network, init containers one by one, then the others", () => {
+describe("starting a replica with several containers", () => {
+  test("pulls images in parallel, creates the network, runs init containers in turn, then starts the others", () => {
     const initContainers = [fetcher, containerOf("unpack")];
     const bench = new Bench(replicaOf([app, proxy], { initContainers }));
     expect(bench.said).toEqual(["fetch", "unpack", "app", "proxy"].map((name) => `ensure-image ${name}`));
@@ -29,7 +29,7 @@ describe("the order", () => {
     expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
   });
 
-  test("an init container that fails is tried again, later each time, and holds the others back", () => {
+  test("a failed init container is retried with backoff and blocks the other containers", () => {
     const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
     void bench.said;
     expect(bench.ended("fetch", 1).settle().said).toEqual(["create fetch", "start fetch"]);
@@ -41,13 +41,13 @@ describe("the order", () => {
     expect(bench.report.message).toBeUndefined();
   });
 
-  test("under `never` a failed init container is the end", () => {
+  test("under `never`, a failed init container completes the replica", () => {
     const bench = new Bench(replicaOf([app], { initContainers: [fetcher], restart: "never" })).settle();
     bench.ended("fetch", 3).settle();
     expect(bench.report).toMatchObject({ phase: "completed", message: "fetch: exited with 3", exitCode: 3 });
   });
 
-  test("a restart is of one container", () => {
+  test("a restart affects only the container that exited", () => {
     const bench = new Bench(replicaOf([app, proxy])).settle();
     void bench.said;
     expect(bench.ended("app", 1).settle().said).toEqual(["create app", "start app"]);
@@ -55,7 +55,7 @@ describe("the order", () => {
     expect(bench.report.containers.map(({ restarts }) => restarts)).toEqual([1, 0]);
   });
 
-  test("a replica is completed when all its containers are", () => {
+  test("a replica is completed when all its containers have completed", () => {
     const bench = new Bench(replicaOf([app, proxy], { restart: "on-failure" })).settle();
     bench.ended("app", 0).settle();
     expect(bench.report).toMatchObject({ phase: "running", ready: true });
@@ -63,7 +63,7 @@ describe("the order", () => {
     expect(bench.report.phase).toBe("completed");
   });
 
-  test("with a limit it is started again so often and no more, until a user asks for it", () => {
+  test("restarts stop at `restartLimit` until a user requests a restart", () => {
     const bench = new Bench(replicaOf([app], { restart: "on-failure", restartLimit: 2 })).settle();
     let attempt = 0;
     const failing = (): string[] => {
@@ -83,7 +83,7 @@ describe("the order", () => {
     expect(failing()).toEqual(["running", "running", "completed"]);
   });
 
-  test("however a program ends, a limit is kept, and each user's restart gives as many again", () => {
+  test("the restart limit holds for any sequence of exit codes, and a user's restart resets the count", () => {
     for (let seed = 1; seed <= 200; seed += 1) {
       const rng = createRng(seed);
       const [restart, restartLimit] = [rng.int(2) === 0 ? "always" : "on-failure", 1 + rng.int(4)] as const;
@@ -107,7 +107,7 @@ describe("the order", () => {
     }
   });
 
-  test("one that pulls always runs again with the image that it has", () => {
+  test("a container with `pull: always` restarts without pulling again", () => {
     const bench = new Bench(replicaOf([containerOf("app", { pull: "always" })])).settle();
     void bench.said;
     const again = ["create app", "start app"];
@@ -115,8 +115,8 @@ describe("the order", () => {
   });
 });
 
-describe("the end", () => {
-  test("is in the reverse order, hook first, and the network last", () => {
+describe("stopping a replica", () => {
+  test("stops containers in reverse order, each after its hook, and removes the network last", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const bench = new Bench(replicaOf([containerOf("app", { preStop }), proxy])).settle();
     void bench.said;
@@ -129,7 +129,7 @@ describe("the end", () => {
     expect(bench.report).toMatchObject({ phase: "stopped", ready: false });
   });
 
-  test("the hook's time counts, but the signal gets its moment", () => {
+  test("counts the hook's time towards the stop timeout, but gives the signal a grace period", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const template = replicaOf([containerOf("app", { preStop })], { stopTimeoutMs: 5_000 });
     const bench = new Bench(template).settle();
@@ -140,7 +140,7 @@ describe("the end", () => {
     expect(bench.at(6_000).said).toEqual(["kill app"]);
   });
 
-  test("a hook that fails keeps nothing from being stopped", () => {
+  test("continues if a hook fails", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const bench = new Bench(replicaOf([containerOf("app", { preStop })])).settle();
     void bench.release().said;
@@ -154,7 +154,7 @@ describe("probes", () => {
   const withProbes = (probes: Parameters<typeof containerOf>[1], more = {}): Bench =>
     new Bench(replicaOf([containerOf("app", probes), proxy], more)).settle();
 
-  test("readiness decides whether the replica is ready, and touches nothing", () => {
+  test("a readiness probe sets readiness and never restarts the container", () => {
     const bench = withProbes({ probes: { readiness: probeOf({ failureThreshold: 2 }) } });
     expect(bench.report).toMatchObject({ phase: "running", ready: false });
     void bench.said;
@@ -176,7 +176,7 @@ describe("probes", () => {
     expect(bench.report.message).toBeUndefined();
   });
 
-  test("the others wait for startup", () => {
+  test("other probes wait for the startup probe", () => {
     const bench = withProbes({ probes: { startup: probeOf(), liveness: probeOf({ initialDelayMs: 500 }) } });
     expect(bench.report.ready).toBe(false);
     expect(bench.said).toContain("probe startup app");
@@ -189,7 +189,7 @@ describe("probes", () => {
     expect(bench.at(2_000).said).toEqual(["probe liveness app"]);
   });
 
-  test("failed liveness ends that container alone, and it is started again", () => {
+  test("a failed liveness probe restarts only that container", () => {
     const bench = withProbes({ probes: { liveness: probeOf({ failureThreshold: 1 }) } });
     void bench.said;
     bench.probed("app", "liveness", false);
@@ -200,12 +200,12 @@ describe("probes", () => {
     bench.settle().ended("app", 137).settle();
     expect(bench.said).toEqual(["create app", "start app", "probe liveness app"]);
     expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 1, exitCode: 137 });
-    // An answer for the run before says nothing of this one.
+    // A probe result for the previous run is ignored.
     bench.probed("app", "liveness", false, 0);
     expect(bench.said).toEqual([]);
   });
 
-  test("an end by a failed probe is a failure, also with exit code 0", () => {
+  test("a stop caused by a failed probe counts as a failure, even with exit code 0", () => {
     for (const [restart, phase] of [
       ["on-failure", "running"],
       ["never", "completed"],
@@ -219,7 +219,7 @@ describe("probes", () => {
     }
   });
 
-  test("the image's own health check is asked where the template says so, and by the next agent too", () => {
+  test("the image's health check runs if the template asks for it, also after an agent restart", () => {
     const asking = replicaOf([containerOf("app", { probes: { asksImage: true } })]);
     expect(new Bench(asking).settle().report.ready).toBe(true);
     const bench = new Bench(asking);
@@ -232,7 +232,7 @@ describe("probes", () => {
     expect(bench.report.ready).toBe(true);
   });
 
-  test("who is not ready yet is asked again after as long as it has run, and after 5 s at most", () => {
+  test("a container that is not ready is probed at intervals equal to its uptime, up to 5 s", () => {
     const bench = withProbes({ probes: { readiness: probeOf({ periodMs: 30_000 }) } });
     void bench.probed("app", "readiness", false).said;
     for (const [before, at] of [
@@ -246,14 +246,14 @@ describe("probes", () => {
       expect(bench.at(at).said).toEqual(["probe readiness app"]);
       bench.probed("app", "readiness", at === 13_000);
     }
-    // The next question was settled before the answer came.
+    // The next probe was scheduled before the successful result arrived.
     expect(bench.at(18_000).said).toEqual(["probe readiness app"]);
     bench.probed("app", "readiness", true);
     expect(bench.at(47_999).said).toEqual([]);
     expect(bench.at(48_000).said).toEqual(["probe readiness app"]);
   });
 
-  test("a health check pauses for its interval after each answer, however long that took", () => {
+  test("a health check waits its full interval after each result, however long the check took", () => {
     const check = { command: ["check"], intervalMs: 2_000 };
     expect(probeOfCheck(check)).toMatchObject({ periodMs: 2_000, timeoutMs: 30_000 });
     const readiness = probeOfCheck({ ...check, timeoutMs: 20_000 });
@@ -268,7 +268,7 @@ describe("probes", () => {
     expect(bench.report.ready).toBe(false);
   });
 
-  test("no more than so many are under way", () => {
+  test("concurrent probes are limited to `probesMax`", () => {
     const terms = Array.from({ length: 20 }, (_, i) =>
       simulatedTerms(i, i, replicaOf([containerOf("app", { probes: { liveness: probeOf() } })])),
     );
@@ -295,8 +295,8 @@ describe("probes", () => {
   });
 });
 
-describe("a new agent", () => {
-  test("adopts every container, and what was found out of their health", () => {
+describe("a restarted agent", () => {
+  test("adopts every container with its recorded probe results", () => {
     const probes = { startup: probeOf(), readiness: probeOf() };
     const bench = new Bench(replicaOf([containerOf("app", { probes }), proxy])).settle();
     bench.probed("app", "startup", true).probed("app", "readiness", true);
@@ -305,13 +305,13 @@ describe("a new agent", () => {
     expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
   });
 
-  test("starts only what is missing", () => {
+  test("starts only the containers that are not running", () => {
     const bench = new Bench(replicaOf([app, proxy])).settle();
     bench.restart([bench.observed("app", "running"), bench.observed("proxy", "exited", 0, 1)]).settle();
     expect(bench.said).toEqual(["ensure-image proxy", "create proxy", "start proxy"]);
   });
 
-  test("does not run init containers again in the same network, but in another one", () => {
+  test("reruns init containers only if the network is new", () => {
     const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
     bench.ended("fetch", 0).settle();
     const found = [bench.observed("fetch", "exited", 0, 0), bench.observed("app", "unknown")];
@@ -333,17 +333,17 @@ describe("a new agent", () => {
     expect(bench.ended("fetch", 0, 1).settle().said).toEqual(["create app", "start app"]);
   });
 
-  test("does not take what an init container did in another network for done", () => {
+  test("ignores an init container's success from an earlier network", () => {
     const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
     bench.ended("fetch", 0).settle();
     const old = bench.observed("fetch", "exited", 0, 0);
-    // The first of them makes the network and dies.
+    // The first restarted agent creates the network and then dies.
     bench.restart([old, bench.observed("app", "unknown")], false).settle();
     bench.restart([old]).settle();
     expect(bench.said.filter((line) => !line.startsWith("ensure"))).toEqual(["create fetch", "start fetch"]);
   });
 
-  test("judges anew one that its predecessor was ending", () => {
+  test("probes a container again that the previous agent was stopping", () => {
     const bench = new Bench(
       replicaOf([containerOf("app", { probes: { liveness: probeOf({ failureThreshold: 1 }) } })]),
     ).settle();
@@ -354,7 +354,7 @@ describe("a new agent", () => {
     expect(bench.said).toEqual(["stop app"]);
   });
 
-  test("on release, what may still run keeps those before it running until it is removed", () => {
+  test("on release, removes a possibly running container before it stops the earlier ones", () => {
     const bench = new Bench(replicaOf([app, proxy])).settle();
     bench.restart([bench.observed("app", "running"), bench.observed("proxy", "unknown")]);
     void bench.said;
@@ -363,7 +363,7 @@ describe("a new agent", () => {
     expect(bench.settle().said).toEqual(["stop app"]);
   });
 
-  test("removes what may run on unwatched, also under `never`, before its policy is asked", () => {
+  test("removes a container without a monitor before applying the restart policy, even under `never`", () => {
     const bench = new Bench(replicaOf([app], { restart: "never" })).settle();
     bench.restart([bench.observed("app", "unknown")]);
     expect(bench.said).toEqual(["remove app"]);
@@ -373,7 +373,7 @@ describe("a new agent", () => {
     expect(bench.said).toEqual([]);
   });
 
-  test("ends those that run in a network that is gone, once another has to start", () => {
+  test("stops containers whose network is gone when another container has to start", () => {
     const bench = new Bench(replicaOf([app, proxy])).settle();
     bench.restart([bench.observed("app", "running"), bench.observed("proxy", "running")], false);
     expect(bench.said).toEqual([]);
@@ -390,7 +390,7 @@ describe("a new agent", () => {
   });
 });
 
-describe("a restart that a user asks for", () => {
+describe("a restart requested by a user", () => {
   const asked = (container?: string): KeeperInput => ({
     kind: "restart",
     promise: "g/1",
@@ -398,7 +398,7 @@ describe("a restart that a user asks for", () => {
     ...(container === undefined ? {} : { container }),
   });
 
-  test("ends what runs and starts it again, whatever it made of the signal", () => {
+  test("restarts running containers regardless of their exit code", () => {
     const bench = new Bench(replicaOf([app, proxy], { initContainers: [fetcher], restart: "on-failure" }));
     bench.settle().ended("fetch", 0).settle();
     expect(bench.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
@@ -411,7 +411,7 @@ describe("a restart that a user asks for", () => {
     expect(bench.said.filter((line) => line.startsWith("stop"))).toEqual(["stop app", "stop proxy"]);
   });
 
-  test("begins what had done its work once more", () => {
+  test("reruns a completed container", () => {
     const bench = new Bench(replicaOf([app], { restart: "on-failure" }));
     bench.settle().ended("app", 0).settle();
     expect(bench.phases).toEqual(["app completed"]);
@@ -421,7 +421,7 @@ describe("a restart that a user asks for", () => {
     expect(bench.phases).toEqual(["app completed"]);
   });
 
-  test("does not keep waiting what waits for its next try", () => {
+  test("skips a pending backoff", () => {
     const bench = new Bench(replicaOf([app]));
     bench.settle();
     for (const attempt of [0, 1, 2]) bench.ended("app", 1, attempt).settle();
@@ -430,7 +430,7 @@ describe("a restart that a user asks for", () => {
     expect(bench.phases).toEqual(["app running ready"]);
   });
 
-  test("means nothing for a promise that is not here or is let go of", () => {
+  test("is ignored for an unknown or released promise", () => {
     const bench = new Bench(replicaOf([app]));
     bench.settle();
     bench.feed({ kind: "restart", promise: "g/9", cause: "asked for" });

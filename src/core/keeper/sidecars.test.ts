@@ -35,7 +35,7 @@ test.each([0, 7])("sidecars stop when the program exits with %d, and that is the
   });
 });
 
-test("a sidecar that ends early is restarted whatever the policy, until the program has ended", () => {
+test("a sidecar that exits early is restarted under any policy, until the program has exited", () => {
   const bench = started();
   void bench.said;
   expect(bench.ended("logs", 0).settle().said).toEqual(["create logs", "start logs"]);
@@ -50,14 +50,14 @@ test("after a power cut, no sidecar starts for a program that runs once", () => 
   expect([bench.said, bench.report.phase, bench.report.exitCode]).toEqual([[], "completed", undefined]);
 });
 
-test("a new agent stops the sidecars of a program that ended meanwhile", () => {
+test("a restarted agent stops the sidecars of a program that exited while the agent was down", () => {
   const bench = started();
   const sidecars = ["proxy", "logs"].map((name) => bench.observed(name, "running"));
   bench.restart([bench.observed("work", "exited", 0, 0), ...sidecars]).settle();
   expect(bench.said).toEqual(["stop logs"]);
 });
 
-test("a restart of the ended program starts its sidecars again", () => {
+test("restarting a completed program also restarts its sidecars", () => {
   const bench = started().ended("work", 0).settle().ended("logs", 143).settle().ended("proxy", 143).settle();
   void bench.said;
   bench.feed({ kind: "restart", promise: "g/1", container: "work", cause: "asked" }).settle();

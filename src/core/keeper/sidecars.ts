@@ -1,4 +1,7 @@
-/** Sidecars: containers that start before the others of a replica, run for as long as those do, and stop after them. */
+/**
+ * Sidecars: containers that start before a replica's other containers, run as long as they do, and stop after
+ * them.
+ */
 import { sidecarStopCause } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
 import { beginEnding } from "./ends.ts";
@@ -7,8 +10,9 @@ import { mayRun } from "./moves.ts";
 import { isSidecar } from "./part.ts";
 
 /**
- * Stops the sidecars, the last one first, once all other containers have ended for good. A stopped sidecar is recorded with exit code 0,
- * whatever the signal made of it, so that the other containers decide the replica's result.
+ * Stops the sidecars in reverse order once all other containers have exited permanently. A stopped sidecar is
+ * recorded with exit code 0, whatever its real code, so that the other containers decide the replica's
+ * result.
  */
 export function stopSidecars(instance: Instance, now: Instant): void {
   const open = instance.parts.filter((part) => !part.isInit && !entryOf(instance, part).isDone);

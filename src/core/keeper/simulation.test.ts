@@ -37,7 +37,7 @@ test(`K1 to K11 hold over ${all.length} seeds`, () => {
     for (const award of node.awards.values()) if (award.isReleased) released++;
   }
   if (all.length === 1) return;
-  // The faults did happen.
+  // Check that the simulation actually caused restarts and releases.
   expect(restarts).toBeGreaterThan(0);
   expect(released).toBeGreaterThan(0);
 });

@@ -10,14 +10,17 @@ interface Sweep {
 
 const retryMinMs = 1_000;
 const retryMaxMs = 60_000;
-/** Sweeps under way at a time. */
+/** Maximum number of concurrent sweeps. */
 const inFlightMax = 4;
 
-/** Containers and endpoints that no promise wants, until they are gone. */
+/**
+ * The removal queue for containers and endpoints that belong to no promise. Each removal is retried until it
+ * succeeds.
+ */
 export class Sweeps {
   readonly #sweeps = new Map<string, Sweep>();
 
-  /** True when it is new. */
+  /** Queues a target. Returns false if it is already queued. */
   add(target: SweepTarget, now: Instant): boolean {
     const key = `${target.what} ${target.id}`;
     if (this.#sweeps.has(key)) return false;
@@ -30,7 +33,7 @@ export class Sweeps {
     return true;
   }
 
-  /** Those to begin now. */
+  /** Marks the due targets as in flight and returns them. */
   begin(now: Instant): readonly SweepTarget[] {
     const room = this.#room();
     const begun: SweepTarget[] = [];
@@ -57,7 +60,10 @@ export class Sweeps {
     sweep.retryAt = now + delay;
   }
 
-  /** When the next one is to be begun; undefined when none waits, or an end is to come first. */
+  /**
+   * Returns the time of the next sweep. Returns undefined if none is waiting, or if the concurrency limit is
+   * reached.
+   */
   deadline(): Instant | undefined {
     if (this.#room() === 0) return undefined;
     let first: Instant | undefined;

@@ -1,4 +1,4 @@
-/** One move at the machine that gets the data: which step follows which. */
+/** The state and transitions of one data move on its target node. */
 import type { Move } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { retryMs } from "./departure.ts";
@@ -8,19 +8,19 @@ import type { Standing, StepResult } from "./messages.ts";
 export interface Arrival {
   readonly move: Move;
   readonly step: ArrivalStep;
-  /** When the step is to begin; undefined while it is at work. */
+  /** The time at which the step starts. Undefined while it is in flight. */
   readonly dueAt: Instant | undefined;
 }
 
-/** Between two questions to the source. */
+/** Interval at which the target polls the source. */
 export const askMs = 5_000;
 
-/** The data is this node's: that is the decision of a move. */
+/** Returns true once the target has accepted the data. This is the commit point of a move. */
 export function isTaken({ step }: Arrival): boolean {
   return step === "install" || step === "tell" || step === "outlast";
 }
 
-/** Undefined: nothing is left to do or to remember. */
+/** Returns the state after a step's result, or undefined if the move is finished and can be forgotten. */
 export function arrivalAfter(
   arrival: Arrival,
   result: StepResult,
@@ -37,7 +37,7 @@ export function arrivalAfter(
       return isDone ? next("tell") : next("install", retryMs);
     case "tell":
       return isDone ? next("outlast", askMs) : next("tell", retryMs);
-    // A source that has not heard the decision asks again, and must get the same answer.
+    // A source that missed the decision will ask again, and must get the same response.
     case "outlast":
       return isDone || source === "forgotten" ? undefined : next("outlast", askMs);
     case "drop":

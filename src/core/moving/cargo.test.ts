@@ -32,20 +32,20 @@ function moved(request: Partial<MoveRequest>, labels: readonly string[], ...depl
   return [...volumes.map(volumeLabel), ...parties.map(({ name, slots }) => `${name} ${slots.join()}`)];
 }
 
-test("replicas that share a volume on the machine go together, with former volumes and without caches", () => {
+test("replicas that share a volume on the node move together, with unmounted volumes but without caches", () => {
   const db = mover("db", ["n1", "n2", "n1"], { data: {}, tmp: { cache: true } });
   const all = ["db/data", "db/tmp", "db/former", "other/data"];
   expect(moved({ name: "db", replica: 0 }, all, db)).toEqual(["db/data", "db/former", "db 0,2"]);
 });
 
-test("a replica with volumes of its own goes alone, and an outdated copy of another slot stays", () => {
+test("a replica with its own volumes moves alone, and an outdated copy of another slot stays", () => {
   const all = ["db/data.0", "db/data.1", "db/data.2"];
   const db = (...homes: readonly string[]): Mover => mover("db", homes, { data: { perReplica: true } });
   expect(moved({ name: "db", replica: 2 }, all, db("n1", "n2", "n1"))).toEqual(["db/data.2", "db 2"]);
   expect(moved({ name: "db", replica: 0 }, all, db("n1", "n2"))).toEqual(["db/data.0", "db/data.2", "db 0"]);
 });
 
-test("shared volumes tie deployments together, also through a third one", () => {
+test("deployments that share volumes move together, also transitively", () => {
   const shared = { shared: true } as const;
   const deployments = [
     mover("far", ["n1"], { b: shared, own: {} }),

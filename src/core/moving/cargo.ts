@@ -1,4 +1,7 @@
-/** What has to move together: a replica takes all its volumes along, and a volume all replicas that mount it. */
+/**
+ * Computes the move set: the volumes and replicas that must move together. A replica moves with all its
+ * volumes, and a volume with all replicas that mount it.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Cargo, CargoVolume, MoveRequest, Party } from "../../model/move.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
@@ -8,9 +11,9 @@ export type Mover = Pick<DeploymentView, "id" | "namespace" | "name" | "spec" | 
 
 export interface Holdings {
   readonly node: NodeId;
-  /** All that the node has. */
+  /** All volumes on the node. */
   readonly stored: readonly CargoVolume[];
-  /** Of the request's namespace. */
+  /** The deployments in the request's namespace. */
   readonly deployments: readonly Mover[];
 }
 
@@ -43,7 +46,7 @@ export function cargoOf(
   return { volumes, parties };
 }
 
-/** Those with data there, and those that are about to have some. */
+/** Returns the slots that have data on the node, or are about to. */
 function slotsOn({ homes = [], replicas }: Mover, node: NodeId): readonly number[] {
   const beginning = replicas.filter(
     ({ replica, phase }) => phase !== "broken" && !homes.some((home) => home.replica === replica),
@@ -52,20 +55,23 @@ function slotsOn({ homes = [], replicas }: Mover, node: NodeId): readonly number
   return [...new Set(slots)].toSorted((a, b) => a - b);
 }
 
-/** No two of its replicas mount the same data. */
+/** Returns true if no two replicas of the deployment mount the same data. */
 function areApart({ spec }: Mover): boolean {
   return allVolumeMountsOf(spec.template).every(
     ({ cache, shared, perReplica }) => cache === true || (perReplica === true && shared !== true),
   );
 }
 
-/** A volume that the present version does not mount goes with the last replica: a rollback may need it. */
+/**
+ * Returns true if the volume moves with these slots. A volume that the current version does not mount moves
+ * with the last replica, because a rollback may need it.
+ */
 function goesWith(volume: string, mover: Mover, slots: readonly number[], areAll: boolean): boolean {
   const [name, suffix] = volume.split(".");
   const mounts = allVolumeMountsOf(mover.spec.template).filter((mount) => mount.volume === name);
   if (mounts.length > 0 && mounts.every(({ cache }) => cache === true)) return false;
   if (suffix === undefined) return areAll;
   const slot = Number(suffix);
-  // A slot with a home elsewhere has left an outdated copy here.
+  // If a slot's data is on another node, its volume here is an outdated copy and stays.
   return slots.includes(slot) || (areAll && mover.homes?.some(({ replica }) => replica === slot) !== true);
 }

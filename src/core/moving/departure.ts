@@ -1,4 +1,4 @@
-/** One move at the machine that has the data: which step follows which. */
+/** The state and transitions of one data move on its source node. */
 import { passWords } from "../../format/duration.ts";
 import type { Move, MoveStage } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
@@ -7,15 +7,15 @@ import type { Standing, StepResult } from "./messages.ts";
 
 export interface Departure {
   readonly move: Move;
-  /** `over`: kept for those who ask how it ended. */
+  /** `over` means that the move has ended and is kept only for status queries. */
   readonly step: DepartureStep | "over";
-  /** When the step is to begin; undefined while it is at work. */
+  /** The time at which the step starts. Undefined while it is in flight. */
   readonly dueAt: Instant | undefined;
   readonly withinMs?: number;
-  /** How long each pass took. */
+  /** The duration of each copy pass, in milliseconds. */
   readonly passes: readonly number[];
   readonly waiting?: { readonly since: Instant; readonly reason: string } | undefined;
-  /** Why it is given up. */
+  /** The reason why the move was aborted. */
   readonly reason?: string;
 }
 
@@ -24,12 +24,12 @@ const shortPassMs = 2_000;
 export const retryMs = 1_000;
 const waitMaxMs = 600_000;
 
-/** Nothing has been decided, so the move may end without asking the target. */
+/** Returns true before the commit point, when the move can be aborted without asking the target. */
 export function isRevocable({ step }: Departure): boolean {
   return ["prepare", "announce", "pass", "check", "stop", "last-pass"].includes(step);
 }
 
-/** No container may run on the volumes. */
+/** Returns true while no container may use the volumes. */
 export function holdsVolumes({ step }: Departure): boolean {
   return ["stop", "last-pass", "decide", "set-aside", "let-go"].includes(step);
 }
@@ -38,11 +38,15 @@ export function givenUp(departure: Departure, reason: string, now: Instant): Dep
   return { ...departure, step: "undo", dueAt: now, reason };
 }
 
-/** The target is lost. A target that may have taken the data is waited for, until the fleet forgets it. */
+/**
+ * Handles a lost target. If the target may already have accepted the data, the source waits until the fleet
+ * forgets that node.
+ */
 export function withTarget(departure: Departure, standing: Standing, now: Instant): Departure {
   const target = standing(departure.move.to);
   if (target !== "up" && isRevocable(departure)) return givenUp(departure, "the target is lost", now);
-  // The target may have run the replicas meanwhile. They are given back, so that their cohorts say whether the data here still counts.
+  // The target may have run the replicas in the meantime. Return their promises, so that their cohorts decide
+  // whether the local data is still valid.
   if (target === "forgotten" && departure.step === "decide")
     return { ...departure, step: "let-go", dueAt: now, reason: "the fleet has forgotten the target" };
   return departure;
@@ -101,7 +105,7 @@ function afterCheck(departure: Departure, result: StepResult, now: Instant): Dep
   }
   if (result.kind !== "fit" || !haveSameVolumes(move.cargo, result.cargo))
     return givenUp(departure, "its deployments have other volumes by now", now);
-  // Much may have been written during a wait.
+  // Copy again after a wait, because much may have been written in the meantime.
   const step = waiting === undefined ? "stop" : "pass";
   return { ...departure, move: { ...move, cargo: result.cargo }, step, dueAt: now, waiting: undefined };
 }

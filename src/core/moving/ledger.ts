@@ -1,8 +1,8 @@
-/** What a node keeps on disk of moves, and what follows from it for the node's replicas. */
+/** The records of data moves that a node persists, and the forwardings derived from them. */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Cargo, CargoVolume, Move } from "../../model/move.ts";
 
-/** The steps of the machine that has the data, in their order. `undo` follows a failure before `decide`, and a refusal there. */
+/** The source's steps, in order. `undo` follows a failure before `decide`, or a refusal at `decide`. */
 export const departureSteps = [
   "prepare",
   "announce",
@@ -17,15 +17,18 @@ export const departureSteps = [
 ] as const;
 export type DepartureStep = (typeof departureSteps)[number];
 
-/** The steps of the machine that gets the data. It asks the source whether the move goes on at `expect` and at `outlast`. */
+/**
+ * The target's steps. In `expect` and `outlast`, it polls the source to learn whether the move is still in
+ * progress.
+ */
 export const arrivalSteps = ["expect", "install", "tell", "outlast", "drop"] as const;
 export type ArrivalStep = (typeof arrivalSteps)[number];
 
-/** The data of a slot, or a volume, was here and has gone to another node. */
+/** Records that the data of a slot or volume has moved from this node to another. */
 export interface Forwarding {
   readonly key: string;
   readonly to: NodeId;
-  /** Of a shared volume: the epoch of its home there. */
+  /** For a shared volume: the epoch of its location on the new node. */
   readonly epoch?: number;
 }
 
@@ -33,10 +36,10 @@ export interface Ledger {
   readonly departures: readonly {
     readonly move: Move;
     readonly step: DepartureStep;
-    /** Why it is given up. */
+    /** The reason why the move was aborted. */
     readonly reason?: string;
   }[];
-  /** Only those that this node has taken. */
+  /** Only the moves whose data this node has accepted. */
   readonly arrivals: readonly { readonly move: Move; readonly step: ArrivalStep }[];
   /** Oldest first. */
   readonly forwardings: readonly Forwarding[];
@@ -54,7 +57,7 @@ export function slotKey(deployment: DeploymentId, replica: number): string {
   return `${deployment}#${replica}`;
 }
 
-/** One for each volume, and for each slot of a deployment with volumes of its own. */
+/** Returns one forwarding for each volume, and for each slot of a deployment that has its own volumes. */
 export function forwardingsOf({ cargo, to }: Move): readonly Forwarding[] {
   const { volumes, parties, epochs } = cargo;
   const ofVolumes = volumes.map((one): Forwarding => {

@@ -16,7 +16,7 @@ const done: StepResult = { kind: "done" };
 class Node {
   machine: MovingMachine;
   ledger: Ledger = emptyLedger;
-  /** Steps that were begun. */
+  /** Steps that have been started. */
   steps: Step[] = [];
   readonly #pair: Pair;
 
@@ -44,13 +44,13 @@ class Node {
 
 type Fault = (pair: Pair) => StepResult | void;
 
-/** Two machines, their disks, and a replica that writes wherever it may run. */
+/** A source and a target with their disks, and a replica that writes on whichever node it may run. */
 class Pair {
   now = 0;
   standing: ReturnType<Standing> = "up";
   readonly source = new Node(this);
   readonly target = new Node(this);
-  /** The rows in each place; undefined: there is no such copy. */
+  /** The number of rows in each copy. Undefined if that copy does not exist. */
   rows: { source?: number | undefined; incoming?: number | undefined; target?: number } = { source: 0 };
   written = 0;
   isWhole = false;
@@ -63,7 +63,10 @@ class Pair {
     return this;
   }
 
-  /** `fault` strikes once, at that step: before its work or after. Its result takes the place of the step's. */
+  /**
+   * Runs the simulation. `fault` is injected once, before or after the given step's work, and its result
+   * replaces the step's result.
+   */
   run(at?: { readonly step: Step; readonly isAfter: boolean; readonly fault: Fault }, seconds = 60): this {
     for (const until = this.now + seconds * 1_000; this.now < until; this.now += 250)
       for (const node of [this.source, this.target]) {
@@ -141,7 +144,7 @@ const faults: Readonly<Record<string, Fault>> = {
   "the target gives up": ({ target }) => target.feed({ kind: "drop", id: move.id }),
 };
 
-test("whatever fails at whatever step, one machine ends with all rows, and nothing else is left", () => {
+test("after any fault at any step, exactly one node has all rows and no move state remains", () => {
   const steps = new Set(new Pair().begin().run().performed);
   expect(steps.size).toBe(12);
   for (const step of steps)
@@ -174,15 +177,18 @@ test.each([
   [[729_000, 243_000, 81_000, 27_000, 9_000, 3_000], undefined, 6, "moved"],
   [[90_000, 40_000, 39_000], 30_000, 3, "given-up"],
   [[1_500, 400], 500, 2, "moved"],
-] as const)("passes of %j ms within %p are %d, and end as %s", (passesMs, withinMs, count, stage) => {
-  const pair = new Pair();
-  pair.passesMs = [...passesMs];
-  const { performed } = pair.begin(withinMs).run();
-  expect(performed.filter((step) => step === "pass").length).toBe(count);
-  expect([pair.stage, performed.includes("stop")]).toEqual([stage, stage === "moved"]);
-});
+] as const)(
+  "passes of %j ms with a limit of %p stop after %d passes in stage %s",
+  (passesMs, withinMs, count, stage) => {
+    const pair = new Pair();
+    pair.passesMs = [...passesMs];
+    const { performed } = pair.begin(withinMs).run();
+    expect(performed.filter((step) => step === "pass").length).toBe(count);
+    expect([pair.stage, performed.includes("stop")]).toEqual([stage, stage === "moved"]);
+  },
+);
 
-test("a lost target ends a move before the decision; afterwards the source waits until the fleet forgets it", () => {
+test("a lost target aborts a move before the decision; after it, the source waits until the target is removed", () => {
   const lose: Fault = (pair) => {
     pair.standing = "away";
     pair.target.restart();
@@ -201,7 +207,7 @@ test("a lost target ends a move before the decision; afterwards the source waits
   ]);
 });
 
-test("a volume is in one move at a time, and its forwarding ends when it comes back", () => {
+test("a volume is in one move at a time, and its forwarding is removed when it moves back", () => {
   const pair = new Pair().begin();
   const { source } = pair;
   const back = { ...move, id: "back", from: "target", to: "source" };
@@ -215,7 +221,7 @@ test("a volume is in one move at a time, and its forwarding ends when it comes b
   expect([source.ledger.forwardings, source.mayRun()]).toEqual([[], false]);
 });
 
-test("a new move replaces one that its source gave up without telling the target", () => {
+test("a new move replaces one that its source aborted without notifying the target", () => {
   const { target } = new Pair();
   const steps = () => Object.fromEntries([...target.machine.arrivals].map(([id, { step }]) => [id, step]));
   target.feed({ kind: "expect", move });
@@ -224,7 +230,7 @@ test("a new move replaces one that its source gave up without telling the target
   expect(steps()).toEqual({ m: "expect" });
   target.feed({ kind: "expect", move: { ...move, id: "second" } });
   expect(steps()).toEqual({ m: "drop", second: "expect" });
-  // A copy that the target has taken stays.
+  // A copy that the target has accepted is kept.
   target.feed({ kind: "take", move: { ...move, id: "second" } });
   target.feed({ kind: "expect", move: { ...move, id: "late" } });
   expect(steps()).toEqual({ m: "drop", second: "install" });

@@ -1,6 +1,6 @@
 /**
- * One node's part in all moves of data, as source and as target. Each move has one step at work at a time.
- * docs/internals/protocols/moving.md has the picture and the invariants M1 to M7.
+ * State machine for all data moves on one node, as source and as target. Each move has at most one step in
+ * flight. docs/internals/protocols/moving.md describes the protocol and the invariants M1 to M7.
  */
 import type { Cargo, Move } from "../../model/move.ts";
 import type { Instant, Machine } from "../machine.ts";
@@ -25,7 +25,7 @@ import {
 } from "./ledger.ts";
 import type { MovingEffect, MovingInput, Standing } from "./messages.ts";
 
-/** Moves that are over and still told to those who ask. */
+/** Number of finished moves that are kept for status queries. */
 const overMax = 32;
 
 export class MovingMachine implements Machine<MovingInput, MovingEffect> {
@@ -60,19 +60,19 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     return this.#arrivals;
   }
 
-  /** By the key of a slot or a volume. */
+  /** The forwardings, by slot key or volume key. */
   get forwardings(): ReadonlyMap<string, Forwarding> {
     return this.#forwardings;
   }
 
-  /** The keys of the volumes on which no container may run now. */
+  /** Returns the keys of the volumes that no container may currently use. */
   held(): ReadonlySet<string> {
     const leaving = [...this.#departures.values()].filter(holdsVolumes);
     const coming = [...this.#arrivals.values()].filter(({ step }) => step === "expect" || step === "install");
     return new Set([...leaving, ...coming].flatMap(({ move }) => move.cargo.volumes.map(volumeKey)));
   }
 
-  /** The move that has one of these volumes. */
+  /** Returns the active move that includes any of these volumes. */
   moveOf(cargo: Pick<Cargo, "volumes">): Move | undefined {
     const leaving = [...this.#departures.values()].filter(({ step }) => step !== "over" && step !== "undo");
     const coming = [...this.#arrivals.values()].filter(({ step }) => step !== "outlast" && step !== "drop");
@@ -98,7 +98,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
       case "expect": {
         const { move } = input;
         if (this.#arrivals.has(move.id)) return;
-        // M1: a source moves a volume once at a time, so it has given up its earlier move.
+        // M1: a source has only one move per volume at a time, so it must have aborted the earlier one.
         for (const { move: earlier } of this.#arrivals.values())
           if (earlier.from === move.from && shareVolumes(earlier.cargo, move.cargo))
             this.#apply({ kind: "drop", id: earlier.id }, now);
@@ -161,7 +161,10 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     this.#forwardings = new Map([...this.#forwardings].filter(([key]) => !keys.includes(key)));
   }
 
-  /** All steps that a new agent gives up are written alike, so that the stop waits for no disk. */
+  /**
+   * Returns a `persist` effect if the stored state changed. All steps that a restarted agent would abort are
+   * stored as `prepare`, so that stopping the replicas does not wait for a disk write.
+   */
   #persist(): readonly MovingEffect[] {
     const ledger: Ledger = {
       departures: [...this.#departures.values()].flatMap((one) => {
@@ -188,7 +191,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     for (const [id, departure] of this.#departures) {
       const { move, step, dueAt, reason } = departure;
       if (step === "over") continue;
-      // A step may hang on a target that is lost, so its standing is looked at meanwhile.
+      // A step may hang on a lost target, so wake up regularly to check the target's status.
       times.push(dueAt !== undefined && dueAt > now ? dueAt : now + retryMs);
       if (dueAt === undefined || dueAt > now) continue;
       this.#departures.set(id, { ...departure, dueAt: undefined });

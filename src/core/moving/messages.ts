@@ -1,45 +1,56 @@
-/** What the moving machine is told, and what it has its driver do. */
+/** Inputs and effects of the moving machine. */
 import type { NodeId } from "../../model/ids.ts";
 import type { Cargo, Move } from "../../model/move.ts";
 import type { ArrivalStep, DepartureStep, Ledger } from "./ledger.ts";
 
 export type Step = DepartureStep | ArrivalStep;
 
-/** What a step has found. A step that has nothing to say is `done`. */
+/** The result of a step. A step without a specific result reports `done`. */
 export type StepResult =
   | { readonly kind: "done" }
-  /** Also when nobody knows whether it took effect. */
+  /** The step failed, or it is unknown whether it took effect. */
   | { readonly kind: "failed"; readonly reason: string }
-  /** Of `pass`. */
+  /** The result of `pass`. */
   | { readonly kind: "passed"; readonly tookMs: number }
-  /** Of `check`: replicas may be stopped now, and these go with the volumes. */
+  /** A result of `check`: the replicas may be stopped, and `cargo` is the current move set. */
   | { readonly kind: "fit"; readonly cargo: Cargo }
-  /** Of `check`: not now. Of `expect` and `outlast`: the source is still at it. */
+  /**
+   * From `check`: the replicas cannot be stopped yet. From `expect` and `outlast`: the source is still
+   * working on the move.
+   */
   | { readonly kind: "wait"; readonly reason: string }
-  /** Of `decide`: the target has not taken the data, and never will. */
+  /** A result of `decide`: the target has not accepted the data, and never will. */
   | { readonly kind: "refused"; readonly reason: string };
 
 export type MovingInput =
   | { readonly kind: "start"; readonly ledger: Ledger }
-  /** This node has the data. Void while another move has one of the volumes. */
+  /** Start a move with this node as the source. Ignored while another move includes one of the volumes. */
   | { readonly kind: "depart"; readonly move: Move; readonly withinMs?: number }
-  /** Void from `decide` on. */
+  /** Abort a move. Ignored once it has reached `decide`. */
   | { readonly kind: "cancel"; readonly id: string; readonly reason: string }
-  /** This node is to get the data. Void while another move has one of the volumes. */
+  /** Start a move with this node as the target. Ignored while another move includes one of the volumes. */
   | { readonly kind: "expect"; readonly move: Move }
-  /** The copy is whole, and the source has stopped for good. Void unless the move is expected. */
+  /**
+   * The copy is complete, and the source has stopped its replicas permanently. Ignored unless the move is in
+   * `expect`.
+   */
   | { readonly kind: "take"; readonly move: Move }
-  /** Void unless the move is expected. */
+  /** Discard the incoming copy. Ignored unless the move is in `expect`. */
   | { readonly kind: "drop"; readonly id: string }
-  /** A replica begins anew here with these slots and volumes. */
+  /**
+   * A replica starts with new data on this node, so the forwardings of these slots and volumes are removed.
+   */
   | { readonly kind: "begun-anew"; readonly keys: readonly string[] }
   | { readonly kind: "stepped"; readonly id: string; readonly step: Step; readonly result: StepResult }
   | { readonly kind: "timeout" };
 
 export type MovingEffect =
   | { readonly kind: "persist"; readonly ledger: Ledger }
-  /** Answered by `stepped`. Each step may be repeated, and makes the move's earlier steps useless. */
+  /**
+   * Run a step. The result is `stepped`. Each step must be idempotent, and supersedes the move's earlier
+   * steps.
+   */
   | { readonly kind: "step"; readonly step: Step; readonly move: Move; readonly reason?: string };
 
-/** What membership and the keyring say of a node. */
+/** Returns a node's status according to membership and the keyring. */
 export type Standing = (node: NodeId) => "up" | "away" | "forgotten";

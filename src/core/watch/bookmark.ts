@@ -1,32 +1,34 @@
 /**
- * How far a reader has come in a history, and what it is told next.
+ * Bookmarks: a reader's position in a deployment's history, and the lines that follow it.
  *
- * A cohort numbers its lines from 1, and one that is founded anew counts on from the lines that it inherits. So a lineage and a
- * number name one line on every member, and a bookmark has the highest number of each lineage.
+ * A cohort numbers its history lines from 1. A cohort that is recovered after quorum loss continues from the
+ * lines that it inherits. A lineage and a number therefore identify the same line on every member, and a
+ * bookmark holds the highest number for each lineage.
  *
- * The last inherited lines may be of entries that the ancestor never commits. So the mark of an inherited line has a trail, by
- * which the ancestor finds the line at which it went another way.
+ * The last inherited lines may come from log entries that the ancestor never commits. The mark of an
+ * inherited line therefore has a trail: digests of the latest lines, from which the ancestor finds where the
+ * two histories diverged.
  */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Bookmark, Excerpt, LineId } from "../../model/bulletin.ts";
 
-/** More than a cohort remembers of its ancestors. */
+/** Maximum number of lineages in a bookmark. It exceeds the number of ancestors that a cohort remembers. */
 export const marksMax = 12;
-/** Lines of one excerpt. */
+/** Maximum number of lines in one excerpt. */
 export const excerptMax = 200;
-/** Lines of one trail, and the digits of each. */
+/** Maximum number of lines in a trail. Each line takes `digits` hex digits. */
 const trailMax = 8;
 const digits = 4;
 
-/** What a member keeps of a history. */
+/** The part of a history that a member retains. */
 export interface KeptHistory {
-  /** Its ancestors, the oldest first, and then itself. */
+  /** The cohort's ancestors, oldest first, followed by its own lineage. */
   readonly lineages: readonly string[];
   readonly lines: readonly HistoryEvent[];
   /** The number of the last line. */
   readonly count: number;
   readonly declaredMs: number;
-  /** The deployment is deleted, and no line follows. */
+  /** True if the deployment is deleted, so no more lines follow. */
   readonly isEnded: boolean;
 }
 
@@ -48,7 +50,7 @@ export function bookmarkText(bookmark: Bookmark): string {
   return parts.map((part) => part.flat().join(".")).join("-");
 }
 
-/** Empty for a text that no node has made. */
+/** Parses a bookmark. Returns an empty bookmark if the text is malformed. */
 export function parseBookmark(text: string): Bookmark {
   const marks: LineId[] = [];
   for (const part of text.split("-")) {
@@ -65,7 +67,10 @@ export function parseBookmark(text: string): Bookmark {
   return marks.slice(-marksMax);
 }
 
-/** The lines after a bookmark. With `tail`, all but the last so many are passed over, and none counts as lost. */
+/**
+ * Returns the lines after a bookmark. With `tail`, only that many of the last lines are returned, and the
+ * skipped lines do not count as missed.
+ */
 export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | undefined): Excerpt {
   const { lineages } = kept;
   const all = marked(kept);
@@ -85,7 +90,7 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     if (first === undefined) return false;
     const own = lineages.indexOf(first.mark.lineage);
     if (reached[own]?.isGuess === true) return true;
-    // The line before a founding is of the lineage before.
+    // The line before a recovery belongs to the previous lineage.
     const isOfFounding = first.event.kind === "founded" || isFounders(first.event, kept);
     const before = lineages[isOfFounding ? Math.max(0, own - 1) : own] ?? "";
     return first === all[0] && !isRead(before, first.mark.count - 1);
@@ -94,7 +99,10 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
 
 type Line = Excerpt["lines"][number];
 
-/** Up to which number the reader has these very lines. `isGuess`: they differ further back than its trail goes. */
+/**
+ * Returns the highest line number up to which the reader's lines match `all`. `isGuess` means that they may
+ * have diverged before the start of the reader's trail.
+ */
 function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: number; isGuess: boolean } {
   const { lineage, count = 0, trail = "" } = mark ?? {};
   const other = all.find(({ event, mark: own }) => {
@@ -106,15 +114,19 @@ function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: num
 }
 
 /**
- * A founder notes the replicas that it takes over and what the guardians know, before the line `founded`. It dates these lines as the
- * first declaration, whose own lines are of other kinds.
+ * Returns true for a line that a recovery adds before its `founded` line, about adopted replicas or the
+ * directory's spec. These lines have the timestamp of the deployment's creation, whose own lines have
+ * different kinds.
  */
 function isFounders({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {
   const isFirst = (kind === "declared" && actor === "user") || kind === "steward" || kind === "awarded";
   return atMs === declaredMs && !isFirst;
 }
 
-/** Each lineage but the first begins with its founder's lines, and a line `founded`. */
+/**
+ * Assigns a mark to each line. Every lineage except the first begins with the recovery's own lines and a
+ * `founded` line.
+ */
 function marked(kept: KeptHistory): readonly Line[] {
   const { lineages, lines, count, isEnded } = kept;
   const beginnings = lines.flatMap(({ kind }, place) =>
@@ -135,7 +147,7 @@ function marked(kept: KeptHistory): readonly Line[] {
   });
 }
 
-/** Of what a founding anew leaves as it is. */
+/** Returns a checksum of the event fields that a recovery does not change. */
 function digestOf({ atMs, kind, node, promise }: HistoryEvent): string {
   const text = [atMs, kind, node, promise].join();
   let sum = 0;

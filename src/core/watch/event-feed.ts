@@ -1,4 +1,7 @@
-/** How far one reader has come in each history. Lines are fetched from the members when the reader can take them. */
+/**
+ * One reader's position in each deployment's history. Lines are fetched from the cohorts' members only when
+ * the reader can accept them.
+ */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Bookmark, Excerpt } from "../../model/bulletin.ts";
 import type { EventLine } from "../../model/watch.ts";
@@ -7,7 +10,7 @@ import { lineageIn } from "./position.ts";
 import type { Sighting, HistoryRead, ReaderId, Wish } from "./protocol.ts";
 import type { Subject } from "./subject.ts";
 
-/** Histories that are fetched for one reader at a time. */
+/** Maximum number of concurrent history fetches per reader. */
 const readsMax = 16;
 
 export class EventFeed {
@@ -15,7 +18,7 @@ export class EventFeed {
   readonly #wish: Wish;
   readonly #bookmarks = new Map<DeploymentName, Bookmark>();
   readonly due = new Set<DeploymentName>();
-  /** No member has answered; tried again with the next beat. */
+  /** Histories for which no member has responded. They are retried at the next heartbeat. */
   readonly failed = new Set<DeploymentName>();
   readonly #reading = new Set<DeploymentName>();
 
@@ -33,7 +36,10 @@ export class EventFeed {
     return this.#reading.has(name);
   }
 
-  /** `isFirst`: the reader has not been told `synced` yet. */
+  /**
+   * Starts and returns the fetches that are due. `isFirst` means that the reader has not received `synced`
+   * yet.
+   */
   reads(subjects: ReadonlyMap<DeploymentName, Subject>, isFirst: boolean): readonly HistoryRead[] {
     const reads: HistoryRead[] = [];
     for (const name of this.due) {
@@ -54,7 +60,7 @@ export class EventFeed {
     return reads;
   }
 
-  /** W5 */
+  /** W5: applies the result of a fetch, and returns the lines to send. */
   took(
     read: HistoryRead,
     excerpt: Excerpt | undefined,
@@ -85,10 +91,10 @@ export class EventFeed {
     return lines;
   }
 
-  /** The deployment is deleted, and no member is left to tell of it. */
+  /** Returns the final lines for a deleted deployment that has no member left to serve its history. */
   ended(event: DeploymentName, { wasSighted }: Subject): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
-    // A slow reader may not have come to the history at all.
+    // A slow reader may not have started on this history at all.
     const lacksEnd = bookmark === undefined ? wasSighted && this.due.has(event) : !bookmark.at(-1)?.isEnd;
     this.#bookmarks.delete(event);
     this.due.delete(event);
@@ -98,7 +104,10 @@ export class EventFeed {
     return bookmark === undefined ? [] : [gone];
   }
 
-  /** A reader that begins has missed nothing, and does not care for what was deleted before. */
+  /**
+   * Returns the `tail` for a history's first fetch. A new reader has missed nothing, and gets no lines of
+   * deployments that were already deleted.
+   */
   #tailOf(name: DeploymentName, { bulletin }: Sighting): number | undefined {
     const { have, tail } = this.#wish;
     if (have.event !== undefined) return Object.hasOwn(have.event, name) ? undefined : tail;
@@ -110,12 +119,14 @@ function hasMore({ bulletin }: Sighting, bookmark: Bookmark): boolean {
   return bulletin.historyCount > (markOf(bookmark, lineageIn(bulletin.group))?.count ?? 0);
 }
 
-/** Of the oldest lineage with lines that the reader lacks, the member that has most. */
+/**
+ * Returns the member to fetch from: the one with the most lines in the oldest lineage that has unread lines.
+ */
 function unreadSighting(sightings: readonly Sighting[], bookmark: Bookmark): Sighting | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
     unread.findLast(({ bulletin }) => bulletin.group === unread[0]?.bulletin.group) ??
-    // A lineage may have other lines than its heir has told of it.
+    // An ancestor's own lines may differ from those that the reader got from its successor.
     sightings.findLast(({ bulletin }) => markOf(bookmark, lineageIn(bulletin.group))?.trail !== undefined)
   );
 }

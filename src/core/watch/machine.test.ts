@@ -37,7 +37,10 @@ function charter(lineage: string, firstEpoch: number, isDeleted: boolean, isMajo
 
 const unknown: Finding = { charter: undefined, isMajority: true };
 
-/** A machine with one reader, a directory that answers at once, and members that have the histories. */
+/**
+ * A watch machine with one reader, a directory that responds immediately, and members that serve the
+ * histories.
+ */
 class Bench {
   readonly #machine = new WatchMachine(0);
   #now = 0;
@@ -74,7 +77,7 @@ class Bench {
     return this;
   }
 
-  /** The lines of that time, in short. */
+  /** Advances time by `ms`, and returns a summary of the lines sent. */
   run(ms = 500): readonly string[] {
     const until = this.#now + ms;
     for (let at = this.#machine.deadline(); at !== undefined && at <= until; at = this.#machine.deadline()) {
@@ -98,7 +101,7 @@ class Bench {
 const having = (version: string) => new Bench({ have: { deployment: { [name]: version } } });
 
 describe("states", () => {
-  test("a new steward or index alone is not told, and an election makes nothing unsure", () => {
+  test("a change of only the leader or index is not sent, and a short election marks nothing as unsure", () => {
     const bench = new Bench().tell("n1", bulletin());
     expect(bench.run()).toEqual([`1.1.5-${a}-d5`, "synced"]);
     bench.feed({ kind: "source-lost", node: "n1" });
@@ -106,7 +109,7 @@ describe("states", () => {
     expect(bench.tell("n2", bulletin({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
   });
 
-  test("W2: an older state is held back and unsure, whether the reader or the node has the newer one", () => {
+  test("W2: a state older than the reader's or the node's is held back and marked as unsure", () => {
     const bench = having(`1.1.9-${a}-d9`).tell("n1", bulletin());
     expect(bench.run()).toEqual([`synced ${name}`]);
     expect(bench.tell("n2", bulletin({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
@@ -114,7 +117,7 @@ describe("states", () => {
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
   });
 
-  test("W2: an earlier lineage is told only by the word of most guardians", () => {
+  test("W2: an earlier lineage is sent only if a majority of directory nodes confirms it", () => {
     const bench = having(`1.2.3-${b}-d3`).tell("n1", bulletin());
     bench.finding = charter(a, 1, false, false);
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
@@ -136,7 +139,7 @@ describe("states", () => {
     expect(bench.run(2 * watchTimes.forgetMs)).toEqual(isGone ? ["gone", "synced"] : [`synced ${name}`]);
   });
 
-  test("W3: a member's word of a deletion waits for the tombstone, and a deposed steward brings nothing back", () => {
+  test("W3: a deletion is sent only after the tombstone, and a deposed leader cannot undo it", () => {
     const bench = new Bench().tell("n1", bulletin());
     bench.run();
     expect(bench.tell("n1", bulletin({ index: 8, status: "deleted" })).run()).toEqual([]);
@@ -148,7 +151,7 @@ describe("states", () => {
     ]);
   });
 
-  test("names of which only a reader knows delay no deletion, and are asked for at a bounded pace", () => {
+  test("names that only a reader knows are looked up at a limited rate and delay no deletion", () => {
     const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
     const bench = new Bench({ have: { deployment: Object.fromEntries(claimed) } });
     bench.tell("n1", bulletin()).run(50);
@@ -162,14 +165,14 @@ describe("states", () => {
     expect(new Set(bench.asked).size).toBe(claimed.length + 1);
   });
 
-  test("W4: a deployment of which only the directory knows is unsure", () => {
+  test("W4: a deployment that only the directory knows is marked as unsure", () => {
     const bench = new Bench();
     bench.finding = charter(a, 1, false);
     bench.feed({ kind: "census", names: [name] });
     expect(bench.run()).toEqual([`synced ${name}`]);
   });
 
-  test("`synced` waits a second for a silent node, and the states of the others do not", () => {
+  test("`synced` waits one second for an unresponsive node, but states from other nodes do not wait", () => {
     const bench = new Bench().tell("n1", bulletin());
     bench.feed({ kind: "source", node: "n2", stage: "awaited", bulletins: [], withdrawn: [] });
     expect([bench.run(50), bench.run(900), bench.run(200)]).toEqual([[`1.1.5-${a}-d5`], [], ["synced"]]);
@@ -202,7 +205,7 @@ describe("W5: histories", () => {
     [`${a}.9`, undefined, `missed ${a}.11 ${a}.12 ${b}.13 ${b}.14`],
     [`${a}.10`, undefined, `${a}.11 ${a}.12 ${b}.13 ${b}.14`],
     [`${a}.11`, undefined, `${a}.12 ${b}.13 ${b}.14`],
-    // The reader has lines that the new cohort has not inherited, or those of a rival.
+    // The reader has lines that the new cohort did not inherit, or lines of a rival lineage.
     [`${a}.20`, undefined, `${b}.13 ${b}.14`],
     [`${a}.11-cccccccc.30`, undefined, `${a}.12 ${b}.13 ${b}.14`],
     [`${a}.12-${b}.15`, undefined, ""],
@@ -217,17 +220,22 @@ describe("W5: histories", () => {
   test.each([
     [2, false, 11],
     [9, true, 12],
-  ])("an ancestor has not committed %d lines that the reader has of its heir", (count, hasGap, number) => {
-    const [common, lost, own] = [times(10, "ready"), times(count, "awarded"), times(10, "scaled")];
-    const heir = history([a, b], 11 + count, [...common, ...lost, "founded"]);
-    const read = excerptOf(heir, [], undefined).lines.map(({ mark }) => mark);
-    const bookmark = parseBookmark(bookmarkText(read.reduce(advanced, [])));
-    const next = excerptOf(history([a], 20, [...common, ...own]), bookmark, undefined);
-    expect([next.hasGap, next.lines[0]?.mark.count]).toEqual([hasGap, number]);
-    expect(excerptOf(history([a], 10 + count, [...common, ...lost]), bookmark, undefined).lines).toEqual([]);
-  });
+  ])(
+    "a reader rewinds if the ancestor never committed %d lines that its successor inherited",
+    (count, hasGap, number) => {
+      const [common, lost, own] = [times(10, "ready"), times(count, "awarded"), times(10, "scaled")];
+      const heir = history([a, b], 11 + count, [...common, ...lost, "founded"]);
+      const read = excerptOf(heir, [], undefined).lines.map(({ mark }) => mark);
+      const bookmark = parseBookmark(bookmarkText(read.reduce(advanced, [])));
+      const next = excerptOf(history([a], 20, [...common, ...own]), bookmark, undefined);
+      expect([next.hasGap, next.lines[0]?.mark.count]).toEqual([hasGap, number]);
+      expect(excerptOf(history([a], 10 + count, [...common, ...lost]), bookmark, undefined).lines).toEqual(
+        [],
+      );
+    },
+  );
 
-  test("the lines that a founder adds are the heir's, however far the reader has come in the ancestor", () => {
+  test("lines added by a recovery belong to the new lineage, however far the reader is in the ancestor", () => {
     const heir = history([a, b], 3, ["ready", "promised", "founded"]);
     const lines = heir.lines.map((line) =>
       line.kind === "promised" ? { ...line, atMs: heir.declaredMs } : line,
@@ -236,7 +244,7 @@ describe("W5: histories", () => {
     expect(told.map(({ mark }) => bookmarkText([mark]))).toEqual([`${b}.2`, `${b}.3`]);
   });
 
-  test("a long history comes in parts, each line once", () => {
+  test("a long history is sent in batches, each line once", () => {
     const bench = new Bench({ kinds: ["event"] });
     bench.histories.set(a, history([a], 1_500, times(1_000, "ready")));
     const lines = bench.tell("n1", bulletin({ historyCount: 1_500 })).run();
@@ -252,7 +260,7 @@ describe("W5: histories", () => {
     expect(parseBookmark(bookmarkText(marks.reduce(advanced, [])))).toEqual(marks.slice(-12));
   });
 
-  test("the end of a deleted deployment comes before the next one of its name, or is missed", () => {
+  test("a deleted deployment's last lines precede those of its successor, or are reported as missed", () => {
     const next = bulletin({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
     const linesWith = (...bulletins: readonly Bulletin[]) => {
       const bench = new Bench({ kinds: ["event"], have: { event: { [name]: `${a}.1` } } });
@@ -267,13 +275,13 @@ describe("W5: histories", () => {
   test.each([
     [`${a}.2.end`, ["gone"]],
     [`${a}.1`, ["missed", "gone"]],
-  ])("the bookmark %s of a deleted deployment is ended when no member can be left", (version, expected) => {
+  ])("the bookmark %s of a deleted deployment is closed once no member can remain", (version, expected) => {
     const bench = new Bench({ kinds: ["event"], have: { event: { [name]: version } } });
     bench.finding = charter(a, 1, true);
     expect([bench.run(watchTimes.forgetMs - 1_000), bench.run(3_000)]).toEqual([["synced"], expected]);
   });
 
-  test("a history that no member gives is unsure until one does", () => {
+  test("a history is marked as unsure until a member serves it", () => {
     const bench = new Bench({ kinds: ["event"] }).tell("n1", bulletin({ historyCount: 1 }));
     expect(bench.run()).toEqual([`synced ${name}`]);
     bench.histories.set(a, history([a], 1, ["declared"]));

@@ -1,6 +1,7 @@
 /**
- * The node on which somebody watches: it takes the bulletins of stewards and the word of the directory, and decides what each
- * reader is told. docs/internals/protocols/watch.md has the invariants.
+ * State machine for the node that serves watch streams. It combines the leaders' status updates with
+ * directory lookups, and decides what to send to each reader. The invariants are in
+ * docs/internals/protocols/watch.md.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -16,9 +17,12 @@ import {
 import { Reader, type Picture } from "./reader.ts";
 import { Subject } from "./subject.ts";
 
-/** Questions to the directory at a time. */
+/** Maximum number of concurrent directory lookups. */
 const asksMax = 32;
-/** Questions between two beats about names of which only readers know. A reader may bring any number of those. */
+/**
+ * Maximum number of lookups per heartbeat for names that only readers know. A reader can send any number of
+ * such names.
+ */
 const claimsMax = 256;
 
 type Input<Kind> = Extract<WatchInput, { readonly kind: Kind }>;
@@ -102,7 +106,9 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const name of this.#subjects.keys()) reader.changed(name);
   }
 
-  /** What no reader wants is not kept up to date, so it is not kept. */
+  /**
+   * Removes a reader. Drops the state that no other reader needs, because it would not be kept up to date.
+   */
   #dismiss(reader: ReaderId): void {
     this.#readers.delete(reader);
     const others = [...this.#readers.values()];
@@ -132,7 +138,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     }
   }
 
-  /** `change` gives false where readers have nothing to learn from it. */
+  /** Applies `change` to a deployment's state and notifies the readers, unless `change` returns false. */
   #change(name: DeploymentName, now: Instant, change: (subject: Subject) => boolean | void): void {
     const subject = this.#subjects.get(name) ?? new Subject(now);
     this.#subjects.set(name, subject);
@@ -179,7 +185,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     this.#sweepAt = isGathering ? now + 10 * watchTimes.sweepMs : undefined;
   }
 
-  /** Whether this node knows all that it can know soon. */
+  /** Returns true once this node has all the initial state that it can get quickly. */
   #hasGathered(reader: Reader, areSourcesHeard: boolean, now: Instant): boolean {
     const isLate = now >= reader.openedAt + watchTimes.patienceMs;
     const lacksList = reader.wants("namespace") && this.#picture.namespaces === undefined;
@@ -219,10 +225,14 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const [id, name] of this.#names) if (!this.#subjects.has(name)) this.#names.delete(id);
   }
 
-  /** W6: nothing is made or fetched for a reader that has not taken its last lines. */
+  /**
+   * Sends a reader its next lines. W6: nothing is built or fetched until the reader has consumed its previous
+   * lines.
+   */
   #tell(reader: Reader, now: Instant): void {
     if (!reader.isWaiting) return;
-    // Not before the sources are heard: the end of a deleted deployment comes before the beginning of the next.
+    // Wait for the sources, so that a deleted deployment's last lines precede the first lines of its
+    // successor.
     const reads = reader.isGathered ? (reader.events?.reads(this.#subjects, !reader.isSynced) ?? []) : [];
     for (const read of reads) this.#effects.push({ kind: "read", read });
     const lines = reader.take(this.#picture, now);

@@ -1,10 +1,13 @@
-/** Where a state stands among the states of its deployment, and how a version says so. */
+/** Ordering of a deployment's states, and its encoding in version strings. */
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 
 /** One cohort of a deployment. */
 export interface Origin {
-  /** The epoch by which it stands beside cohorts that users founded: founding anew does not raise it. */
+  /**
+   * The epoch that ranks the cohort against cohorts that users created. A recovery after quorum loss does not
+   * raise it.
+   */
   readonly firstEpoch: number;
   readonly epoch: number;
   readonly lineage: string;
@@ -14,12 +17,15 @@ export interface Position extends Origin {
   readonly index: number;
 }
 
-/** The directory has a tombstone for this cohort. `isMajority`: at least half of the guardians have answered. */
+/**
+ * The directory's tombstone for a cohort. `isMajority` means that at least half of the directory nodes
+ * responded.
+ */
 export interface Tombstone extends Origin {
   readonly isMajority: boolean;
 }
 
-/** The drawn part of a group's id. */
+/** Returns the random part of a group id. */
 export function lineageIn(group: GroupId): string {
   return group.slice(group.lastIndexOf(".") + 1);
 }
@@ -31,13 +37,19 @@ export function originOf(
   return { firstEpoch: first?.epoch ?? epoch, epoch, lineage: lineageIn(group) };
 }
 
-/** Positive when `a` is the later one. Two lineages may draw: only the directory orders those. */
+/**
+ * Returns a positive number if `a` is later than `b`. Two lineages can tie, and only the directory can then
+ * order them.
+ */
 export function comparePositions(a: Position, b: Position): number {
   if (a.lineage === b.lineage) return a.index - b.index;
   return a.firstEpoch - b.firstEpoch || a.epoch - b.epoch;
 }
 
-/** W3: a tombstone says nothing of a deployment that was declared after it. Undefined: a position that nobody knows. */
+/**
+ * W3: returns true if the tombstone applies to this cohort. It never applies to a deployment that was created
+ * later. `one` is undefined if the position is unknown.
+ */
 export function isBuried(one: Origin | undefined, tombstone: Tombstone): boolean {
   if (one === undefined) return tombstone.isMajority;
   if (one.lineage === tombstone.lineage || one.firstEpoch < tombstone.firstEpoch) return true;
@@ -48,7 +60,7 @@ export function versionOf({ firstEpoch, epoch, index, lineage }: Position, diges
   return `${firstEpoch}.${epoch}.${index}-${lineage}-${digest}`;
 }
 
-/** Undefined for a text that no node has made. */
+/** Parses a version string. Returns undefined if it is malformed. */
 export function parseVersion(
   version: string,
 ): { readonly position: Position; readonly digest: string } | undefined {

@@ -1,4 +1,4 @@
-/** What goes into the watch machine, and what comes out. docs/internals/protocols/watch.md has the invariants. */
+/** Inputs and effects of the watch machine. The invariants are in docs/internals/protocols/watch.md. */
 import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
@@ -8,20 +8,23 @@ import type { Have, WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Origin } from "./position.ts";
 
 export const watchTimes = {
-  /** What comes in this time is looked at together. */
+  /** Debounce delay. Inputs within this time are processed together. */
   sweepMs: 10,
-  /** `synced` waits so long for a node that says nothing, and for the directory. */
+  /** Time that `synced` waits for an unresponsive node or for the directory. */
   patienceMs: 1_000,
-  /** A deployment without a steward is not `unsure` at once: most elections are over sooner. */
+  /** Time without a leader before a deployment is marked `unsure`. Most elections finish sooner. */
   graceMs: 3_000,
-  /** Between two questions to the directory about one name: the pause doubles from the first to the last. */
+  /** Initial delay between directory lookups of one name. The delay doubles up to `lastAskPauseMs`. */
   firstAskPauseMs: 100,
   lastAskPauseMs: 16_000,
-  /** The same for a name that the guardians do not know, until they list it. */
+  /** Delay between lookups of a name that the directory does not know, until the directory lists it. */
   unknownAskPauseMs: 120_000,
-  /** The directory is not queried for this long after a deployment has lost its steward. */
+  /** Delay before the directory is queried after a deployment has lost its leader. */
   electionMs: 2_000,
-  /** A deleted deployment is remembered for longer than its members stay to tell its history. */
+  /**
+   * Time for which a deleted deployment is remembered. It exceeds the time for which its members stay to
+   * serve its history.
+   */
   forgetMs: 120_000,
 } as const;
 
@@ -29,32 +32,38 @@ export type ReaderId = number;
 
 export interface Wish {
   readonly kinds: readonly WatchKind[];
-  /** Undefined: all. */
+  /** The namespaces to watch. Undefined means all. */
   readonly namespaces: readonly string[] | undefined;
   readonly have: Have;
   readonly tail: number | undefined;
 }
 
-/** A bulletin, and the member from which it is. */
+/** A status update and the member that sent it. */
 export interface Sighting {
   readonly node: NodeId;
   readonly bulletin: Bulletin;
 }
 
-/** What the guardians said of a name. */
+/** The result of a directory lookup for one name. */
 export interface Finding {
   readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
-  /** At least half of the guardians have answered. */
+  /** True if at least half of the directory nodes responded. */
   readonly isMajority: boolean;
 }
 
-/** All there is of a kind. `isWhole`: what it lacks is gone. */
+/**
+ * The known objects of one kind. If `isWhole` is true, the list is complete, so missing objects have been
+ * deleted.
+ */
 export interface Listing<View> {
   readonly items: ReadonlyMap<string, { readonly version: string; readonly is: View }>;
   readonly isWhole: boolean;
 }
 
-/** `awaited`: it has said nothing yet. `telling`: its first bulletins are coming. `whole`: they have come. */
+/**
+ * The progress of a source node's initial status updates: none received (`awaited`), some received
+ * (`telling`), or all received (`whole`).
+ */
 export type SourceStage = "awaited" | "telling" | "whole";
 
 export interface HistoryRead {
@@ -66,10 +75,10 @@ export interface HistoryRead {
 }
 
 export type WatchInput =
-  /** With the wall clock, for beats. */
+  /** Carries the wall clock for heartbeat lines. */
   | { readonly kind: "timeout"; readonly wallMs: number }
   | { readonly kind: "open"; readonly reader: ReaderId; readonly wish: Wish }
-  /** It has taken what it was told, and waits for more. */
+  /** The reader has consumed its previous lines and is waiting for more. */
   | { readonly kind: "ready"; readonly reader: ReaderId }
   | { readonly kind: "close"; readonly reader: ReaderId }
   | {
@@ -77,27 +86,27 @@ export type WatchInput =
       readonly node: NodeId;
       readonly stage: SourceStage;
       readonly bulletins: readonly Bulletin[];
-      /** Cohorts that it does not speak for any more. */
+      /** Cohorts for which the node has stopped sending status updates. */
       readonly withdrawn: readonly GroupId[];
     }
-  /** Nothing that it has said holds any more. */
+  /** The source is gone, and all its status updates are withdrawn. */
   | { readonly kind: "source-lost"; readonly node: NodeId }
   /** The deployments that the directory lists. */
   | { readonly kind: "census"; readonly names: readonly DeploymentName[] }
-  /** One for each `ask`. */
+  /** The response to `ask`, sent exactly once. */
   | { readonly kind: "found"; readonly name: DeploymentName; readonly finding: Finding }
-  /** One for each `read`; undefined: the member did not answer. */
+  /** The response to `read`, sent exactly once. `excerpt` is undefined if the member did not respond. */
   | { readonly kind: "excerpt"; readonly read: HistoryRead; readonly excerpt: Excerpt | undefined }
   | { readonly kind: "nodes"; readonly listing: Listing<NodeView> }
   | { readonly kind: "namespaces"; readonly listing: Listing<NamespaceView> }
   | { readonly kind: "usage"; readonly usage: UsageView };
 
 export type WatchEffect =
-  /** Only after `ready`, and once for each. */
+  /** Send lines to a reader. Emitted at most once per `ready`. */
   | { readonly kind: "tell"; readonly reader: ReaderId; readonly lines: readonly WatchLine[] }
   | { readonly kind: "ask"; readonly name: DeploymentName }
   | { readonly kind: "read"; readonly read: HistoryRead }
-  /** A deployment has come or gone. */
+  /** A deployment was created or deleted. */
   | { readonly kind: "names-changed" };
 
 export function namespaceIn(name: DeploymentName): string {

@@ -1,4 +1,4 @@
-/** One reader: what it may see, what it has, and its next lines. */
+/** The state of one watch client: its permitted namespaces, the versions that it has, and its next lines. */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
@@ -10,13 +10,13 @@ import { namespaceIn, watchTimes, type Listing, type ReaderId, type Wish } from 
 import { StateFeed } from "./state-feed.ts";
 import type { Subject } from "./subject.ts";
 
-/** States of deployments that are told at a time. */
+/** Maximum number of deployment states in one batch. */
 const statesMax = 100;
 
-/** What the answering node knows. */
+/** The state that the serving node knows. */
 export interface Picture {
   readonly subjects: ReadonlyMap<DeploymentName, Subject>;
-  /** Those that no stream of a steward settles. */
+  /** Deployments whose state is not confirmed by a leader's stream. */
   readonly open: ReadonlySet<DeploymentName>;
   readonly nodes: Listing<NodeView> | undefined;
   readonly namespaces: Listing<NamespaceView> | undefined;
@@ -28,18 +28,21 @@ export class Reader {
   readonly openedAt: Instant;
   readonly states: StateFeed | undefined;
   readonly events: EventFeed | undefined;
-  /** The deployments of its `have` that it may see. */
+  /** The deployments in the reader's `have` that it is allowed to see. */
   readonly named: readonly DeploymentName[];
-  /** Lines of histories that have been fetched, and last words on what the node has forgotten. */
+  /**
+   * Lines waiting to be sent: fetched history lines, and final lines for deployments that the node has
+   * forgotten.
+   */
   readonly fetched: WatchLine[] = [];
   isWaiting = false;
-  /** Other names may be unsure than it was told last. */
+  /** True if the set of unsure names may have changed since it was last sent. */
   mayBeUnsureOtherwise = false;
-  /** The wall clock of a beat that is due. */
+  /** The wall-clock time for a pending heartbeat line. */
   #beat: number | undefined;
-  /** Deployments to be told of before `synced`; undefined while the node still gathers them. */
+  /** Deployments that must be sent before `synced`. Undefined while the node is still collecting them. */
   #first: Set<DeploymentName> | undefined;
-  /** As told last; undefined before `synced`. */
+  /** The unsure names that were last sent. Undefined before `synced`. */
   #unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #wish: Wish;
   readonly #nodes: Map<string, string>;
@@ -97,7 +100,7 @@ export class Reader {
     for (const name of this.events?.failed ?? []) this.events?.due.add(name);
   }
 
-  /** The node is about to forget a deleted deployment. */
+  /** Queues the final lines for a deleted deployment that the node is about to forget. */
   ended(name: DeploymentName, subject: Subject, now: Instant): void {
     const line = this.states?.take(name, subject, now);
     if (line !== undefined) this.fetched.push(line);
@@ -105,19 +108,19 @@ export class Reader {
     if (!isPending) this.fetched.push(...(this.events?.ended(name, subject) ?? []));
   }
 
-  /** The node knows what it will know soon: `synced` follows when that has been told. */
+  /** Marks the initial state as collected. `synced` follows once that state has been sent. */
   gathered(): void {
     this.#first = new Set([...(this.states?.due ?? []), ...(this.events?.due ?? [])]);
   }
 
-  /** The next lines, which it then has. */
+  /** Returns the reader's next lines and records them as sent. */
   take(picture: Picture, now: Instant): readonly WatchLine[] {
     const lines = [...this.#listed(picture), ...this.fetched.splice(0), ...this.#states(picture, now)];
     const { usage } = picture;
     if (this.wants("usage") && usage !== undefined && usage !== this.#told.usage)
       lines.push({ usage: this.#usageSeen(usage) });
     this.#told = { nodes: picture.nodes, namespaces: picture.namespaces, usage };
-    // A name leaves the list after its state, not before.
+    // Send a deployment's state before removing its name from the unsure list.
     if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isFirstTold()) {
       this.mayBeUnsureOtherwise = false;
       const unsure = this.#unsureNames(picture, now);
@@ -157,7 +160,8 @@ export class Reader {
     for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
       if (subject?.unledSince === undefined || !this.sees(namespaceIn(name))) continue;
-      // The first list has no grace: the reader may have come from a node that knew it to be unsure.
+      // The first list has no grace period, because the reader may come from a node that had marked the name
+      // as unsure.
       const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.unledSince + watchTimes.graceMs;
       if (isDue && (subject.exists || this.has(name))) unsure.add(name);
     }
@@ -190,7 +194,7 @@ export class Reader {
 
 type News<View> = { readonly version: string; readonly is: View } | { readonly gone: true };
 
-/** Brings `has` up to the listing. */
+/** Updates `has` to match the listing, and returns the changes. */
 function differences<View>(
   has: Map<string, string>,
   { items, isWhole }: Listing<View>,

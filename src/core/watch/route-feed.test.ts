@@ -3,7 +3,7 @@ import { RouteFeed } from "./route-feed.ts";
 
 const state = (version: string) => ({ version, is: { settings: {}, ports: [], replicas: [], draining: [] } });
 
-test("a reader gets the newest state of each name, and nothing that it has", () => {
+test("a reader gets only the newest state of each name, and no version that it already has", () => {
   const feed = new RouteFeed({ "a/had": "1", "a/old": "1" }, 10);
   feed.set("a/had", state("1"));
   feed.set("a/never", undefined);
@@ -19,7 +19,7 @@ test("a reader gets the newest state of each name, and nothing that it has", () 
   expect(["a/had", "a/old", "a/new"].map((name) => feed.owed(name))).toEqual([undefined, undefined, 12]);
 });
 
-test("a late reader is waited for again once it has answered the line that it missed", () => {
+test("stops wait for a late reader again once it has acked the line that it missed", () => {
   const feed = new RouteFeed({}, 1);
   feed.set("a/web", state("1"));
   feed.take();

@@ -1,4 +1,4 @@
-/** One reader of routes: what it has yet to be told, and whether a stop has to wait for it. */
+/** The state of one reader of routes: its unsent lines, and the acks that replica stops must wait for. */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route, RouteLine } from "../../model/route.ts";
 import type { Versions } from "../../model/watch.ts";
@@ -9,25 +9,25 @@ export interface VersionedRoute {
 }
 
 export class RouteFeed {
-  /** The version that the reader has, or will have with the lines that are due. */
+  /** The version of each route that the reader has, or will have after the pending lines. */
   readonly #versions: Map<DeploymentName, string>;
-  /** The newest line of each name, in the order of their numbers. */
+  /** The newest unsent line for each name, ordered by line number. */
   readonly #due = new Map<DeploymentName, RouteLine>();
-  /** The number of each name's newest line, until the reader has answered it. */
+  /** The number of each name's newest line, until the reader acks it. */
   readonly #owed = new Map<DeploymentName, number>();
   #next: number;
   #told: number;
-  /** A line that was waited for in vain: nobody waits for this reader until it has answered that one. */
+  /** The line whose ack timed out. Stops do not wait for this reader until it acks that line. */
   #missed: number | undefined;
 
-  /** Its lines are numbered from `first`. */
+  /** `first` is the number of the first line. */
   constructor(have: Versions, first: number) {
     this.#versions = new Map(Object.entries(have));
     this.#next = first;
     this.#told = first - 1;
   }
 
-  /** Undefined: there is certainly no such route. */
+  /** Queues a route's new state. Undefined means that the route definitely does not exist. */
   set(route: DeploymentName, state: VersionedRoute | undefined): void {
     if (this.#versions.get(route) === state?.version) return;
     if (state === undefined) this.#versions.delete(route);
@@ -45,12 +45,14 @@ export class RouteFeed {
     return lines;
   }
 
-  /** The number that a stop in this deployment waits for; undefined: none. */
+  /**
+   * Returns the line number whose ack a stop in this deployment must wait for, or undefined if there is none.
+   */
   owed(route: DeploymentName): number | undefined {
     return this.#missed === undefined ? this.#owed.get(route) : undefined;
   }
 
-  /** False for a number that the reader was not told. */
+  /** Acks all lines up to `n`. Returns false if line `n` has not been sent. */
   took(n: number): boolean {
     if (n > this.#told) return false;
     for (const [route, owed] of this.#owed) if (owed <= n) this.#owed.delete(route);

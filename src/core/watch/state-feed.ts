@@ -1,4 +1,4 @@
-/** Which states of deployments one reader has, and which names it is still to be told of. */
+/** The deployment states that one reader has, and the names that still have to be sent to it. */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine } from "../../model/watch.ts";
 import type { Instant } from "../machine.ts";
@@ -6,11 +6,11 @@ import { isBuried, parseVersion, versionOf } from "./position.ts";
 import { positionOf, type Standpoint, type Subject } from "./subject.ts";
 
 export class StateFeed {
-  /** Undefined for a version that no node has made. */
+  /** The reader's version of each deployment. The value is undefined if the version was malformed. */
   readonly #has = new Map<DeploymentName, (Standpoint & { readonly digest: string }) | undefined>();
-  /** W6: all that a slow reader costs. */
+  /** Names with unsent changes. W6: this set is the only memory that a slow reader costs. */
   readonly due = new Set<DeploymentName>();
-  /** The reader has something newer than this node. */
+  /** Names for which the reader has a newer state than this node. */
   readonly heldBack = new Set<DeploymentName>();
 
   constructor(have: readonly (readonly [DeploymentName, string])[], now: Instant) {
@@ -24,7 +24,7 @@ export class StateFeed {
     return this.#has.has(name);
   }
 
-  /** What the reader is to be told of a name, which it then has. */
+  /** Returns the reader's next line for a deployment, if any, and records it as sent. */
   take(name: DeploymentName, subject: Subject, now: Instant): DeploymentLine | undefined {
     this.due.delete(name);
     const wasHeldBack = this.heldBack.delete(name);

@@ -1,4 +1,7 @@
-/** All that the answering node knows of one deployment: who speaks for it, which state counts, and whether it is gone. */
+/**
+ * The serving node's knowledge of one deployment: which members report on it, which state is current, and
+ * whether it is deleted.
+ */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Bulletin } from "../../model/bulletin.ts";
 import type { Instant } from "../machine.ts";
@@ -9,7 +12,7 @@ export function positionOf({ firstEpoch, epoch, group, index }: Bulletin): Posit
   return { firstEpoch, epoch, lineage: lineageIn(group), index };
 }
 
-/** A position that somebody has, and since when it has that lineage. */
+/** A position held by this node or a reader, and the time since which it has had that lineage. */
 export interface Standpoint {
   readonly position: Position;
   readonly since: Instant;
@@ -19,18 +22,18 @@ export class Subject {
   #streamed: readonly Sighting[] = [];
   #shown: (Standpoint & { readonly bulletin: Bulletin }) | undefined;
   #tombstone: Tombstone | undefined;
-  /** The living lineage by the word of most guardians. */
+  /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly askedAt: Instant } | undefined;
   #isListed = false;
-  /** The sighting from which the shown state is, while that is a steward's. */
+  /** The status update that the shown state comes from, if a leader sent it. */
   #lead: Sighting | undefined;
-  /** A steward speaks for another lineage than the one that counts. */
+  /** True if a leader reports a lineage other than the current one. */
   #isDisputed = false;
   #unledSince: Instant;
   #silentSince: Instant;
   #askAt: Instant = -Infinity;
   #askPauseMs: number = watchTimes.firstAskPauseMs;
-  /** Of the question that is under way. */
+  /** The start time of the directory lookup in flight. */
   #askedAt: Instant | undefined;
   #wasAsked = false;
   #wasSighted = false;
@@ -40,7 +43,7 @@ export class Subject {
     this.#silentSince = now;
   }
 
-  /** The newest state; undefined before the first, and when the deployment is gone. */
+  /** The newest state. Undefined before the first update and after the deployment is gone. */
   get shown(): Bulletin | undefined {
     return this.#shown?.bulletin;
   }
@@ -49,24 +52,26 @@ export class Subject {
     return this.#tombstone;
   }
 
-  /** The oldest first. */
+  /** The members' status updates, oldest first. */
   get sightings(): readonly Sighting[] {
     return this.#streamed.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
   }
 
-  /** As far as anybody but a reader says. */
+  /**
+   * True if the deployment exists according to a member or the directory. A reader's claim does not count.
+   */
   get exists(): boolean {
     if (this.#tombstone !== undefined) return false;
     return this.#shown === undefined ? this.#isListed : this.#shown.bulletin.is.status !== "deleted";
   }
 
-  /** No stream of a steward settles what it is. */
+  /** True if no leader's stream confirms the deployment's state. */
   get isOpen(): boolean {
     if (this.#isDisputed) return true;
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
 
-  /** Neither a member nor the directory has named it: only a reader has. */
+  /** True if only a reader has named the deployment, and no member or directory record has. */
   get isClaim(): boolean {
     return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
   }
@@ -75,24 +80,33 @@ export class Subject {
     return this.#wasAsked;
   }
 
-  /** Whether a member has ever spoken for it here. */
+  /** True if this node has ever received a member's status update for the deployment. */
   get wasSighted(): boolean {
     return this.#wasSighted;
   }
 
-  /** W4: since when no steward speaks for it; undefined while one does, and when it is gone. */
+  /**
+   * W4: the time since which no leader reports on the deployment. Undefined while a leader does, and after
+   * deletion.
+   */
   get unledSince(): Instant | undefined {
     return this.#tombstone === undefined && this.#lead === undefined ? this.#unledSince : undefined;
   }
 
-  /** Nobody has spoken of it for long, and it does not exist. */
+  /**
+   * Returns true if the deployment does not exist and can be forgotten. A tombstone is kept for `forgetMs`
+   * after the last update.
+   */
   isOver(now: Instant): boolean {
     const isSilent = this.#streamed.length === 0;
     if (!isSilent || this.#shown !== undefined || this.#isListed || this.#askedAt !== undefined) return false;
     return this.#tombstone === undefined || now >= this.#silentSince + watchTimes.forgetMs;
   }
 
-  /** W2: a later position, or another lineage that most guardians have named since. */
+  /**
+   * W2: returns true if `next` may replace `had`. It must not be older, unless a majority of the directory
+   * nodes has since confirmed its lineage.
+   */
   mayFollow(next: Position, had: Standpoint): boolean {
     const order = comparePositions(next, had.position);
     if (next.lineage === had.position.lineage) return order >= 0;
@@ -105,7 +119,10 @@ export class Subject {
     this.#decide(now);
   }
 
-  /** Without a group: all that the node has said. Whether that was anything. */
+  /**
+   * Removes a node's status update for `group`, or all its updates if `group` is undefined. Returns true if
+   * any was removed.
+   */
   withdrawn(node: NodeId, group: GroupId | undefined, now: Instant): boolean {
     const others = this.#without(node, group);
     if (others.length === this.#streamed.length) return false;
@@ -123,13 +140,13 @@ export class Subject {
     this.#isListed = true;
   }
 
-  /** Something new is in doubt. */
+  /** Resets the lookup backoff, because a new doubt has arisen. */
   askSoon(): void {
     this.#askAt = -Infinity;
     this.#askPauseMs = watchTimes.firstAskPauseMs;
   }
 
-  /** Whether a question to the directory begins now. */
+  /** Returns true if a directory lookup is due, and marks it as in flight. */
   beginsAsking(now: Instant): boolean {
     if (this.#askedAt !== undefined || now < this.#askAt) return false;
     this.#askedAt = now;
@@ -151,12 +168,16 @@ export class Subject {
     this.#decide(now);
     if (charter?.isDeleted === true) this.#bury({ ...charter, isMajority }, now);
     if (charter !== undefined || !isMajority || this.sightings.length > 0) return;
-    // Lost without a trace: readers that have it keep it as unsure, and no other reader gets it.
+    // No member and no directory node knows the deployment. Readers that have it keep it as unsure, and other
+    // readers do not get it.
     this.#shown = undefined;
     this.#askAt = now + watchTimes.unknownAskPauseMs;
   }
 
-  /** W3. The tombstone comes first and the containers' end after it: until then the steward tells of the deletion. */
+  /**
+   * W3: applies a tombstone, unless a leader still reports. The tombstone is written before the containers
+   * stop, and until then the leader reports the deletion's progress.
+   */
   #bury(tombstone: Tombstone, now: Instant): void {
     if (this.#lead !== undefined) return;
     const old = this.#tombstone;
@@ -175,7 +196,8 @@ export class Subject {
     this.#wasSighted ||= sightings.length > 0;
     const leads = ({ bulletin }: Sighting): boolean => bulletin.isSteward;
     const newer = sightings.filter(({ bulletin }) => this.#mayShow(positionOf(bulletin)));
-    // A lineage that has a steward goes before what is left of others; within it, any member may be ahead of a deposed steward.
+    // Prefer a lineage that has a leader. Within it, take the newest update, because any member may be ahead
+    // of a deposed leader.
     const group = (newer.findLast(leads) ?? newer.at(-1))?.bulletin.group;
     const best = newer.findLast(({ bulletin }) => bulletin.group === group);
     if (best !== undefined) this.#show(best.bulletin, now);
@@ -185,7 +207,7 @@ export class Subject {
     if (wasLed && this.#lead === undefined) {
       this.#unledSince = now;
       this.askSoon();
-      // An election needs no question.
+      // Delay the lookup, because an election usually resolves this.
       this.#askAt = now + watchTimes.electionMs;
     }
     const isDeleted = this.shown?.is.status === "deleted";
@@ -204,7 +226,7 @@ export class Subject {
     this.#tombstone = undefined;
   }
 
-  /** At a draw the lineage that the directory names counts, then a steward. */
+  /** Orders status updates by position. Ties go to the lineage that the directory names, then to a leader. */
   #compare(a: Bulletin, b: Bulletin): number {
     const isNamed = ({ group }: Bulletin): number => Number(lineageIn(group) === this.#named?.lineage);
     const order = comparePositions(positionOf(a), positionOf(b));

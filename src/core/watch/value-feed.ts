@@ -1,18 +1,18 @@
-/** Which values of stores one reader has, and what it is to be told. */
+/** The versions of store values that one reader has, and the changes to send to it. */
 import type { ValueView } from "../../model/store.ts";
 import type { ValueLine, Versions } from "../../model/watch.ts";
 
-/** A store that is not there is `isSure`, and has no values. */
+/** A snapshot of one store. A store that does not exist has `isSure` set and no values. */
 export interface StorePicture {
-  /** A majority has confirmed it. */
+  /** True if a majority has confirmed the snapshot. */
   readonly isSure: boolean;
-  /** The last one that the store had given; 0 where nobody answers. */
+  /** The last version that the store assigned, or 0 if no member responded. */
   readonly version: number;
   readonly values: readonly ValueView[];
 }
 
 export class ValueFeed {
-  /** By store, then by key. */
+  /** The reader's versions, by store and then by key. */
   readonly #has = new Map<string, Map<string, number>>();
 
   constructor(have: Versions, sees: (namespace: string) => boolean) {
@@ -22,12 +22,15 @@ export class ValueFeed {
     }
   }
 
-  /** Of which the reader has values. */
+  /** The stores from which the reader has values. */
   get stores(): readonly string[] {
     return [...this.#has.keys()];
   }
 
-  /** What a member knew last moves a reader only forward: that member may be behind the one that the reader heard before. */
+  /**
+   * Returns the changes in a store for the reader. An unconfirmed snapshot only moves the reader forward,
+   * because its member may be behind the one that served the reader before.
+   */
   take(store: string, { isSure, version, values }: StorePicture): readonly ValueLine[] {
     const has = this.#of(store);
     const lines: ValueLine[] = [];

@@ -1,4 +1,4 @@
-/** One promise, step by step, for tests that say what happens to it. */
+/** A test harness that drives the supervisor step by step with a single promise. */
 import { defined } from "../../../model/assert.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
@@ -19,15 +19,15 @@ import { simulatedTerms } from "./simulated-terms.ts";
 export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
 
 /**
- * One promise, on a machine where steps succeed when the test says so.
- * `said` is what was asked for since it was last read.
+ * A supervisor with one promise, whose steps succeed when the test calls `settle`. `said` returns the steps
+ * and probes requested since it was last read.
  */
 export class Bench {
   readonly disk = new Map<string, BookRecord>();
   readonly terms: PromiseTerms;
   machine = new KeeperMachine(keeperDefaults);
   now = 0;
-  /** Of every image, where a template asks for it. */
+  /** The health check that every image reports, for templates that ask for it. */
   imageProbe: Probe | undefined;
   #open: { step: StepName; container: string | undefined }[] = [];
   #effects: KeeperEffect[] = [];
@@ -49,7 +49,7 @@ export class Bench {
     return this;
   }
 
-  /** All steps that were begun succeed, and those that follow from it. */
+  /** Completes all steps in flight successfully, and all steps that follow from them. */
   settle(): this {
     for (let next = this.#open.shift(); next !== undefined; next = this.#open.shift()) {
       const { step, container } = next;
@@ -70,7 +70,7 @@ export class Bench {
     });
   }
 
-  /** As the runtime shows it. */
+  /** Returns a container's status as the runtime would report it. */
   observed(
     container: string,
     phase: ObservedContainer["phase"],
@@ -100,7 +100,7 @@ export class Bench {
     return this.feed({ kind: "release", promises: ["g/1"], reason: "scaled down", cohort });
   }
 
-  /** A new agent over the same book finds these. */
+  /** Simulates an agent restart with the same promise table and the given containers. */
   restart(containers: readonly ObservedContainer[], hasNetwork = true): this {
     this.machine = new KeeperMachine(keeperDefaults);
     this.#open = [];
@@ -122,7 +122,7 @@ export class Bench {
     return defined(this.machine.get("g/1"), "the promise").report;
   }
 
-  /** When the steward was asked whether it may run on, since this was last read; the rest of what was said is forgotten. */
+  /** Returns the times of the lease requests since the last read, and discards all other recorded effects. */
   get asked(): number[] {
     const asked = this.#effects.flatMap((effect) => (effect.kind === "ask-lease" ? [effect.askedAt] : []));
     this.#effects = [];

@@ -1,6 +1,6 @@
 /**
- * A simulated machine for the keeper's tests: containers and endpoints with a will of their own,
- * and steps that are slow, fail or lie.
+ * A simulated machine for the supervisor's tests. Its containers can exit at random, and its steps can be
+ * slow, fail or falsely report success.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { Rng } from "../../rng.ts";
@@ -23,7 +23,7 @@ import type {
 } from "../messages.ts";
 import { canEnd, probeOf } from "./simulated-terms.ts";
 
-/** How a step ends: what the agent is told. */
+/** A step's result as reported to the agent. */
 export type StepEnd =
   | {
       readonly kind: "done";
@@ -33,15 +33,15 @@ export type StepEnd =
     }
   | { readonly kind: "failed"; readonly error: StepFailure };
 
-/** Chances, each in [0, 1]; all 0 once the faults end. */
+/** Fault probabilities, each in [0, 1]. All are 0 after the fault phase. */
 export interface Faults {
-  /** A step fails. Half of those that fail have done their work all the same. */
+  /** A step fails. Half of the failed steps still take effect. */
   readonly fails: number;
-  /** A create or start says done, and the container is gone. */
+  /** A create or start reports success, but the container is gone. */
   readonly lies: number;
-  /** A container ends by itself, asked each time it is looked at. */
+  /** A container exits on its own some time after it starts. */
   readonly dies: number;
-  /** A probe finds that its container is not well. */
+  /** A probe reports that its container is unhealthy. */
   readonly sickens: number;
 }
 
@@ -53,18 +53,21 @@ export class SimulatedMachine {
   readonly containers = new Map<string, ObservedContainer>();
   readonly endpoints = new Map<string, ObservedEndpoint>();
   faults: Faults = noFaults;
-  /** Promises that the steward has released. */
+  /** Promises that the leader has released. */
   readonly released = new Set<string>();
   /** Containers that a step of a dead agent started. */
   readonly lateStarts = new Set<string>();
-  /** The newest of their container, half made, and found so by a new agent. */
+  /** Half-created containers that a restarted agent has listed as the latest attempt of their part. */
   readonly #listedHalfMade = new Set<string>();
   /** Ids of all containers that ever ran. */
   readonly #started = new Set<string>();
   readonly #everStarted = new Set<string>();
-  /** Ids of those that some probe found not to be well, or that a user wants to be run anew. */
+  /** Ids of containers that may be stopped, because a probe failed or a user requested a restart. */
   readonly #sick = new Set<string>();
-  /** By endpoint: names of containers started, and of init containers that succeeded, since it was made. */
+  /**
+   * For each endpoint, the names of the containers that started and of the init containers that succeeded
+   * since it was created.
+   */
   readonly #history = new Map<string, { started: Set<string>; succeeded: Set<string> }>();
   readonly #endpointOf = new Map<string, string>();
   readonly #rng: Rng;
@@ -73,7 +76,7 @@ export class SimulatedMachine {
     this.#rng = rng;
   }
 
-  /** Carries a step out, at the moment it takes effect. */
+  /** Applies a step's effect to the machine. */
   perform(step: StepEffect, isByTheLiving = true): StepEnd {
     if (isByTheLiving) this.#checkEnd(step);
     if (isByTheLiving && step.step === "create") this.#checkMaking(step);
@@ -81,7 +84,7 @@ export class SimulatedMachine {
     if (isFailing && this.#chance(0.5)) return failed("failed", this.#chance(0.2));
     if (!isByTheLiving && step.step === "create" && this.#chance(0.5)) return this.#halfMake(step);
     const end = this.#carryOut(step);
-    // The old one goes last, and by the agent's own hand.
+    // The agent itself removes the replaced container, as the last part of `create`.
     if (isByTheLiving && step.step === "create") this.#replace(step.container?.replaces);
     return isFailing ? failed("unavailable", false) : end;
   }
@@ -94,10 +97,10 @@ export class SimulatedMachine {
     return undefined;
   }
 
-  /** What a new agent finds. */
+  /** Returns the containers that a restarted agent finds. */
   list(): readonly ObservedContainer[] {
     const all = [...this.containers.values()];
-    // What an older agent left behind is swept beside what is made anew.
+    // Older attempts may be swept while a new container is being created, so only the newest one is tracked.
     const isNewest = ({ labels }: ObservedContainer): boolean =>
       all.every(
         (other) =>
@@ -109,12 +112,12 @@ export class SimulatedMachine {
     return all;
   }
 
-  /** Those that lost their monitor included. */
+  /** Returns the running containers, including those that lost their monitor. */
   running(): readonly ObservedContainer[] {
     return [...this.containers.values()].filter(isAlive);
   }
 
-  /** The monitor of one that runs is killed: the answer is what the runtime tells its watchers. */
+  /** Kills the monitor of a random running container. Returns the status that the runtime would report. */
   loseMonitor(): ObservedContainer | undefined {
     const watched = this.running().filter(({ phase }) => phase === "running");
     const one = watched[this.#rng.int(watched.length + 1)];
@@ -125,7 +128,7 @@ export class SimulatedMachine {
     return unwatched;
   }
 
-  /** A container's program ends; the answer is what the runtime tells its watchers. */
+  /** Makes a container's program exit. Returns the status that the runtime would report. */
   end(id: string, exitCode: number): ObservedContainer | undefined {
     const container = this.containers.get(id);
     if (container?.phase !== "running") return undefined;
@@ -137,7 +140,7 @@ export class SimulatedMachine {
     return ended;
   }
 
-  /** True: the container is well. */
+  /** Returns true if the container is healthy. */
   probe({ containerId }: ProbeEffect): boolean {
     assert(this.#started.has(containerId), `K10: ${containerId} is probed and never ran`);
     const isWell = !this.#chance(this.faults.sickens);
@@ -145,7 +148,7 @@ export class SimulatedMachine {
     return isWell;
   }
 
-  /** From here on what runs for the promise, or this container of it, may be ended. */
+  /** Allows the supervisor to stop the promise's running containers, or only the named one. */
   unwanted(promise: PromiseId, container: string | undefined): void {
     for (const { id, labels } of this.running())
       if (
@@ -204,7 +207,7 @@ export class SimulatedMachine {
     }
   }
 
-  /** Whoever made it was killed over it. */
+  /** Leaves a half-created container, as if the process creating it was killed. */
   #halfMake({ container, terms, endpointId }: StepEffect): StepEnd {
     const { id, attempt, template } = defined(container, "the container of a step");
     const labels = containerLabels(terms, template.name, attempt);
@@ -249,7 +252,7 @@ export class SimulatedMachine {
     }
     for (const earlier of initContainers.some((one) => one.name === name) ? [] : containers) {
       if (earlier.name === name) break;
-      // One that is done by its policy is not started again with a new network.
+      // A container that has completed under its restart policy is not started again in a new network.
       const isDone = canEnd(terms.template) && this.#everStarted.has(`${terms.id} ${earlier.name}`);
       assert(
         isDone || history.started.has(earlier.name),
@@ -262,7 +265,10 @@ export class SimulatedMachine {
     this.containers.set(container.id, { ...container, phase: "running" });
   }
 
-  /** What a new agent found half made is gone before another is made in its place. */
+  /**
+   * Checks that a half-created container that a restarted agent found is removed before its replacement is
+   * created.
+   */
   #checkMaking(step: StepEffect): void {
     for (const other of this.containers.values())
       assert(
@@ -271,7 +277,10 @@ export class SimulatedMachine {
       );
   }
 
-  /** What runs and is wanted is left alone, and what is not wanted ends in the reverse order. */
+  /**
+   * Checks that healthy, promised containers are not stopped, and that released containers stop in reverse
+   * order.
+   */
   #checkEnd({ container, step, terms, endpointId }: StepEffect): void {
     if (step !== "stop" && step !== "kill" && step !== "pre-stop") return;
     const { id, template } = defined(container, "the container of a step");

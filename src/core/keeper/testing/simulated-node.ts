@@ -1,6 +1,6 @@
 /**
- * A simulated node around the keeper: a disk that is slow, a steward that awards, releases and
- * acknowledges over a bad network, an agent that dies between any two effects. Checks K1 to K9 as it goes.
+ * A simulated node around the supervisor. It has a slow disk, a leader that awards, releases and acks over a
+ * lossy network, and an agent that can die between any two effects. It checks K1 to K9 while it runs.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
@@ -21,10 +21,10 @@ import { canEnd, randomTemplate, simulatedTerms } from "./simulated-terms.ts";
 
 const options = { ...keeperDefaults, stepsMax: 3, observeIntervalMs: 5_000, tombstonesMax: 64 };
 
-/** What the steward thinks of a promise. */
+/** The leader's view of a promise. */
 interface Award {
   readonly terms: PromiseTerms;
-  /** The node said so, and its word counts. */
+  /** True once the node has confirmed the admission. */
   isAdmitted: boolean;
   isReleased: boolean;
   report: InstanceReport | undefined;
@@ -36,14 +36,14 @@ interface Due {
   readonly run: () => void;
 }
 
-/** One life of the agent. What a dead one still does reaches nobody. */
+/** One run of the agent. Results for a dead agent are discarded. */
 interface Agent {
   readonly machine: KeeperMachine;
   readonly queue: KeeperEffect[];
   isDraining: boolean;
   isDead: boolean;
   timerAt: number | undefined;
-  /** Containers and networks with a step under way. */
+  /** Containers and networks with a step in flight. */
   readonly busy: Set<string>;
 }
 
@@ -66,12 +66,15 @@ export class SimulatedNode {
     this.machine = new SimulatedMachine(this.#rng);
   }
 
-  /** Everything carried out, a line each. */
+  /** Returns one line for each executed effect. */
   trace(): readonly string[] {
     return this.#trace.map(({ at, what }) => `${at} ${typeof what === "string" ? what : describe(what)}`);
   }
 
-  /** Effects carried out so far: a node at rest has none to speak of. */
+  /**
+   * The number of executed effects, not counting events, observations and probes. It stays constant on an
+   * idle node.
+   */
   get effects(): number {
     return this.#effects;
   }
@@ -80,7 +83,7 @@ export class SimulatedNode {
     return this.#agent?.machine;
   }
 
-  /** Faults for so long, then peace for so long. */
+  /** Runs with faults for `faultyMs`, then without faults for `peacefulMs`. */
   run(faultyMs: number, peacefulMs: number): void {
     this.machine.faults = { fails: 0.1, lies: 0.03, dies: 0.3, sickens: 0.15 };
     this.#boot();
@@ -92,7 +95,7 @@ export class SimulatedNode {
     this.#advanceTo(faultyMs + peacefulMs);
   }
 
-  /** So much more peace. */
+  /** Continues to run without faults. */
   idle(forMs: number): void {
     this.#advanceTo(this.#now + forMs);
   }
@@ -183,7 +186,7 @@ export class SimulatedNode {
     });
   }
 
-  /** In array order; what stands after a persist waits until it is durable. */
+  /** Executes effects in order. Effects after a `persist` wait until it is durable. */
   #drain(agent: Agent): void {
     if (agent.isDraining) return;
     for (let effect = agent.queue.shift(); effect !== undefined; effect = agent.queue.shift()) {
@@ -258,7 +261,7 @@ export class SimulatedNode {
     const takesMs = this.#rng.int(this.#isFaulty && this.#chance(0.1) ? 3_000 : 60);
     const powerLosses = this.#powerLosses;
     this.#after(takesMs, () => {
-      // A step of a dead agent takes effect all the same, or not at all; that of a dead machine never.
+      // A dead agent's step may or may not take effect. After a power loss, it never does.
       if (this.#powerLosses > powerLosses || (agent.isDead && this.#chance(0.5))) return;
       if (agent.isDead && step === "start" && id !== undefined) this.machine.lateStarts.add(id);
       const end = this.machine.perform(effect, !agent.isDead);
@@ -288,7 +291,7 @@ export class SimulatedNode {
     );
   }
 
-  /** K2: nothing is begun for a promise that is not durable, nor under an attempt that is not. */
+  /** K2: checks that a step starts only after its promise and its attempt number are durable. */
   #checkBook({ promise, container, step, terms }: StepEffect): void {
     const record = this.disk.get(promise);
     assert(record?.kind === "promise", `K2: ${step} for ${promise}, which is not in the book`);
@@ -299,7 +302,7 @@ export class SimulatedNode {
     assert(container.attempt <= durable, `K5: attempt ${container.attempt} of ${promise} is not in the book`);
   }
 
-  /** An init container ends by itself, the others by bad luck. */
+  /** Schedules a container's exit: always for an init container, and at random for the others. */
   #maybeEnds(id: string, { container, terms }: StepEffect): void {
     const isInit = terms.template.initContainers.some(({ name }) => name === container?.template.name);
     if (!isInit && !this.#chance(this.machine.faults.dies)) return;
@@ -336,7 +339,7 @@ export class SimulatedNode {
     this.#after(this.#rng.int(20), () => this.#feed(this.#agent, { kind: "acked", acks: [ack] }));
   }
 
-  /** What stewards and bad luck do to a node. */
+  /** Injects one random leader action or fault. */
   #meddle(): void {
     const dice = this.#rng.next();
     if (dice < 0.35) this.#award();
@@ -353,12 +356,12 @@ export class SimulatedNode {
     if (status !== undefined) this.#tell(status);
   }
 
-  /** What the runtime tells those who watch it. */
+  /** Delivers the runtime's exit notification after a random delay. */
   #tell(status: ObservedContainer): void {
     this.#after(this.#rng.int(20), () => this.#feed(this.#agent, { kind: "container-ended", status }));
   }
 
-  /** A user asks for new runs, of a promise that may be in any state or gone. */
+  /** Requests a restart as a user would, for a promise that may be in any state or gone. */
   #restart(): void {
     const known = [...this.awards.values()];
     const award = known[this.#rng.int(known.length + 1)];
@@ -373,7 +376,7 @@ export class SimulatedNode {
   #award(): void {
     const known = [...this.awards.values()];
     const again = known[this.#rng.int(known.length + 1)];
-    // A duplicate, possibly of what has been released long ago.
+    // Sometimes send a duplicate award, possibly of a promise that was released long ago.
     const terms = this.#chance(0.3) && again !== undefined ? again.terms : this.#newTerms(known);
     if (terms === undefined) return;
     if (!this.awards.has(terms.id))
@@ -397,7 +400,7 @@ export class SimulatedNode {
     this.#keepReleasing(award);
   }
 
-  /** A steward asks until it is told that the promise is stopped. */
+  /** Repeats the release until the promise is reported as stopped, as a leader does. */
   #keepReleasing(award: Award): void {
     if (award.report?.phase === "stopped") return;
     const { id } = award.terms;
@@ -405,7 +408,7 @@ export class SimulatedNode {
     this.#after(1_000, () => this.#keepReleasing(award));
   }
 
-  /** What must hold once the faults are over and everything had its time. */
+  /** Checks the invariants that must hold after the faults have ended and the node has converged. */
   checkAtRest(): void {
     for (const { terms, isAdmitted, isReleased, report } of this.awards.values()) {
       const running = this.machine.running().filter((one) => one.labels[promiseLabel] === terms.id);

@@ -1,4 +1,4 @@
-/** Promises for the keeper's tests: of one plain container, or of whatever a template may ask for. */
+/** Promise terms for the supervisor's tests, with either one plain container or a random template. */
 import type { Probe, ProbeAction } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate, RestartPolicy } from "../../../model/spec.ts";
@@ -26,7 +26,7 @@ export function simulatedTerms(
   };
 }
 
-/** Its containers may stay ended. */
+/** Returns true if the template allows its containers to exit permanently. */
 export function canEnd({ restart, restartLimit }: ReplicaTemplate): boolean {
   return restart !== "always" || restartLimit !== undefined;
 }
@@ -58,7 +58,9 @@ function pick<Item>(rng: Rng, items: readonly Item[]): Item {
   return defined(items[rng.int(items.length)], "one of several");
 }
 
-/** One to three containers, up to two that run before them, and probes and hooks by chance. */
+/**
+ * Returns a template with one to three containers, up to two init containers, and random probes and hooks.
+ */
 export function randomTemplate(rng: Rng): ReplicaTemplate {
   const many = (names: readonly string[]): readonly string[] => names.slice(0, pick(rng, [0, 0, 1, 2]));
   const names = ["app", "proxy", "scribe"].slice(0, pick(rng, [1, 1, 2, 3]));
