@@ -31,6 +31,7 @@ const cause: Table = {
   "{count} replicas are wanted": "scaled to {count} replicas",
   "no longer wanted": "no longer needed",
   "nothing of it is left on the node": "removed from the node",
+  "not in this node's book": "the node has no such replica",
   "{node} has nothing of it": "{node} has no such replica",
   "{node} no longer has it": "{node} no longer has the replica",
   "its node no longer has it": "its node no longer has the replica",

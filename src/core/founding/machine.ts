@@ -103,11 +103,11 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const stage = this.#stage;
     switch (input.kind) {
       case "declared":
-        assert(stage.kind === "idle", "a machine founds once");
+        assert(stage.kind === "idle", "a bootstrap machine is used only once");
         this.#declared = input;
         return this.#search(now + this.#options.searchMs);
       case "elected":
-        assert(stage.kind === "idle", "a machine founds once");
+        assert(stage.kind === "idle", "a bootstrap machine is used only once");
         this.#elected = input.charter;
         return input.isExclusive ? this.#hear(input.charter) : this.#search(undefined);
       case "fleet-met":

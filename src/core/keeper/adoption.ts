@@ -100,7 +100,7 @@ function newestFirst(containers: readonly ObservedContainer[]): readonly Observe
 }
 
 function attemptOf({ labels }: ObservedContainer): number {
-  return defined(ownerOf(labels), "the owner of a container of ours").attempt;
+  return defined(ownerOf(labels), "the owner labels of a Muster container").attempt;
 }
 
 /**

@@ -108,7 +108,7 @@ export function amend(instance: Instance, change: Partial<BookEntry>): void {
 }
 
 export function entryOf(instance: Instance, part: Part): ContainerEntry {
-  return defined(instance.entry.containers[part.index], "the book's entry of a container");
+  return defined(instance.entry.containers[part.index], "the container's entry in the promise table");
 }
 
 export function amendPart(instance: Instance, part: Part, change: Partial<ContainerEntry>): void {

@@ -171,7 +171,9 @@ describe("starting", () => {
     const bench = new Bench().admit(web).up().release();
     bench.admit(next);
     expect(bench.steps).toEqual([]);
-    expect(bench.reports).toEqual([`admitted 0 waits until ${web.id} is gone from this node`]);
+    expect(bench.reports).toEqual([
+      `admitted 0 waiting for the previous replica (${web.id}) to stop on this node`,
+    ]);
     bench.done("stop").ended(0, 143).done("remove");
     expect(bench.steps).toEqual(["detach"]);
     bench.done("detach");

@@ -88,7 +88,10 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
       this.#held.hold(input.isHeld);
       return [];
     }
-    assert(this.#isStarted !== (input.kind === "start"), "the keeper is started first, and once");
+    assert(
+      this.#isStarted !== (input.kind === "start"),
+      "the supervisor's first input is start, and it is sent only once",
+    );
     this.#apply(input, now);
     this.#advance(now);
     return this.#effects.inOrder();

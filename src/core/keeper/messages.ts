@@ -200,14 +200,9 @@ export type KeeperInput =
    * numbers.
    */
   | { readonly kind: "inquired"; readonly group: GroupId; readonly isAnew: boolean }
-  /**
-   * `number-anew`: another machine has reported under this node's identity, so all reports are resent with
-   * higher sequence numbers.
-   *
-   * `acked`: the leader has received these reports. A promise that was reported as stopped may leave the
-   * table.
-   */
+  /** Another machine has reported as this node, so all reports are resent with higher sequence numbers. */
   | { readonly kind: "number-anew" }
+  /** The leader has received these reports. A promise that was reported as stopped may leave the table. */
   | {
       readonly kind: "acked";
       readonly acks: readonly {

@@ -90,7 +90,8 @@ export class Pass {
       const move = partMove(instance, part, this.#now, pass);
       this.#follow(instance, part, move, effects);
       this.#probe(instance, part, effects);
-      if (move.kind === "blocked") setMessage(instance, `waits until ${blocker} is gone from this node`);
+      if (move.kind === "blocked")
+        setMessage(instance, `waiting for the previous replica (${blocker}) to stop on this node`);
     }
     this.#follow(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
     this.#report(instance, effects);

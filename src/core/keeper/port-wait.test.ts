@@ -8,7 +8,7 @@ const successor = (more: Parameters<typeof containerOf>[1] = { ports }): Bench =
 
 test("a replacement replica is ready once its port is open, also after an agent restart", () => {
   const bench = successor().probed("app", "port", false);
-  expect(bench.report).toMatchObject({ ready: false, message: "waits for port 80 to answer, 30 s at most" });
+  expect(bench.report).toMatchObject({ ready: false, message: "waiting up to 30 s for port 80 to open" });
   bench.restart([bench.observed("app", "running")]);
   expect([bench.said, bench.report.ready]).toEqual([["probe port app"], false]);
   bench.probed("app", "port", true);
@@ -18,7 +18,7 @@ test("a replacement replica is ready once its port is open, also after an agent 
 
 test("a port that never opens is awaited only once, and is reported until it opens", () => {
   const bench = successor().probed("app", "port", false);
-  const silent = { ready: true, message: "nothing answers on port 80; it counts as ready all the same" };
+  const silent = { ready: true, message: "nothing is listening on port 80; treated as ready anyway" };
   expect(bench.at(29_999).probed("app", "port", false).report.ready).toBe(false);
   expect(bench.at(30_200).probed("app", "port", false).report).toMatchObject(silent);
   expect(bench.ended("app", 1).settle().report).toMatchObject({ ...silent, restarts: 1 });

@@ -67,8 +67,8 @@ function tell(instance: Instance, part: Part, ports: readonly number[]): void {
   const { portWaitMs = 0 } = instance.entry.terms;
   const ready = entryOf(instance, part).isPortSilent === true;
   const message = ready
-    ? `nothing answers on ${portWords(ports)}; it counts as ready all the same`
-    : `waits for ${portWords(ports)} to answer, ${portWaitMs / 1_000} s at most`;
+    ? `nothing is listening on ${portWords(ports)}; treated as ready anyway`
+    : `waiting up to ${portWaitMs / 1_000} s for ${portWords(ports)} to open`;
   amendPart(instance, part, { ready });
   setPartMessage(instance, part, message);
 }

@@ -126,13 +126,17 @@ describe("states", () => {
   });
 
   test.each([
-    ["no charter", { ...charter(a, 2, true), charter: undefined }, false],
-    ["a living charter", charter(a, 2, false), false],
-    ["the tombstone of the deployment before", charter(b, 1, true), false],
-    ["a rival's tombstone on a lone node", charter(b, 2, true, false), false],
-    ["a rival's tombstone at most guardians", charter(b, 2, true), true],
-    ["its own tombstone on a lone node", charter(a, 2, true, false), true],
-    ["the tombstone of a later deployment", charter(b, 3, true, false), true],
+    [
+      "a missing directory record does not end a deployment",
+      { ...charter(a, 2, true), charter: undefined },
+      false,
+    ],
+    ["an active directory record does not end a deployment", charter(a, 2, false), false],
+    ["the tombstone of an earlier deployment is ignored", charter(b, 1, true), false],
+    ["a rival's tombstone from a minority is ignored", charter(b, 2, true, false), false],
+    ["a rival's tombstone from a majority ends a deployment", charter(b, 2, true), true],
+    ["a deployment's own tombstone ends it without a majority", charter(a, 2, true, false), true],
+    ["the tombstone of a later deployment ends an earlier one", charter(b, 3, true, false), true],
   ])("W3: %s", (_what, finding, isGone) => {
     const bench = having(`2.2.5-${a}-d5`);
     bench.finding = finding;

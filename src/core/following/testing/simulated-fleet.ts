@@ -79,7 +79,7 @@ export class SimulatedFleet {
   }
 
   any<T>(items: readonly T[]): T {
-    return defined(items[this.rng.int(items.length)], "one of them");
+    return defined(items[this.rng.int(items.length)], "a random item");
   }
 
   feed(node: Node, input: FollowingInput): void {
@@ -323,7 +323,7 @@ export class SimulatedFleet {
   #of(deployment: DeploymentId): Cohort {
     return defined(
       this.cohorts.find((cohort) => cohort.deployment === deployment),
-      "its cohort",
+      "the deployment's cohort",
     );
   }
 }
@@ -331,7 +331,7 @@ export class SimulatedFleet {
 export function listingOf(cohort: Cohort): Listing {
   const { deployment, epoch, group, index, isPublic, isOver, replicas, voters } = cohort;
   const founder = defined(voters[0], "a founder").id;
-  assert(!isOver || replicas.size === 0, "what is deleted has no replicas");
+  assert(!isOver || replicas.size === 0, "a deleted deployment has no replicas");
   const ports = [{ container: 80, protocol: "tcp" as const, ...(isPublic ? { published: 80 } : {}) }];
   return {
     endpoints: {

@@ -37,7 +37,7 @@ export class Desk {
       const answered = (here: Here, answer: Answer): void =>
         isAnswerTo(question, answer)
           ? next(here, answer)
-          : failed(`${answer.kind} is no answer to ${question.kind}`);
+          : failed(`unexpected response ${answer.kind} to request ${question.kind}`);
       this.#waiting.set(ticket, { answered, failed });
       this.emit({ kind: "ask", ticket, group, question });
     };

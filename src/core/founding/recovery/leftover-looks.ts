@@ -130,7 +130,7 @@ export class LeftoverLooks {
       case "ask-voters":
         return this.#askVoters(member);
       case "ask-steward": {
-        const holding = defined(living, "the charter that names its steward");
+        const holding = defined(living, "the directory record that lists the voters");
         return this.#askSteward(member, holding, holding.voters);
       }
       default:

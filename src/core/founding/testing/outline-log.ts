@@ -68,7 +68,7 @@ export function promiseeOf({ group, epoch, founder, voters, term, relations }: O
 
 /** Builds a log from a directory record. */
 export function declaredLog({ group, epoch, founder, voters, ancestry, declaration }: Charter): OutlineLog {
-  const { spec, specVersion } = defined(declaration, "a declaration");
+  const { spec, specVersion } = defined(declaration, "the record's spec");
   const relations = ancestry === undefined ? undefined : { ...ancestry, met: [] };
   return { ...firstLog(voters), group, epoch, founder, relations, spec, specVersion, taken: [spec.replicas] };
 }

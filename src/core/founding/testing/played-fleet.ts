@@ -186,7 +186,7 @@ export class PlayedFleet {
     const feed = this.#found(node, machine, (effect) => {
       if (effect.kind === "claim") claimed = effect.charter;
       if (effect.kind === "lead") {
-        const { group } = defined(claimed, "a charter");
+        const { group } = defined(claimed, "the claimed directory record");
         const lead = this.#node(effect.node);
         this.#send(node, lead, () => this.#lead(lead, group));
       }
@@ -195,7 +195,7 @@ export class PlayedFleet {
       const { group, voters } = effect.charter;
       const durable = voters.filter((id) => this.#node(id).disk.has(group)).length;
       if (durable <= voters.length / 2)
-        this.breaches.push(`F1: ${durable} of ${voters.length} have ${group}`);
+        this.breaches.push(`F1: only ${durable} of ${voters.length} voters have persisted ${group}`);
       this.accepted.add(group);
     });
     feed({

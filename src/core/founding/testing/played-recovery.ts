@@ -222,7 +222,7 @@ export class PlayedRecovery {
   #confirm(node: OutlineNode, { member, term, successor }: Election): void {
     const isSuperseded = successor !== undefined && this.fleet.lookUp(node)?.group === successor;
     if (isSuperseded && member.standing.kind === "to-be-confirmed" && member.log.term === term)
-      this.breaches.push(`R3: ${member.log.group} is led though it was founded anew`);
+      this.breaches.push(`R3: ${member.log.group} has a leader although it was recovered elsewhere`);
     member.standing = standingAfter(member.standing, "vouched-for");
     if (member.role === "elected" && member.log.term === term) member.role = "steward";
   }
@@ -385,11 +385,11 @@ export class PlayedRecovery {
   #checkFounding(life: Life, { charter, newest, remains, voters }: Left, request: number | undefined): void {
     const { now } = this.time;
     const breach = (rule: string): void =>
-      void this.breaches.push(`${rule}: ${charter.group} is founded anew`);
+      void this.breaches.push(`${rule}: ${charter.group} must not be recovered`);
     const logs = remains.flatMap(({ node, log }) => (log?.group === charter.group ? [{ ...log, node }] : []));
     const chosen = logs.find(({ node }) => node === newest?.node);
     if (logs.some(({ term, index }) => (term - (chosen?.term ?? 0) || index - (chosen?.index ?? 0)) > 0))
-      breach("not from the newest");
+      breach("not from the newest log");
     if (this.#incomplete.has(remains)) breach("A6");
     if (charter.declaration?.spec.guarantee === "exclusive" && (request ?? 0) >= 0) breach("A8");
     if (request !== undefined) return;
@@ -414,12 +414,12 @@ export class PlayedRecovery {
     if (log === undefined) return;
     const { committed } = this.fleet;
     if (!this.#isOver(charterOf(log)))
-      this.breaches.push(`L1: ${group} is dropped while it is the living one`);
+      this.breaches.push(`L1: ${group} was dropped although it is the current cohort`);
     const isKept = committed.some(
       (other) =>
         other.status !== "active" || (other.group !== group && other.taken.includes(log.spec.replicas)),
     );
-    if (!isKept) this.breaches.push(`R1: declaration ${log.spec.replicas} is dropped with ${group}`);
+    if (!isKept) this.breaches.push(`R1: spec ${log.spec.replicas} was lost when ${group} was dropped`);
   }
 
   #release(node: OutlineNode, group: GroupId): void {
@@ -431,6 +431,8 @@ export class PlayedRecovery {
       nodes.filter(({ id, members }) => voters.includes(id) && !members.has(group)).length >
       voters.length / 2;
     if (!isForgotten && committed.every(({ status }) => status === "active"))
-      this.breaches.push(`R2, L2: what runs for ${group} ends, and nothing was deleted`);
+      this.breaches.push(
+        `R2, L2: the replica of ${group} was stopped although the deployment was not deleted`,
+      );
   }
 }

@@ -142,7 +142,7 @@ export class SimulatedMachine {
 
   /** Returns true if the container is healthy. */
   probe({ containerId }: ProbeEffect): boolean {
-    assert(this.#started.has(containerId), `K10: ${containerId} is probed and never ran`);
+    assert(this.#started.has(containerId), `K10: ${containerId} is probed although it never ran`);
     const isWell = !this.#chance(this.faults.sickens);
     if (!isWell) this.#sick.add(containerId);
     return isWell;
@@ -219,7 +219,7 @@ export class SimulatedMachine {
   #replace(id: string | undefined): void {
     if (id === undefined) return;
     const container = this.containers.get(id);
-    assert(container === undefined || !isAlive(container), `K6: ${id} runs and is replaced`);
+    assert(container === undefined || !isAlive(container), `K6: ${id} is replaced while it is running`);
     this.containers.delete(id);
   }
 
@@ -273,7 +273,7 @@ export class SimulatedMachine {
     for (const other of this.containers.values())
       assert(
         other.id === step.container?.id || !this.#listedHalfMade.has(other.id) || !isOfSamePart(other, step),
-        `K4: ${step.container?.id} is made while ${other.id} may still be in the making`,
+        `K4: ${step.container?.id} is created while ${other.id} may still be being created`,
       );
   }
 
@@ -288,7 +288,7 @@ export class SimulatedMachine {
     if (!isRunning) return;
     if (!this.released.has(terms.id)) {
       const isSick = this.#sick.has(id) || !this.endpoints.has(endpointId);
-      assert(isSick, `K6: ${step} for ${id}, which runs, is promised and is well`);
+      assert(isSick, `K6: ${step} for ${id}, which is running, promised and healthy`);
       return;
     }
     const names = terms.template.containers.map(({ name }) => name);
@@ -297,7 +297,7 @@ export class SimulatedMachine {
       if (other.labels[promiseLabel] !== terms.id || this.lateStarts.has(other.id)) continue;
       const name = other.labels[containerLabel] ?? "";
       if (names.includes(template.name) && !this.#sick.has(id))
-        assert(!later.has(name), `K11: ${step} for ${id} while ${name}, which came after it, runs`);
+        assert(!later.has(name), `K11: ${step} for ${id} while the later container ${name} is still running`);
     }
   }
 

@@ -176,7 +176,7 @@ export class SimulatedNode {
   #arm(agent: Agent): void {
     const deadline = agent.machine.deadline();
     if (deadline === undefined || agent.isDead) return;
-    assert(deadline > this.#now, "a deadline that has passed was acted upon");
+    assert(deadline > this.#now, "the supervisor has handled every expired deadline");
     if (agent.timerAt !== undefined && agent.timerAt <= deadline) return;
     agent.timerAt = deadline;
     this.#after(deadline - this.#now, () => {
@@ -294,12 +294,12 @@ export class SimulatedNode {
   /** K2: checks that a step starts only after its promise and its attempt number are durable. */
   #checkBook({ promise, container, step, terms }: StepEffect): void {
     const record = this.disk.get(promise);
-    assert(record?.kind === "promise", `K2: ${step} for ${promise}, which is not in the book`);
+    assert(record?.kind === "promise", `K2: ${step} for ${promise}, which is not persisted`);
     if (container === undefined) return;
     const all = [...terms.template.initContainers, ...terms.template.containers];
     const index = all.findIndex(({ name }) => name === container.template.name);
     const durable = defined(record.containers[index], "the record of a container").attempt;
-    assert(container.attempt <= durable, `K5: attempt ${container.attempt} of ${promise} is not in the book`);
+    assert(container.attempt <= durable, `K5: attempt ${container.attempt} of ${promise} is not persisted`);
   }
 
   /** Schedules a container's exit: always for an init container, and at random for the others. */
@@ -315,11 +315,17 @@ export class SimulatedNode {
 
   #admitted(admitted: readonly string[], refused: readonly string[]): void {
     for (const promise of admitted) {
-      assert(this.disk.get(promise)?.kind === "promise", `K1: ${promise} is acknowledged and not durable`);
+      assert(
+        this.disk.get(promise)?.kind === "promise",
+        `K1: ${promise} was acknowledged before it was durable`,
+      );
       defined(this.awards.get(promise), "the award").isAdmitted = true;
     }
     for (const promise of refused)
-      assert(this.awards.get(promise)?.isReleased === true, `K8: ${promise} is refused and was not released`);
+      assert(
+        this.awards.get(promise)?.isReleased === true,
+        `K8: ${promise} was refused although it was not released`,
+      );
   }
 
   #reported(report: InstanceReport): void {
@@ -331,7 +337,7 @@ export class SimulatedNode {
     );
     assert(
       award.report?.seq !== report.seq || JSON.stringify(award.report) === JSON.stringify(report),
-      `K7: report ${report.seq} of ${report.promise} says two things`,
+      `K7: report ${report.seq} of ${report.promise} was sent with two different contents`,
     );
     award.report = report;
     const ack = { promise: report.promise, seq: report.seq };
@@ -414,16 +420,19 @@ export class SimulatedNode {
       const running = this.machine.running().filter((one) => one.labels[promiseLabel] === terms.id);
       if (isReleased) {
         assert(report?.phase === "stopped", `K8: ${terms.id} was released and is ${report?.phase}`);
-        assert(running.length === 0, `K8: ${terms.id} was released and runs`);
+        assert(running.length === 0, `K8: ${terms.id} was released but is still running`);
         continue;
       }
       const view = this.#agent?.machine.get(terms.id);
       if (!isAdmitted && view === undefined) continue;
-      assert(view !== undefined, `K1: ${terms.id} was acknowledged and is lost`);
+      assert(view !== undefined, `K1: ${terms.id} was acknowledged but is lost`);
       const { phase, ready, seq } = view.report;
-      assert(report === undefined || report.seq === seq, `K7: the steward has not heard how ${terms.id} is`);
+      assert(
+        report === undefined || report.seq === seq,
+        `K7: the leader lacks the latest report of ${terms.id}`,
+      );
       if (phase === "completed") {
-        assert(canEnd(terms.template), `K9: ${terms.id} always runs`);
+        assert(canEnd(terms.template), `K9: ${terms.id} completed although it must always restart`);
         continue;
       }
       assert(phase === "running", `K9: ${terms.id} is promised and ${phase}: ${view.report.message}`);
@@ -439,10 +448,10 @@ export class SimulatedNode {
     }
     for (const { id, labels } of this.machine.containers.values()) {
       const promise = defined(labels[promiseLabel], "a label");
-      assert(this.#agent?.machine.get(promise) !== undefined, `K8: ${id} is there and nobody promised it`);
+      assert(this.#agent?.machine.get(promise) !== undefined, `K8: ${id} exists without a promise`);
     }
     const held = this.#agent?.machine.entries().length ?? 0;
-    assert(this.machine.endpoints.size <= held, "K8: an endpoint is there and nobody promised it");
+    assert(this.machine.endpoints.size <= held, "K8: an endpoint exists without a promise");
   }
 }
 

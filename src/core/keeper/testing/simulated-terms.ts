@@ -55,7 +55,7 @@ export function probeOf(more: Partial<Probe> = {}): Probe {
 }
 
 function pick<Item>(rng: Rng, items: readonly Item[]): Item {
-  return defined(items[rng.int(items.length)], "one of several");
+  return defined(items[rng.int(items.length)], "a random item");
 }
 
 /**
