@@ -315,17 +315,11 @@ export class SimulatedNode {
 
   #admitted(admitted: readonly string[], refused: readonly string[]): void {
     for (const promise of admitted) {
-      assert(
-        this.disk.get(promise)?.kind === "promise",
-        `K1: ${promise} was acknowledged before it was durable`,
-      );
+      assert(this.disk.get(promise)?.kind === "promise", `K1: ${promise} was acked before it was durable`);
       defined(this.awards.get(promise), "the award").isAdmitted = true;
     }
     for (const promise of refused)
-      assert(
-        this.awards.get(promise)?.isReleased === true,
-        `K8: ${promise} was refused although it was not released`,
-      );
+      assert(this.awards.get(promise)?.isReleased === true, `K8: ${promise} was refused but not released`);
   }
 
   #reported(report: InstanceReport): void {
@@ -427,10 +421,7 @@ export class SimulatedNode {
       if (!isAdmitted && view === undefined) continue;
       assert(view !== undefined, `K1: ${terms.id} was acknowledged but is lost`);
       const { phase, ready, seq } = view.report;
-      assert(
-        report === undefined || report.seq === seq,
-        `K7: the leader lacks the latest report of ${terms.id}`,
-      );
+      assert(report === undefined || report.seq === seq, `K7: the leader has a stale report of ${terms.id}`);
       if (phase === "completed") {
         assert(canEnd(terms.template), `K9: ${terms.id} completed although it must always restart`);
         continue;
