@@ -1,4 +1,4 @@
-/** An image store that pulls from a map: for the simulator and for tests. */
+/** In-memory image store and registry, for the simulator and tests. */
 import type {
   Image,
   ImageConfig,
@@ -16,12 +16,12 @@ import type { Pin } from "../../model/images/pin.ts";
 import type { PullPolicy } from "../../model/spec.ts";
 import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
 
-/** Where images come from; shared by all nodes of a simulated world. */
+/** A fake registry, shared by all nodes of a simulation. */
 export class MemoryRegistry {
   readonly #configs = new Map<string, ImageConfig>();
-  /** Of images that have one, by reference. */
+  /** Health checks by image reference. */
   readonly healthChecks = new Map<string, HealthCheck>();
-  /** Of images that have any, by reference. */
+  /** Exposed ports by image reference. */
   readonly exposedPorts = new Map<string, readonly string[]>();
   isReachable = true;
 
@@ -30,13 +30,13 @@ export class MemoryRegistry {
     this.#configs.set(`${repositoryOf(reference)}@${unpacked(reference, config).digest}`, config);
   }
 
-  /** Undefined for a tag that it does not have. */
+  /** Returns the tag's digest, or undefined if the tag is unknown. */
   digestOf(tag: string): string | undefined {
     const config = this.#configs.get(tag);
     return config === undefined ? undefined : unpacked(tag, config).digest;
   }
 
-  /** As registries do with what no tag leads to. */
+  /** Deletes a digest, as registries garbage-collect untagged manifests. */
   drop(reference: string, digest: string): void {
     this.#configs.delete(`${repositoryOf(reference)}@${digest}`);
   }
@@ -58,11 +58,11 @@ export class MemoryRegistry {
   }
 }
 
-/** Name with an optional registry, tag and digest, as the distribution specification's reference grammar has it. */
+/** The reference grammar of the distribution spec: a name with optional registry, tag and digest. */
 const referencePattern =
   /^(?:(?:\[[0-9a-f:]+\]|[a-z0-9.-]+)(?::\d+)?\/)?[a-z0-9]+(?:[._-]+[a-z0-9]+)*(?:\/[a-z0-9]+(?:[._-]+[a-z0-9]+)*)*(?::[A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?(?:@sha256:[0-9a-f]{64})?$/;
 
-/** A machine's images by reference; one that lost its name is under its name at its digest. */
+/** A machine's images by reference. An image whose tag has moved is stored as `name@digest`. */
 export type MemoryImages = Map<string, MemoryImage>;
 
 export interface MemoryImage extends Image {
@@ -85,7 +85,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   readonly #images: MemoryImages;
   #use: () => ImageUse = () => ({ references: [], digests: [] });
 
-  /** `images` is the machine's disk: whoever plays the machine keeps it while agents come and go. */
+  /** `images` stands for the machine's disk: the caller keeps it across agent restarts. */
   constructor(ports: { readonly registry: MemoryRegistry; readonly images: MemoryImages }) {
     this.#registry = ports.registry;
     this.#images = ports.images;
@@ -131,7 +131,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     return image;
   }
 
-  /** An image that had the name before stays under its digest. */
+  /** Stores an image. The previous image with that tag stays available by digest. */
   #put(image: Image, origin: Pin["origin"]): void {
     const before = this.#images.get(image.reference);
     if (before !== undefined && before.digest !== image.digest) {
@@ -177,7 +177,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     this.#use = use;
   }
 
-  /** These images have no files. */
+  /** Does nothing, because in-memory images have no files. */
   emptyDevicesWhile(): void {}
 
   async remove(reference: string): Promise<PruneReport> {
@@ -200,7 +200,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     };
   }
 
-  /** Archives of its own making only. */
+  /** Loads only archives written by `save` of this class. */
   async load(
     path: string,
     options: { readonly signal: AbortSignal; readonly name?: string },
@@ -242,7 +242,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     return imageOf(image, destination);
   }
 
-  /** The image of that name, or else, for a digest, one of that repository that has it. */
+  /** Finds an image by exact reference or, for a digest reference, by repository and digest. */
   #lookUp(reference: string): MemoryImage | undefined {
     if (reference === ownImage) return own;
     const named = this.#images.get(reference);

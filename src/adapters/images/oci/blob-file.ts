@@ -1,10 +1,13 @@
-/** Writes a blob to a file of its own, hashed on the way: what is not what its descriptor says is refused. */
+/** Writes a blob to a file while hashing it, and rejects content that does not match the descriptor. */
 import { type FileHandle, open } from "node:fs/promises";
 import { digestMismatch } from "./digest.ts";
 import type { BlobSink, ImageFiles, ImageSource } from "./image-source.ts";
 import type { Descriptor } from "./manifest.ts";
 
-/** Makes the file `path` by `fill`. It is whole and synced when this resolves; a failure may leave a part of it. */
+/**
+ * Creates `path` and calls `fill` to write it. On success the file is complete and synced; a failure may
+ * leave a partial file.
+ */
 export async function writeBlob(
   path: string,
   descriptor: Descriptor,
@@ -24,7 +27,7 @@ export async function writeBlob(
   }
 }
 
-/** A source whose blobs come as files. */
+/** Adapts an `ImageSource` so that it writes blobs to files. */
 export function asFiles(source: ImageSource): ImageFiles {
   return {
     manifest: (reference, version, signal) => source.manifest(reference, version, signal),

@@ -1,6 +1,6 @@
 /**
- * Blobs by digest, as registries serve them: `blobs/sha256/<hex>`. A blob is written to a name of its own,
- * hashed on the way, synced and renamed; so what has a digest's name has that digest.
+ * Content-addressed store of raw blobs in `blobs/sha256/<hex>`. A blob is written to a temporary file,
+ * verified, synced and renamed, so a file's content always matches its name.
  */
 import { renameSync } from "node:fs";
 import { mkdir, readdir, readFile, rm, stat } from "node:fs/promises";
@@ -13,7 +13,7 @@ export class BlobStore {
   readonly #staging: string;
   readonly #trash: string[] = [];
 
-  /** `staging` is on the same filesystem, and emptied by its owner after a crash. */
+  /** `staging` must be on the same filesystem. The caller empties it after a crash. */
   constructor(directory: string, staging: string) {
     this.#directory = join(directory, "sha256");
     this.#staging = staging;
@@ -45,7 +45,7 @@ export class BlobStore {
     return names.filter((name) => /^[0-9a-f]{64}$/.test(name)).map((name) => `sha256:${name}`);
   }
 
-  /** At once nobody finds it any more; `emptyTrash` frees its space. */
+  /** Removes the blob from the store immediately; `emptyTrash` frees its space later. */
   discard(digest: string): void {
     const away = join(this.#staging, Bun.randomUUIDv7());
     renameSync(this.path(digest), away);
@@ -57,7 +57,7 @@ export class BlobStore {
       await rm(path, { force: true });
   }
 
-  /** Has `make` write the blob to a file of that path, checked and synced, and shows it. */
+  /** Calls `make` to write a verified and synced blob to a temporary path, then renames it into the store. */
   async add(digest: string, make: (path: string) => Promise<void>): Promise<void> {
     const part = join(this.#staging, `${Bun.randomUUIDv7()}.part`);
     try {

@@ -1,15 +1,18 @@
-/** How full the file system of the image store is, and how full images may make it. */
+/** Disk usage of the image store's filesystem, checked against the high and low watermarks. */
 import { statfs } from "node:fs/promises";
 import { ImageError } from "../../../ports/image-store.ts";
 
 export interface DiskLimits {
-  /** Percent of the disk in use above which nothing is pulled. */
+  /** High watermark: no image is pulled above this disk usage, in percent. */
   readonly diskHighPercent: number;
-  /** Down to here unused images make room when the disk is above the other. */
+  /** Low watermark: once the high one is exceeded, unused images are removed down to this usage. */
   readonly diskLowPercent: number;
 }
 
-/** A disk with so much left is not full, whatever that is in percent; with twice of it, it is relieved. */
+/**
+ * With this much free space a disk counts as below the high watermark, whatever its percentage; with twice as
+ * much, below the low one.
+ */
 const roomyBytes = 10 * 1024 ** 3;
 
 export class DiskSpace {
@@ -21,19 +24,19 @@ export class DiskSpace {
     this.#limits = limits;
   }
 
-  /** Bytes that may still be written. */
+  /** Returns the number of available bytes. */
   async free(): Promise<number> {
     const { bavail, bsize } = await statfs(this.#path);
     return bavail * bsize;
   }
 
-  /** Whether `bytes` more would take the disk above the upper mark. */
+  /** Returns whether writing `bytes` more would exceed the high watermark. */
   async wouldOverflow(bytes: number): Promise<boolean> {
     const { percent, left } = await this.#after(bytes);
     return percent > this.#limits.diskHighPercent && left < roomyBytes;
   }
 
-  /** Whether with `bytes` more the disk is no fuller than the lower mark. */
+  /** Returns whether usage would be at or below the low watermark after writing `bytes` more. */
   async isRelieved(bytes: number): Promise<boolean> {
     const { percent, left } = await this.#after(bytes);
     return percent <= this.#limits.diskLowPercent || left >= 2 * roomyBytes;
@@ -49,7 +52,10 @@ export class DiskSpace {
     );
   }
 
-  /** After `bytes` more, as df counts: what is kept for root is neither free nor used. */
+  /**
+   * Returns the usage after writing `bytes` more. As in df(1), blocks reserved for root count as neither free
+   * nor used.
+   */
   async #after(bytes: number): Promise<{ readonly percent: number; readonly left: number }> {
     const { blocks, bfree, bavail, bsize } = await statfs(this.#path);
     const used = (blocks - bfree) * bsize;

@@ -12,13 +12,13 @@ test("a health check is read as Docker writes it", () => {
   expect(parseHealthCheck(command, undefined)).toEqual({ command: ["/healthcheck"], timeoutMs: 3_000 });
 });
 
-test("the image's own shell runs its command", () => {
+test("a CMD-SHELL health check uses the image's shell", () => {
   const written = { Test: ["CMD-SHELL", "true"] };
   expect(parseHealthCheck(written, ["/bin/bash", "-ec"])?.command).toEqual(["/bin/bash", "-ec", "true"]);
 });
 
 test.each([undefined, null, {}, { Test: null }, { Test: [] }, { Test: ["NONE"] }, { Test: ["CMD"] }, "true"])(
-  "%p is none",
+  "%p is parsed as no health check",
   (written) => {
     expect(parseHealthCheck(written, null)).toBeUndefined();
   },

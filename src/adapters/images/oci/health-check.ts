@@ -1,11 +1,11 @@
 /**
- * `Healthcheck` in an image's configuration. It is Docker's own field: OCI's specification gives it no meaning and
- * lets it stand, so Docker and BuildKit write it into images of both kinds, and others leave it out.
+ * Parser for `Healthcheck` in an image config. The field is a Docker extension that the OCI spec only
+ * reserves. Docker and BuildKit write it into both Docker and OCI images; other builders omit it.
  */
 import * as v from "valibot";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
 
-/** Nanoseconds; 0 stands for the default. */
+/** A duration in nanoseconds; 0 means the default. */
 const spanSchema = v.nullish(v.pipe(v.number(), v.minValue(0)), 0);
 
 const healthSchema = v.object({
@@ -17,7 +17,7 @@ const healthSchema = v.object({
 
 const shellSchema = v.pipe(v.array(v.string()), v.minLength(1));
 
-/** Undefined when there is none. One that cannot be read is none, too: the image runs all the same. */
+/** Returns undefined if the health check is absent or invalid, so that the image can still run. */
 export function parseHealthCheck(health: unknown, shell: unknown): HealthCheck | undefined {
   const parsed = v.safeParse(healthSchema, health);
   if (!parsed.success) return undefined;

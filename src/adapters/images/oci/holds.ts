@@ -1,4 +1,4 @@
-/** What somebody is at work with and must not be swept away: names, each counted as often as it is held. */
+/** Reference counts that protect blobs and layers in use from garbage collection. */
 export class Holds {
   readonly #counts = new Map<string, number>();
 
@@ -6,7 +6,7 @@ export class Holds {
     return this.#counts.has(name);
   }
 
-  /** The returned function lets go again; a second call is harmless. */
+  /** Holds `names` and returns an idempotent release function. */
   hold(names: Iterable<string>): () => void {
     const held = [...names];
     for (const name of held) this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);

@@ -1,4 +1,4 @@
-/** Reads what an image says of itself from the manifest and configuration that the store keeps. */
+/** Reads image metadata from the stored manifest and config. */
 import { defined } from "../../../model/assert.ts";
 import type { ImageDetails, StoredImage } from "../../../model/images/image.ts";
 import type { BlobStore } from "./blob-store.ts";
@@ -6,7 +6,7 @@ import type { ImageRecord } from "./image-index.ts";
 import { badManifest, type Manifest, parseConfig, parseManifest } from "./manifest.ts";
 import { formatPlatform } from "./platform.ts";
 
-/** Rejects with ImageError `bad-manifest` when the store has lost it. */
+/** Rejects with ImageError `bad-manifest` if the manifest is missing from the store. */
 export async function readManifest(blobs: BlobStore, record: ImageRecord): Promise<Manifest> {
   const lost = () => badManifest(record.written, "its manifest is lost on this node; pull it again");
   const bytes = await blobs.read(record.digest).catch(() => {
@@ -17,7 +17,7 @@ export async function readManifest(blobs: BlobStore, record: ImageRecord): Promi
   return parsed.manifest;
 }
 
-/** Whether all that the image consists of is still here, as registries hold it. */
+/** Returns whether the image's manifest, config and layer blobs are all in the blob store. */
 export async function isWhole(blobs: BlobStore, record: ImageRecord): Promise<boolean> {
   const manifest = await readManifest(blobs, record).catch(() => undefined);
   if (manifest === undefined) return false;

@@ -1,4 +1,7 @@
-/** Which reference is which image, and which layers it has: in memory, and in `index.json`, replaced in one step. */
+/**
+ * The node's image index, which maps references to images and their layers. Kept in memory and in
+ * `index.json`, which is replaced atomically.
+ */
 import { readFile } from "node:fs/promises";
 import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
@@ -8,21 +11,24 @@ import { writeDurably } from "../../../linux/durable-file.ts";
 import { formatReference, type ImageReference } from "./reference.ts";
 
 const recordSchema = v.object({
-  /** One spelling for all that mean the same (formatReference). */
+  /** The normalized reference (see `formatReference`). */
   canonical: v.string(),
-  /** As the user who had it pulled wrote it. */
+  /** The reference as the user wrote it. */
   written: v.string(),
   digest: v.string(),
-  /** What the registry said the reference stands for: the manifest, or the index that led to it. */
+  /**
+   * The digest to which the registry resolved the reference: the manifest's, or that of the index that lists
+   * it.
+   */
   sourceDigest: v.optional(v.string(), ""),
-  /** Of other indexes that led to the same manifest before: deployments may be pinned to them. */
+  /** Digests of earlier indexes that resolved to the same manifest. Deployments may be pinned to them. */
   earlierSources: v.optional(v.array(v.string()), []),
   origin: v.optional(v.picklist(pinOrigins), "unknown"),
   /** Names in the layer store, lowest first. */
   layers: v.array(v.string()),
   sizeBytes: v.number(),
   pulledAtMs: v.optional(v.number(), 0),
-  /** Its name has moved on to another image. */
+  /** True if the tag has moved to another image. */
   isReplaced: v.optional(v.boolean(), false),
   config: v.object({
     entrypoint: v.array(v.string()),
@@ -40,7 +46,7 @@ const fileSchema = v.object({
   images: v.array(recordSchema),
 });
 
-/** An index changes with the images of all other platforms; the oldest are forgotten. */
+/** An index's digest changes whenever any platform's image does, so only the latest digests are kept. */
 const earlierSourcesMax = 16;
 
 export type ImageRecord = v.InferOutput<typeof recordSchema>;
@@ -56,7 +62,7 @@ export class ImageIndex {
     this.#path = path;
   }
 
-  /** Reads what is on disk; images with a layer that is gone are as good as never pulled. */
+  /** Loads the index from disk, and drops images that have a missing layer. */
   async open(hasLayer: (name: string) => boolean): Promise<void> {
     const whole = (await this.#read()).filter((record) => record.layers.every(hasLayer));
     this.#records = new Map(whole.map((record) => [record.canonical, record]));
@@ -67,8 +73,8 @@ export class ImageIndex {
   }
 
   /**
-   * What a reference stands for: the image of that name, or else, for a digest, those of its repository that have
-   * it or were chosen from an index that has it.
+   * Returns the image with exactly this reference. Failing that, for a digest reference, returns the
+   * repository's images whose manifest or source index has that digest.
    */
   lookUp(reference: ImageReference): readonly ImageRecord[] {
     const named = this.get(formatReference(reference));
@@ -86,7 +92,10 @@ export class ImageIndex {
     return [...this.#records.values()];
   }
 
-  /** Durable when it returns; not found before. An image that had the name before stays under its digest. */
+  /**
+   * Adds a record, which becomes visible only once it is durable. The previous image with that tag stays
+   * available by digest.
+   */
   put(record: ImageRecord): Promise<void> {
     return this.exclusively(async (write) => {
       const records = new Map(this.#records);
@@ -101,7 +110,7 @@ export class ImageIndex {
     });
   }
 
-  /** Runs `work` while nobody else changes the index; `write` replaces all records, durable when it returns. */
+  /** Runs `work` with exclusive access to the index. `write` durably replaces all records. */
   async exclusively<T>(
     work: (write: (records: readonly ImageRecord[]) => Promise<void>) => Promise<T>,
   ): Promise<T> {
@@ -111,7 +120,7 @@ export class ImageIndex {
         this.#records = new Map(images.map((record) => [record.canonical, record]));
       }),
     );
-    // A change that failed is its caller's trouble, not the next one's.
+    // A failed change is reported to its caller and must not fail the next change.
     this.#writing = turn.catch(() => {});
     return turn;
   }
@@ -127,7 +136,7 @@ export class ImageIndex {
     try {
       return v.parse(fileSchema, JSON.parse(text)).images;
     } catch (error) {
-      // Images can be pulled again; an agent that does not start for this would be worse.
+      // Images can be pulled again, so a corrupt index must not stop the agent from starting.
       this.#log.error("the image index cannot be read and starts over", {
         path: this.#path,
         error: String(error),

@@ -1,4 +1,7 @@
-/** One pull from reference to unpacked layers. Layers load side by side, and each unpacks when it has come. */
+/**
+ * Pulls an image, from reference to unpacked layers. Layers download in parallel, and each is unpacked as
+ * soon as it arrives.
+ */
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
@@ -32,7 +35,7 @@ export interface ImagePullPorts {
   readonly layers: LayerStore;
   readonly holds: Holds;
   readonly disk: DiskSpace;
-  /** Removes unused images until there is room for so many bytes, or none are left. */
+  /** Removes unused images until `bytes` fit or none are left. */
   readonly makeRoom: (bytes: number) => Promise<void>;
   readonly wallMs: () => number;
   readonly log: Logger;
@@ -40,7 +43,7 @@ export interface ImagePullPorts {
 
 export interface ImagePullOptions {
   readonly root: string;
-  /** Without a variant, that of the processor counts. */
+  /** The platform to pull. The variant defaults to the CPU's. */
   readonly platform: Platform;
   readonly parallelDownloads: number;
 }
@@ -49,10 +52,10 @@ export interface PullRequest {
   readonly reference: ImageReference;
   readonly source: ImageFiles;
   readonly origin: ImageRecord["origin"];
-  /** Where to begin instead of at the reference's tag or digest. */
+  /** A digest to pull instead of the reference's tag or digest. */
   readonly digest?: string;
   readonly report: (progress: PullProgress) => void;
-  /** Makes the image known. */
+  /** Adds the image to the index. */
   readonly commit: (record: ImageRecord) => Promise<void>;
 }
 
@@ -62,15 +65,15 @@ type Hold = (names: Iterable<string>) => void;
 interface Resolved {
   readonly manifest: Manifest;
   readonly digest: string;
-  /** Of what was asked for first: the manifest, or the index that led to it. */
+  /** Digest of the first document fetched: the manifest, or the index that lists it. */
   readonly sourceDigest: string;
-  /** An index says that it is for this machine. */
+  /** True if an index lists the manifest under this machine's platform. */
   readonly isChosen: boolean;
 }
 
-/** An index may name an index; more nesting than this is a joke. */
+/** Maximum nesting depth of indexes. */
 const indexDepthMax = 3;
-/** So many entries of an index are looked into when none says that it is for this machine. */
+/** Maximum number of index entries without a platform to inspect when no entry matches this machine. */
 const unstatedMax = 16;
 
 export class ImagePull {
@@ -87,11 +90,11 @@ export class ImagePull {
   }
 
   /**
-   * Everything the record names is durable and visible when `commit` is called with it, and nothing of it
-   * is swept away before `commit` has returned. Rejects with ImageError.
+   * Pulls an image. Its blobs and layers are durable and visible before `commit` is called, and are safe from
+   * garbage collection until it returns. Rejects with ImageError.
    */
   async pull(request: PullRequest, signal: AbortSignal): Promise<ImageRecord> {
-    // One failed layer ends the others.
+    // A failed layer aborts the others.
     const controller = new AbortController();
     const both = AbortSignal.any([signal, controller.signal]);
     const releases: (() => void)[] = [];
@@ -107,7 +110,7 @@ export class ImagePull {
     }
   }
 
-  /** Returns an image's configuration, and loads no layer. Rejects with ImageError. */
+  /** Returns an image's config without downloading its layers. Rejects with ImageError. */
   async configOf(
     reference: ImageReference,
     source: ImageFiles,
@@ -156,7 +159,7 @@ export class ImagePull {
     for (const [at, layer] of wanted.entries()) {
       const lower = names.slice(0, at);
       const name = this.#layer(request, layer, () => Promise.all(lower), progress, signal);
-      // The first to fail ends the others, so its reason is the one to tell.
+      // The first failure aborts the other layers and is the one reported.
       name.catch((error: unknown) => controller.abort(error));
       names.push(name);
     }
@@ -182,7 +185,7 @@ export class ImagePull {
     };
   }
 
-  /** What is to come takes its size at least twice: as it comes, and unpacked. */
+  /** Reserves twice the size of the missing blobs, since each is stored both as a blob and unpacked. */
   async #requireRoom(blobs: readonly Descriptor[]): Promise<void> {
     const { disk, makeRoom } = this.#ports;
     const isHere = await Promise.all(blobs.map((blob) => this.#ports.blobs.has(blob)));
@@ -192,7 +195,7 @@ export class ImagePull {
     if (await disk.wouldOverflow(bytes)) throw await disk.refusal(bytes);
   }
 
-  /** Looked up for the first image: most starts of an agent bring none. */
+  /** Detects the platform lazily, because most agent runs pull no image. */
   async #ownPlatform(): Promise<Platform> {
     const { platform } = this.#options;
     this.#platform ??= {
@@ -202,7 +205,7 @@ export class ImagePull {
     return this.#platform;
   }
 
-  /** From a tag or digest to the manifest of this machine's platform. */
+  /** Resolves a tag or digest to the manifest for this machine's platform. */
   async #resolve(
     request: Origin,
     version: string,
@@ -226,7 +229,10 @@ export class ImagePull {
     return { ...found, sourceDigest: digest };
   }
 
-  /** Of the entries that do not say what they are for, the first whose configuration says that it is for this machine. */
+  /**
+   * Inspects the index entries that have no platform, and returns the first whose config matches this
+   * machine.
+   */
   async #lookInto(
     request: Origin,
     { manifests }: Index,
@@ -247,7 +253,7 @@ export class ImagePull {
       } catch (error) {
         if (!(error instanceof ImageError)) throw error;
         if (error.info.code === "no-platform") offered.push(...error.info.offered);
-        // Signatures and the like stand beside images.
+        // An index may also list signatures and other artifacts.
         else if (error.info.code === "bad-manifest") fault ??= error;
         else throw error;
       }
@@ -267,15 +273,16 @@ export class ImagePull {
     const bytes = await blobs.read(manifest.config.digest);
     const parsed = parseConfig(bytes, manifest, reference.written);
     const platform = await this.#ownPlatform();
-    // Images built for several platforms at once often have a configuration that names the builder's own.
+    // Trust the index over the config: in multi-platform builds, the config often names the builder's
+    // platform.
     if (!isChosen && platformRank(parsed.platform, platform) === undefined)
       throw noPlatform(reference, platform, [formatPlatform(parsed.platform)]);
     return parsed;
   }
 
   /**
-   * Loads and unpacks one layer; its name in the layer store. The blob is wanted also when the layer is here, unpacked
-   * from one that was packed another way: without it the image could be neither pushed nor saved.
+   * Downloads and unpacks a layer, and returns its name in the layer store. The blob is fetched even if the
+   * layer was already unpacked from a differently compressed blob, because push and save need it.
    */
   async #layer(
     request: PullRequest,
@@ -292,7 +299,7 @@ export class ImagePull {
     return name;
   }
 
-  /** Loads a blob unless it is here. Of two at a time for one blob, the second waits and finds it. */
+  /** Downloads a blob unless it is already stored. Concurrent calls for the same blob download it once. */
   #fetch(
     { reference, source }: Origin,
     descriptor: Descriptor,
@@ -309,7 +316,7 @@ export class ImagePull {
     });
   }
 
-  /** Keeps the manifest beside the blobs: other nodes can be served from here. */
+  /** Stores the manifest as a blob, so that this node can serve the image to others. */
   async #keep(descriptor: Descriptor, bytes: Uint8Array): Promise<void> {
     const { blobs } = this.#ports;
     if (await blobs.has(descriptor)) return;
@@ -342,7 +349,10 @@ function layersOf(manifest: Manifest, parsed: ParsedConfig): readonly WantedLaye
   return layers;
 }
 
-/** Counts bytes over all layers. A restarted transfer takes bytes away; what is reported never goes back. */
+/**
+ * Sums download progress over all layers. A restarted transfer subtracts its bytes, but the reported total
+ * never decreases.
+ */
 class ProgressCount {
   readonly bytesTotal: number;
   readonly #layersTotal: number;

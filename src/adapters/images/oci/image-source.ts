@@ -1,30 +1,30 @@
-/** Where manifests and blobs come from: a registry, its mirrors, or an archive on this machine. */
+/** Interfaces for sources of manifests and blobs: a registry, its mirrors, or a local archive. */
 import type { Descriptor } from "./manifest.ts";
 import type { ImageReference } from "./reference.ts";
 
-/** Where a blob goes. A source does not look at the bytes. */
+/** The destination of a blob download. The source does not verify the bytes. */
 export interface BlobSink {
-  /** Bytes taken so far; a broken transfer goes on from here. */
+  /** Bytes received so far. An interrupted transfer resumes at this offset. */
   readonly received: number;
-  /** Forgets all bytes: the transfer starts over. */
+  /** Discards all received bytes, to restart the transfer. */
   restart(): Promise<void>;
   write(chunk: Uint8Array): Promise<void>;
 }
 
 /** Rejects with ImageError. */
 export interface ImageSource {
-  /** A manifest or index by tag or digest, and the digest of what came. */
+  /** Returns a manifest or index by tag or digest, with the digest of the received bytes. */
   manifest(
     reference: ImageReference,
     version: string,
     signal: AbortSignal,
   ): Promise<{ readonly bytes: Uint8Array; readonly digest: string }>;
-  /** The bytes of a blob into `sink`, never more than its descriptor declares. */
+  /** Writes a blob to `sink`, up to the size in its descriptor. */
   blob(reference: ImageReference, descriptor: Descriptor, sink: BlobSink, signal: AbortSignal): Promise<void>;
 }
 
 /**
- * What a pull asks for: blobs come as files, so that their bytes need not pass through whoever asks.
+ * The source that a pull uses. Blobs are delivered as files, so their bytes need not pass through the caller.
  * Rejects with ImageError.
  */
 export interface ImageFiles {
@@ -33,7 +33,10 @@ export interface ImageFiles {
     version: string,
     signal: AbortSignal,
   ): Promise<{ readonly bytes: Uint8Array; readonly digest: string }>;
-  /** Makes the file `path`, synced and with the descriptor's digest and size. A failure may leave a part of it. */
+  /**
+   * Writes the blob to `path`, synced and verified against the descriptor. A failure may leave a partial
+   * file.
+   */
   blob(
     reference: ImageReference,
     descriptor: Descriptor,
@@ -44,6 +47,6 @@ export interface ImageFiles {
 
 export interface TransferOptions {
   readonly signal: AbortSignal;
-  /** Bytes since the last call; less than none when a transfer starts over. */
+  /** Called with the bytes received since the last call; negative when a transfer restarts. */
   readonly onBytes: (bytes: number) => void;
 }

@@ -1,7 +1,7 @@
 /**
- * Takes images away, and then what no image leads to any more: layers and blobs are counted by the images that
- * have them. What a pull is at work with is held and stays; the index changes first, so a crash in the middle
- * leaves only what the next sweep finds.
+ * Image garbage collection: removes images, then the layers and blobs that no image references. Content held
+ * by a running pull is kept. The index is updated first, so a crash leaves only garbage that the next sweep
+ * removes.
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname } from "node:path";
@@ -31,7 +31,7 @@ export class ImageSweep {
     this.#ports = ports;
   }
 
-  /** Removes the images that `choose` picks of all there are, and what nothing leads to then. */
+  /** Removes the images that `choose` selects, then all unreferenced layers and blobs. */
   async sweep(choose: (records: readonly ImageRecord[]) => readonly ImageRecord[]): Promise<PruneReport> {
     const { index, layers, blobs, disk, log } = this.#ports;
     const before = await disk.free();
@@ -43,14 +43,16 @@ export class ImageSweep {
       await this.#discardUnused(kept);
       return [...chosen];
     });
-    // Outside of the exclusive part: removing a large tree takes its time.
+    // Runs outside the index lock, because removing a large tree is slow.
     await Promise.all([layers.emptyTrash(), blobs.emptyTrash()]);
     const bytes = Math.max(0, (await disk.free()) - before);
     for (const record of gone) log.info("removed an image", { image: record.written, digest: record.digest });
     return { images: gone.map(nameOf), bytes };
   }
 
-  /** Removes unused images one after the other, the oldest first and those that are kept last, until there is room for `bytes`. */
+  /**
+   * Removes unused images one at a time until `bytes` fit: oldest first, and those matching `isKept` last.
+   */
   async makeRoom(
     bytes: number,
     isUnused: (record: ImageRecord) => boolean,
@@ -77,7 +79,7 @@ export class ImageSweep {
     const blobsInUse = new Set((await Promise.all(records.map((one) => this.#blobsOf(one)))).flat());
     const blobsHere = await blobs.digests();
     const layersInUse = new Set(records.flatMap((record) => record.layers));
-    // Looking and taking in one go: a pull that begins meanwhile finds either all of it or nothing.
+    // Check and discard synchronously, so that a concurrent pull never sees partly removed content.
     for (const name of layers.names())
       if (!layersInUse.has(name) && !holds.has(name) && !mounted.has(name)) layers.discard(name);
     for (const digest of blobsHere) if (!blobsInUse.has(digest) && !holds.has(digest)) blobs.discard(digest);
@@ -113,8 +115,8 @@ export function inUse(reference: string): ImageError {
 }
 
 /**
- * Names of layers below a mount: a second fence for containers that outlive what the node knows of them. Mounts
- * whose layers are given by descriptors do not tell.
+ * Returns the layers used by overlay mounts, as a safeguard for containers that the node has lost track of.
+ * Mounts whose layers were passed as file descriptors are not detected.
  */
 async function mountedLayers(directory: string): Promise<ReadonlySet<string>> {
   const names = new Set<string>();

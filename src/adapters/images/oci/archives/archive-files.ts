@@ -1,4 +1,4 @@
-/** The files of an image archive, be it a directory or a tar file: found by name, read in pieces. Nothing is unpacked. */
+/** Random access to the files of an image archive (a directory or a tar file), without extracting it. */
 import { constants } from "node:fs";
 import { type FileHandle, open, readlink, realpath } from "node:fs/promises";
 import { join, posix, sep } from "node:path";
@@ -12,23 +12,22 @@ import {
 } from "../../../../linux/tar-reader.ts";
 
 export interface ArchiveFiles {
-  /** Undefined when there is no such file. */
+  /** Returns the file's size, or undefined if it does not exist. */
   size(name: string): Promise<number | undefined>;
-  /** Up to `length` bytes from `offset`; fewer at the end of the file. */
+  /** Reads up to `length` bytes from `offset`; fewer at the end of the file. */
   read(name: string, offset: number, length: number): Promise<Uint8Array>;
   close(): Promise<void>;
 }
 
 const headerBytes = 512;
-/** An image archive has some files for each layer. */
+/** Generous limit: an image archive has only a few files per layer. */
 const entriesMax = 100_000;
-/** Links that lead to links; `docker save` writes single ones. */
+/** Maximum length of a chain of links. `docker save` writes chains of one. */
 const linksMax = 8;
 
 /**
- * Names, and links on their way, that lead out of the directory are as good as missing.
- * Its owner may change it meanwhile, so what counts is where an opened file is,
- * and not where its name led a moment before.
+ * An archive in a directory. Paths and symlinks that escape the directory count as missing. The owner may
+ * change the directory concurrently, so the check uses the location of the opened file (no TOCTOU race).
  */
 export class DirectoryFiles implements ArchiveFiles {
   readonly #root: string;
@@ -59,7 +58,7 @@ export class DirectoryFiles implements ArchiveFiles {
   async close(): Promise<void> {}
 
   async #open(name: string): Promise<FileHandle> {
-    // A pipe would be waited for.
+    // Without O_NONBLOCK, opening a FIFO would block.
     const file = await open(join(this.#root, name), constants.O_RDONLY | constants.O_NONBLOCK);
     try {
       const [root, path] = await Promise.all([realpath(this.#root), readlink(`/proc/self/fd/${file.fd}`)]);
@@ -141,7 +140,7 @@ async function placesIn(file: FileHandle): Promise<ReadonlyMap<string, Place>> {
   return scan.places();
 }
 
-/** Notes where each file's data begins. */
+/** Records the offset of each file's data. */
 class Scan implements TarSink {
   readonly #places = new Map<string, Place>();
   readonly #links = new Map<string, string>();
@@ -155,7 +154,7 @@ class Scan implements TarSink {
 
   entryEnd(): void {}
 
-  /** The entry whose header was the last thing read. */
+  /** Returns the entry whose header was just read, once. */
   take(): TarEntry | undefined {
     const entry = this.#fresh;
     this.#fresh = undefined;

@@ -1,6 +1,6 @@
 /**
- * Opens an image archive: a directory, a tar file, or a compressed one,
- * which is unpacked aside for as long as it is open.
+ * Opens an image archive: a directory, a tar file, or a compressed tar file. A compressed archive is
+ * decompressed to a temporary file, which is deleted on close.
  */
 import { createReadStream, createWriteStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
@@ -14,7 +14,7 @@ import { diskFull, isDiskFull } from "../layers/layer-store.ts";
 import { markBytes, type Packing, packingOf } from "../../../../model/images/packing.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
 
-/** Rejects with ImageError `bad-archive` or `disk-full`. `bytesMax` bounds what is compressed. */
+/** Rejects with ImageError `bad-archive` or `disk-full`. `bytesMax` limits the decompressed size. */
 export async function openArchive(
   path: string,
   staging: string,
@@ -26,7 +26,7 @@ export async function openArchive(
     throw notAnArchive(path, isAbsent ? "there is no such file" : String(error));
   });
   if (status.isDirectory()) return new DirectoryFiles(path);
-  // A pipe or a device has no places to go back to.
+  // Pipes and devices are not seekable.
   if (!status.isFile()) throw notAnArchive(path, "it is neither a file nor a directory");
   const packing = packingOf(await firstBytes(path));
   if (packing === undefined) return TarFiles.open(path);
@@ -72,7 +72,7 @@ function decoderOf(packing: Packing): Transform | undefined {
   return packing === "zstd" ? createZstdDecompress() : undefined;
 }
 
-/** By the program of the packing's name, as Docker does it for xz. */
+/** Decompresses with the external `xz` or `bzip2` program, as Docker does for xz. */
 async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8Array> {
   if (packing !== "xz" && packing !== "bzip2")
     throw notAnArchive(path, `it is packed by ${packing}, which is not supported: unpack it first`);
@@ -89,7 +89,7 @@ async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8
   }
 }
 
-/** Lets so many bytes through and fails at the next. */
+/** A pass-through stream that fails after `bytesMax` bytes. */
 class Bound extends Transform {
   readonly #path: string;
   #left: number;

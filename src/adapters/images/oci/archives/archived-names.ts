@@ -1,4 +1,4 @@
-/** Under which references the images of an archive go into the index. */
+/** Chooses the references under which an archive's images are added to the image index. */
 import { ImageError } from "../../../../ports/image-store.ts";
 import { type ImageReference, parseReference } from "../reference.ts";
 import type { ArchivedImage } from "./image-archive.ts";
@@ -9,9 +9,9 @@ export interface NamedImage {
 }
 
 /**
- * A `name` is that of the only image, as it is given, or of the only one that has none.
- * Without a tag it is that of several, each under its own tag. `path` is for messages.
- * Throws ImageError `bad-reference`.
+ * Returns each image with its references. `name` applies verbatim to the only image, or to the only unnamed
+ * one. If `name` has no tag and there are several images, it is the repository for all, and each keeps its
+ * own tag. `path` is used in error messages. Throws ImageError `bad-reference`.
  */
 export function namedImages(
   images: readonly ArchivedImage[],
@@ -54,7 +54,7 @@ interface ArchivedNames {
   readonly names: readonly string[];
 }
 
-/** Other names are mere tags. */
+/** Returns the names that include a repository; the others are bare tags. */
 function wholeNamesOf({ names }: ArchivedImage): readonly string[] {
   return names.filter((name) => /[/:]/.test(name));
 }

@@ -1,4 +1,4 @@
-/** What other tools write as image archives: which images are found, under which names, however it is packed. */
+/** Tests loading archives written by other tools: image discovery, naming and compression formats. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ async function put(content: object | string, mediaType: string, ref?: string): P
   return { mediaType, digest, size: bytes.length, annotations };
 }
 
-/** The configuration's file, as `manifest.json` names it, and the manifest's descriptor. */
+/** Returns the config's path, as listed in `manifest.json`, and the manifest's descriptor. */
 async function putImage(word: string, ref?: string): Promise<{ Config: string; descriptor: object }> {
   const config = { os: "linux", architecture: "amd64", config: { Cmd: [word] }, rootfs: { diff_ids: [] } };
   const blob = await put(config, "application/vnd.oci.image.config.v1+json");
@@ -61,7 +61,7 @@ async function refusal(attempt: Promise<unknown>): Promise<string> {
   throw new Error(`no refusal: ${String(error)}`);
 }
 
-test("what is no image is passed over: texts, signatures, digests by other algorithms", async () => {
+test("load skips entries that are not images: text, signatures and non-sha256 digests", async () => {
   const { descriptor } = await putImage("one", "reg.example/one:1");
   const other = await putImage("two");
   const index = await put(
@@ -82,14 +82,14 @@ test("what is no image is passed over: texts, signatures, digests by other algor
   expect(await refusal(load())).toContain("it holds no image");
 });
 
-test("the only image gets its name as it is given, whatever its own tag", async () => {
+test("a given name replaces the name and tag of the only image", async () => {
   const { descriptor } = await putImage("one", "1");
   await writeJson("index.json", { schemaVersion: 2, manifests: [descriptor] });
   expect(await load(layout, "busybox")).toEqual(["docker.io/library/busybox:latest"]);
   expect(await load(layout, "busybox:2")).toEqual(["docker.io/library/busybox:2"]);
 });
 
-test("an image that docker save was given by its id is in manifest.json alone, and needs a name", async () => {
+test("an image saved by ID with docker save is listed only in manifest.json and needs a name", async () => {
   const { Config } = await putImage("by id");
   const byId = { Config, RepoTags: null, Layers: [] };
   await writeJson("index.json", { schemaVersion: 2, manifests: null });
@@ -114,7 +114,7 @@ async function pack(program: string, path: string): Promise<string> {
   return packed;
 }
 
-test("archives are unpacked, or the message names what packed them", async () => {
+test("a compressed archive is decompressed, or the error names its compression format", async () => {
   const { descriptor } = await putImage("packed", "reg.example/packed:1");
   await writeJson("index.json", { schemaVersion: 2, manifests: [descriptor] });
   const tar = join(directory, "a.tar");
@@ -137,7 +137,7 @@ test.each([
   ["null for its layers", null],
   ["no layers", []],
   ["a layer that is not there", [{ digest: `sha256:${"0".repeat(64)}`, size: 5 }]],
-])("where Docker 25.0 has written a manifest with %s, manifest.json counts", async (_, layers) => {
+])("load falls back to manifest.json when Docker 25.0 wrote a manifest with %s", async (_, layers) => {
   const diffId = sha256(Buffer.from("layer"));
   const config = { os: "linux", architecture: "amd64", rootfs: { diff_ids: [diffId] } };
   await put("layer", "");

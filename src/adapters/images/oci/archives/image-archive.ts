@@ -1,6 +1,6 @@
 /**
- * The images in an archive: an OCI layout (image-spec image-layout.md), or what `docker save` wrote before it
- * wrote such layouts. Of the latter a manifest is made, so that both are pulled from like a registry.
+ * Reads the images in an archive: an OCI layout (image-spec image-layout.md) or the legacy `docker save`
+ * format. A manifest is synthesized for the legacy format, so that both can be pulled from like a registry.
  */
 import * as v from "valibot";
 import { defined } from "../../../../model/assert.ts";
@@ -22,9 +22,9 @@ import { digestMismatch, sha256 } from "../digest.ts";
 import type { ArchiveFiles } from "./archive-files.ts";
 
 export interface ArchivedImage {
-  /** Of the manifest, or of an index of several platforms. */
+  /** Digest of the manifest, or of a multi-platform index. */
   readonly digest: string;
-  /** As the archive has them, whole or just a tag. */
+  /** Names as given in the archive: full references or bare tags. */
   readonly names: readonly string[];
 }
 
@@ -55,20 +55,20 @@ const chunkBytes = 256 * 1024;
 export class ImageArchive implements ImageSource {
   readonly #path: string;
   readonly #files: ArchiveFiles;
-  /** What the archive does not hold as a blob of its own, by digest. */
+  /** Synthesized manifests and indexes, by digest. The archive has no blob for them. */
   readonly #made = new Map<string, Uint8Array>();
-  /** Files of the archive that are not named by their digest. */
+  /** Paths, by digest, of the files that are not named after their digest. */
   readonly #fileNames = new Map<string, string>();
 
-  /** `path` is for messages. */
+  /** `path` is used in error messages. */
   constructor(path: string, files: ArchiveFiles) {
     this.#path = path;
     this.#files = files;
   }
 
   /**
-   * Those of the layout, and those that only `docker save` lists: images that it was given by their id.
-   * Rejects with ImageError `bad-archive`.
+   * Returns the images of the OCI layout, plus any listed only in `manifest.json` (images that `docker save`
+   * saved by ID). Rejects with ImageError `bad-archive`.
    */
   async images(): Promise<readonly ArchivedImage[]> {
     const isLayout = (await this.#files.size("index.json")) !== undefined;
@@ -107,13 +107,16 @@ export class ImageArchive implements ImageSource {
     while (sink.received < size) {
       signal.throwIfAborted();
       const chunk = await this.#files.read(name, sink.received, Math.min(chunkBytes, size - sink.received));
-      // What is too short has the wrong digest, and is told so.
+      // A truncated blob is reported later, as a digest mismatch.
       if (chunk.length === 0) return;
       await sink.write(chunk);
     }
   }
 
-  /** Puts the digests of what it has looked at into `seen`. `isDocker`: what is not whole here is left to `manifest.json`. */
+  /**
+   * Returns the images in `index.json`, and adds each visited digest to `seen`. With `isDocker`, incomplete
+   * images are skipped so that they are read from `manifest.json`.
+   */
   async #layoutImages(
     seen: Set<string>,
     isDocker: boolean,
@@ -123,7 +126,7 @@ export class ImageArchive implements ImageSource {
     const images: ArchivedImage[] = [];
     let fault: ImageError | undefined;
     for (const { mediaType, digest, annotations } of manifests ?? []) {
-      // Anything may be listed beside images: signatures, lists of parts, texts.
+      // The index may also list other artifacts, such as signatures, SBOMs and text.
       if (mediaType !== "" && !acceptedTypes.includes(mediaType)) continue;
       try {
         if (isDocker && isDigest(digest)) await this.#requireWhole(digest);
@@ -136,7 +139,7 @@ export class ImageArchive implements ImageSource {
       const names = [annotations?.[wholeName], annotations?.[refName]].filter((name) => name !== undefined);
       images.push({ digest, names: names.slice(0, 1) });
     }
-    // Several without a name are one image for several platforms.
+    // Several unnamed manifests are treated as one multi-platform image.
     if (images.length > 1 && images.every(({ names }) => names.length === 0)) {
       const digest = sha256(bytes);
       this.#made.set(digest, bytes);
@@ -145,14 +148,17 @@ export class ImageArchive implements ImageSource {
     return { images, fault };
   }
 
-  /** Docker 25.0 writes manifests without layers, or with others than the archive has. Rejects with ImageError `bad-manifest`. */
+  /**
+   * Rejects with ImageError `bad-manifest` if the manifest's layers do not match the archive. Docker 25.0
+   * writes manifests with missing or wrong layers.
+   */
   async #requireWhole(digest: string): Promise<void> {
     const parsed = parseManifest((await this.#manifest(digest)).bytes, this.#path);
     if (parsed.kind !== "manifest") return;
     const { config, layers } = parsed.manifest;
     const diffIds = diffIdsOf(await this.#bytes(this.#nameOf(config.digest), configBytesMax), this.#path);
     const sizes = await Promise.all(layers.map((layer) => this.#files.size(this.#nameOf(layer.digest))));
-    // A layer that is not packed has its diff id for a digest.
+    // The digest of an uncompressed layer equals its diff ID.
     const isInOrder = layers.every(
       (layer, at) => layer.digest === diffIds[at] || !diffIds.includes(layer.digest),
     );
@@ -160,7 +166,9 @@ export class ImageArchive implements ImageSource {
       throw badManifest(this.#path, "its manifest does not name the layers that the archive has for it");
   }
 
-  /** Rejects with ImageError `bad-manifest` for what is no image, and no index. */
+  /**
+   * Visits a manifest or index recursively. Rejects with ImageError `bad-manifest` if the blob is neither.
+   */
   async #look(digest: string, seen: Set<string>): Promise<void> {
     if (!isDigest(digest)) throw badManifest(this.#path, `"${digest}" is no sha256 digest`);
     if (seen.has(digest)) return;
@@ -170,7 +178,7 @@ export class ImageArchive implements ImageSource {
     if (parsed.kind === "manifest") seen.add(parsed.manifest.config.digest);
     else
       for (const entry of parsed.index.manifests) {
-        // Images of other platforms may be left out, and signatures stand beside them.
+        // The archive may omit other platforms, and the index may also list signatures.
         const isHere = (await this.#files.size(this.#nameOf(entry.digest))) !== undefined;
         if (isHere) await this.#look(entry.digest, seen).catch(() => {});
       }
@@ -212,7 +220,7 @@ export class ImageArchive implements ImageSource {
     const size = await this.#files.size(name);
     if (size === undefined) throw this.#bad(name, "it is missing");
     const packing = packingOf(await this.#files.read(name, 0, markBytes));
-    // What is not packed has the very digest that the configuration names.
+    // The digest of an uncompressed layer equals its diff ID in the config.
     const digest = packing === undefined ? diffId : await this.#digestOf(name, size);
     this.#fileNames.set(digest, name);
     const mediaType = packing === undefined ? ociTypes.layer : `${ociTypes.layer}+${packing}`;

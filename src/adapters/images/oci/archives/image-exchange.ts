@@ -1,4 +1,4 @@
-/** Images in and out by archives and pushes. What comes in goes the way of every pull: nothing is taken on trust. */
+/** Loads, saves and pushes images. Loading uses the normal pull path, so all content is verified. */
 import type { PullProgress } from "../../../../model/images/image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import type { RegistryProcess } from "../../registry/registry-process.ts";
@@ -25,7 +25,7 @@ export interface ImageExchangePorts {
 
 export interface ImageExchangeOptions {
   readonly staging: string;
-  /** Bound on a compressed archive, unpacked. */
+  /** Maximum decompressed size of a compressed archive. */
   readonly archiveBytesMax: number;
 }
 
@@ -107,7 +107,10 @@ export class OciImageExchange {
     }
   }
 
-  /** Which other repositories of the destination's registry have these blobs, as far as this node has pulled from them. */
+  /**
+   * Maps each blob to another repository of the destination registry from which this node pulled it, for
+   * cross-repository mounts.
+   */
   async #repositories(
     destination: ImageReference,
     digests: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * Images as one archive: an OCI layout (image-spec image-layout.md) with the list that `docker load` looks for, too.
- * A blob that several images have is written once.
+ * Writes images to one tar archive: an OCI layout (image-spec image-layout.md) plus the `manifest.json` that
+ * `docker load` needs. Shared blobs are written once.
  */
 import { type FileHandle, open } from "node:fs/promises";
 import { tarEnd, tarHeader, tarPadding } from "../../../../linux/tar-writer.ts";
@@ -17,7 +17,7 @@ interface WrittenImage {
   readonly manifestBytes: Uint8Array;
 }
 
-/** The archive, piece by piece. Rejects with ImageError before the first piece when an image is not whole. */
+/** Yields the archive in chunks. Rejects with ImageError before the first chunk if an image is incomplete. */
 export async function* writeImages(
   blobs: BlobStore,
   records: readonly ImageRecord[],
@@ -60,7 +60,10 @@ function layoutIndex(images: readonly WrittenImage[]): object {
   };
 }
 
-/** The tag, as other tools write it; the whole name where several images have that tag. */
+/**
+ * Returns the `ref.name` annotation: the bare tag, as other tools write it, or the full name if several
+ * images share the tag.
+ */
 function refNameOf(name: string, tags: readonly (string | undefined)[], index: number): object {
   const tag = tags[index];
   if (tag === undefined) return {};

@@ -1,9 +1,12 @@
-/** Which failures of system calls are the archive's doing. */
+/** Attributes system call failures to a malformed archive. */
 import { constants } from "node:os";
 import { hasErrno } from "../../../../linux/libc.ts";
 import { ArchiveError } from "../../../../linux/tar-reader.ts";
 
-/** What the archive is to blame for, said of its entry; anything else (disk full, ...) as it is. */
+/**
+ * Returns an ArchiveError for `entry` if the archive caused the error. Other errors, such as a full disk, are
+ * returned unchanged.
+ */
 export function blameArchive(error: unknown, entry: string): unknown {
   const { ENOTDIR, ENOENT, EEXIST, ELOOP, ENAMETOOLONG, EINVAL } = constants.errno;
   if (hasErrno(error, ENOTDIR, ENOENT, EEXIST))

@@ -1,11 +1,11 @@
-/** Brings into a layer what a layer below holds, as overlayfs does when somebody writes to it. */
+/** Copies an entry from a lower layer into the current one, like an overlayfs copy-up. */
 import { readSync } from "node:fs";
 import { nodeTypes, openFlags, type TreeCalls } from "../../../../linux/tree-calls.ts";
 import type { LowerEntry } from "./lower-layers.ts";
 
 const chunkBytes = 256 * 1024;
 
-/** `to` must not exist. Of a directory, the directory alone. */
+/** `to` must not exist. A directory is copied without its contents. */
 export function copyUp(
   libc: TreeCalls,
   from: LowerEntry,
@@ -29,14 +29,14 @@ export function copyUp(
         : nodeTypes.characterDevice;
     libc.makeNode(to.directory, to.name, { type, major: Number(major), minor: Number(minor) });
   }
-  // In this order: a change of owner clears setuid bits and file capabilities.
+  // Change the owner first, because chown clears setuid bits and file capabilities.
   libc.changeOwner(to.directory, to.name, { uid: Number(stats.uid), gid: Number(stats.gid) });
   if (!stats.isSymbolicLink()) libc.changeMode(to.directory, to.name, Number(stats.mode) & 0o7777);
   for (const attribute of attributes) libc.setAttribute(to.directory, to.name, attribute);
   libc.setTimes(to.directory, to.name, stats.mtimeNs);
 }
 
-/** The answer is the extended attributes of the file. */
+/** Copies a regular file and returns its extended attributes. */
 function copyFile(
   libc: TreeCalls,
   from: LowerEntry,
@@ -59,7 +59,9 @@ function copyFile(
   }
 }
 
-/** Without the marks of overlayfs, which speak of the layer that has them. */
+/**
+ * Returns a directory's extended attributes, except `trusted.overlay.*`, which apply only to their own layer.
+ */
 function attributesOf(libc: TreeCalls, from: LowerEntry): ReturnType<TreeCalls["attributesOf"]> {
   const fd = libc.openPlain(from.root, from.path, openFlags.directoryOnly);
   try {

@@ -1,4 +1,4 @@
-/** Names inside a layer, as byte strings (one character per byte): cleaned, and refused when they reach for more. */
+/** Validates and normalizes paths in a layer. Paths are byte strings (one character per byte). */
 import { ArchiveError } from "../../../../linux/tar-reader.ts";
 
 const nameBytesMax = 255;
@@ -12,8 +12,8 @@ export interface LayerPath {
 }
 
 /**
- * A leading slash means the layer's root, as for every container engine; `..` has no honest use in a layer
- * and is refused.
+ * Parses a tar entry's path. A leading slash means the layer's root, as in other container engines. `..` is
+ * rejected, because no legitimate layer needs it.
  */
 export function parseLayerPath(raw: string, entry: string): LayerPath {
   if (raw.includes("\0")) throw new ArchiveError(entry, "a NUL in a name");
@@ -39,7 +39,7 @@ export type Whiteout =
   | { readonly kind: "opaque" }
   | { readonly kind: "reserved" };
 
-/** What a name says about the layers below (image-spec layer.md, whiteouts); undefined for an ordinary name. */
+/** Parses a whiteout name (image-spec layer.md). Returns undefined for an ordinary name. */
 export function parseWhiteout(name: string, entry: string): Whiteout | undefined {
   if (!name.startsWith(whiteoutPrefix)) return undefined;
   if (name === opaqueName) return { kind: "opaque" };
