@@ -1,8 +1,8 @@
 import type { ExecSession } from "../../model/container/exec.ts";
 
 /**
- * The session of a program that could not be executed, with the reason as its output. As shells count, and Docker: 127
- * for one that is not there, else 126.
+ * Returns a finished exec session for a command that could not be executed, with the reason as its output. As
+ * in shells and Docker, the exit code is 127 if the command was not found, otherwise 126.
  */
 export function endedSession(reason: string, isTerminal: boolean): ExecSession {
   const isMissing = /not found|no such file/i.test(reason);

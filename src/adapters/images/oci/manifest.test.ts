@@ -15,18 +15,18 @@ test.each([
   "application/octet-stream",
   "application/json",
   "text/html",
-])("a configuration of type %p can be an image's", (type) => {
+])("a config of media type %p is accepted as an image", (type) => {
   expect(kindWith(type)).toBe("manifest");
 });
 
 test.each(["application/vnd.cncf.helm.config.v1+json", "application/vnd.oci.empty.v1+json"])(
-  "a configuration of type %s is something else's",
+  "a config of media type %s is rejected as not an image",
   (type) => {
     expect(() => kindWith(type)).toThrow("no container image");
   },
 );
 
-test("an image has the health check that its configuration names, of whatever kind it is, and mostly none", () => {
+test("parseConfig returns the config's health check, or none if it is absent or invalid", () => {
   const manifest = { config: { mediaType: "", digest, size: 2 }, layers: [] };
   const checkOf = (config: object | null): unknown => {
     const whole = { os: "linux", architecture: "amd64", rootfs: { type: "layers", diff_ids: [] }, config };

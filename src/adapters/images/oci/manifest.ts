@@ -1,4 +1,6 @@
-/** Manifests, indexes and image configurations: OCI image-spec 1.1 and Docker's schema 2, read alike. */
+/**
+ * Parsers for manifests, indexes and image configs, in both OCI image-spec 1.1 and Docker schema 2 format.
+ */
 import * as v from "valibot";
 import type { ImageConfig } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
@@ -75,7 +77,7 @@ export interface ParsedConfig {
   readonly about: ImageAbout;
 }
 
-/** What an image says of itself that does not change how it runs. */
+/** Image metadata that does not affect how a container is started. */
 export interface ImageAbout {
   readonly created?: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -85,9 +87,9 @@ export interface ImageAbout {
 
 export const manifestBytesMax = 4 * 1024 * 1024;
 export const configBytesMax = 8 * 1024 * 1024;
-/** What overlayfs can stack. */
+/** The overlayfs limit on lower layers. */
 const layersMax = 500;
-/** Each is made for every container. */
+/** Limit on an image's `VOLUME` entries, since each is created for every container. */
 const volumesMax = 100;
 
 export const ociTypes = {
@@ -96,7 +98,7 @@ export const ociTypes = {
   layer: "application/vnd.oci.image.layer.v1.tar",
 } as const;
 
-/** What a registry is told that we can read. */
+/** Value of the Accept header in manifest requests. */
 export const acceptedTypes = [
   "application/vnd.oci.image.index.v1+json",
   "application/vnd.docker.distribution.manifest.list.v2+json",
@@ -104,7 +106,7 @@ export const acceptedTypes = [
   "application/vnd.docker.distribution.manifest.v2+json",
 ].join(", ");
 
-/** A manifest or an index, told apart by what they hold. Throws ImageError `bad-manifest`. */
+/** Parses a manifest or an index, distinguished by content. Throws ImageError `bad-manifest`. */
 export function parseManifest(
   bytes: Uint8Array,
   reference: string,
@@ -122,7 +124,8 @@ export function parseManifest(
   }
   const manifest = check(manifestSchema, json, "the manifest", reference);
   const type = manifest.config.mediaType;
-  // Some builders and registries call it JSON, HTML or mere bytes: then its content tells.
+  // Some builders and registries label the config as JSON, HTML or octet-stream, so only other vendor types
+  // are rejected here.
   const isOther = /^application\/vnd\./.test(type) && !/\b(oci|docker)\b.*image.*json$/.test(type);
   if (isOther)
     throw badManifest(reference, `it is no container image: its configuration is of type "${type}"`);
@@ -173,13 +176,13 @@ export function parseConfig(bytes: Uint8Array, manifest: Manifest, reference: st
   };
 }
 
-/** Digests of the unpacked layers that a configuration names. Throws ImageError `bad-manifest`. */
+/** Returns the diff IDs in an image config. Throws ImageError `bad-manifest`. */
 export function diffIdsOf(bytes: Uint8Array, reference: string): readonly string[] {
   const what = "the image's configuration";
   return check(configSchema, parseJson(bytes, what, reference), what, reference).rootfs.diff_ids ?? [];
 }
 
-/** What a manifest says it is; those that do not say are OCI's. */
+/** Returns a manifest's media type, which defaults to the OCI type. */
 export function mediaTypeOf(manifest: Uint8Array): string {
   const json = parseJson(manifest, "the manifest", "the image");
   const type = isRecord(json) ? json["mediaType"] : undefined;

@@ -1,14 +1,14 @@
 /**
- * Images pulled from registries with no daemon: distribution client, blobs, unpacked layers, index.
+ * Daemonless image store: combines the registry client, blob store, layer store and image index.
  *
  *     <root>/index.json             references and their images
- *     <root>/blobs/sha256/<hex>     manifests, configurations and layers as registries serve them
- *     <root>/layers/<hex>/          layers unpacked, shared by all images that have them
- *     <root>/own/                   the image of this program
- *     <root>/staging/               what is in the making; emptied when the store opens
+ *     <root>/blobs/sha256/<hex>     manifests, configs and layers as registries serve them
+ *     <root>/layers/<hex>/          unpacked layers, shared between images
+ *     <root>/own/                   Muster's built-in image
+ *     <root>/staging/               temporary files; emptied when the store opens
  *
- * The root is closed to all but its owner: layers hold setuid programs and devices.
- * A store is the only user of its root; the agent holds one.
+ * Only the owner can access the root, because layers contain setuid programs and devices. A root must be used
+ * by only one store, and the agent has one.
  */
 import type {
   Image,
@@ -53,24 +53,27 @@ export interface OciImageStorePorts {
 }
 
 export interface OciImageStoreOptions extends RegistryOptions {
-  /** Directory of the store; made when missing. */
+  /** The store's directory, created if missing. */
   readonly root: string;
   readonly platform: Platform;
-  /** Percent of the disk in use above which nothing is pulled, and down to which unused images make room then. */
+  /**
+   * Disk usage watermarks in percent. No image is pulled above the high one, and unused images are then
+   * removed down to the low one.
+   */
   readonly diskHighPercent: number;
   readonly diskLowPercent: number;
-  /** Program and first arguments that lead to `unpackMain`: `[muster, "internal-unpack"]`. */
+  /** Command line that runs `unpackMain`: `[muster, "internal-unpack"]`. */
   readonly unpackCommand: readonly string[];
-  /** The same for `registryMain`: `[muster, "internal-registry"]`. */
+  /** Command line that runs `registryMain`: `[muster, "internal-registry"]`. */
   readonly registryCommand: readonly string[];
-  /** Bounds on one layer, unpacked. */
+  /** Limits on one unpacked layer. */
   readonly layerBytesMax: number;
   readonly layerEntriesMax: number;
   readonly parallelDownloads: number;
   readonly parallelUnpacks: number;
 }
 
-/** What the edge starts from; the rest has to be said. */
+/** Default options. The caller must supply the rest. */
 export const ociImageStoreDefaults = {
   plainHttpRegistries: [],
   mirrors: {},
@@ -104,7 +107,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #exchange: OciImageExchange;
   readonly #own: OwnImage;
   readonly #pulls = new Map<string, Pull>();
-  /** By digest. Docker Hub counts each download of a manifest as a pull, and GitOps asks in every round. */
+  /**
+   * Cache by digest. Docker Hub counts each manifest download as a pull, and GitOps queries the ports on
+   * every sync.
+   */
   readonly #exposedPorts = new Map<string, readonly string[]>();
   #use: () => ImageUse = () => ({ references: [], digests: [] });
   #emptiesDevices = (): boolean => false;
@@ -187,7 +193,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const canonical = formatReference(parsed);
     await this.#open();
     const [known] = this.#index.lookUp(parsed);
-    // What a digest stands for cannot change.
+    // A digest reference is immutable, so it never needs another pull.
     if (known !== undefined && (policy !== "always" || parsed.isDigest)) return this.#image(known, reference);
     if (policy === "never") throw notHere(reference);
     let pull = this.#pulls.get(canonical);
@@ -330,7 +336,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
     return record;
   }
 
-  /** Tells the images that nobody needs, as of now; those that may be needed again count, unless it says `needed`. */
+  /**
+   * Returns a predicate for images that are currently unused. Images kept for later use count as used, unless
+   * `counts` is `needed`.
+   */
   #unused(counts: "needed" | "kept" = "kept"): (record: ImageRecord) => boolean {
     const { references, digests, kept = [] } = this.#use();
     const names = this.#namesInUse([...references, ...(counts === "kept" ? kept : [])].flatMap(parsedOf));
@@ -339,7 +348,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
       !names.has(record.canonical) && !(numbers.has(record.digest) && this.#isLastOf(record, names));
   }
 
-  /** A reference by digest keeps every name that leads to it, unless one of them is in use anyway. */
+  /**
+   * Returns the canonical names in use. A digest reference protects all names that resolve to it, unless one
+   * of them is already in use.
+   */
   #namesInUse(references: readonly ImageReference[]): ReadonlySet<string> {
     const names = new Set(references.map(formatReference));
     for (const reference of references) {
@@ -349,7 +361,10 @@ export class OciImageStore implements ImageStore, ImageExchange {
     return names;
   }
 
-  /** A digest in use keeps its image under one name at least: under those in use, or under every one there is. */
+  /**
+   * Returns whether no name of this image is in `names`. A digest in use then protects all its names, so that
+   * at least one remains.
+   */
   #isLastOf(record: ImageRecord, names: ReadonlySet<string>): boolean {
     const twins = this.#index.all().filter(({ digest }) => digest === record.digest);
     return !twins.some(({ canonical }) => names.has(canonical));
@@ -370,7 +385,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     };
   }
 
-  /** Once, at first use; tried again when it failed. */
+  /** Opens the store on first use, and retries on the next use after a failure. */
   #open(): Promise<void> {
     this.#opening ??= this.#prepare().catch((error: unknown) => {
       this.#opening = undefined;
@@ -394,7 +409,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
   }
 }
 
-/** What the process that speaks to registries has to know, and no more. */
+/** Selects only the options that the registry process needs. */
 function registryOptionsOf(options: OciImageStoreOptions): RegistryOptions {
   const { plainHttpRegistries, mirrors, credentialsPath, certificatesDirectory } = options;
   const { parallelUploads, uploadChunkBytes, stallTimeoutMs, attemptsMax, backoffBaseMs, backoffMaxMs } =
@@ -406,15 +421,15 @@ function registryOptionsOf(options: OciImageStoreOptions): RegistryOptions {
 }
 
 /**
- * Overlayfs refuses a directory that stands in the stack twice. Of a layer that does, the upper place
- * alone gives the same tree: all it holds covers what its lower place showed.
+ * Removes duplicate layers, which overlayfs rejects. Keeping only the highest occurrence gives the same tree,
+ * because it covers everything in the lower one.
  */
 function distinctLayers(all: readonly string[]): readonly string[] {
   const names = visibleLayers(all);
   return names.filter((name, at) => names.lastIndexOf(name) === at);
 }
 
-/** What is no reference stands for no image. */
+/** Returns the parsed reference, or an empty list if it is invalid. */
 function parsedOf(reference: string): readonly ImageReference[] {
   try {
     return [parseReference(reference)];

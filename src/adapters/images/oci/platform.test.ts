@@ -44,7 +44,7 @@ test.each([
   ["linux/amd64", ["linux/arm/v7", "linux/386"], 1],
   ["linux/arm64", ["linux/arm/v7", "linux/arm64/v8"], 1],
   ["linux/arm64", ["linux/arm/v6", "linux/arm/v7", "linux/386"], 1],
-])("%s takes of %p number %d", (wanted, offered, at) => {
+])("%s chooses from %p the entry at index %d", (wanted, offered, at) => {
   expect(choosePlatform(indexOf(...offered), parse(wanted))?.digest).toBe(`sha256:${at}`);
 });
 
@@ -58,11 +58,11 @@ test.each([
   ["linux/arm64", ["linux/386"]],
   ["linux/amd64", [""]],
   ["linux/amd64", []],
-])("%s takes none of %p", (wanted, offered) => {
+])("%s matches none of %p", (wanted, offered) => {
   expect(choosePlatform(indexOf(...offered), parse(wanted))).toBeUndefined();
 });
 
-test("architectures have other names, too", () => {
+test("architecture aliases are recognized", () => {
   const wanted = { os: "linux", architecture: "amd64", variant: undefined };
   expect(platformRank({ ...wanted, architecture: "x86_64" }, wanted)).toBe(0);
   expect(platformRank({ ...wanted, architecture: "aarch64" }, wanted)).toBeUndefined();

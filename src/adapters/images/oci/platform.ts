@@ -1,16 +1,19 @@
-/** Which of an index's manifests is for this machine (image-spec image-index.md; variants as containerd ranks them). */
+/**
+ * Selects the manifest for this machine from an index (image-spec image-index.md). Variants are ranked as in
+ * containerd.
+ */
 import type { Index, Platform } from "./manifest.ts";
 
 /**
- * The best fit, or undefined.
- * Attestations ("unknown") are never chosen, nor are entries that name no platform: they have to be looked into.
+ * Returns the best match, or undefined. Attestations (platform "unknown") are never chosen. Nor are entries
+ * without a platform, whose configs the caller must inspect.
  */
 export function choosePlatform(index: Index, wanted: Platform): Index["manifests"][number] | undefined {
   let best: Index["manifests"][number] | undefined;
   let bestRank = Number.POSITIVE_INFINITY;
   for (const candidate of index.manifests) {
     const rank = candidate.platform === undefined ? undefined : platformRank(candidate.platform, wanted);
-    // The first of equals: the order of an index is its author's preference.
+    // On a tie the first entry wins, since an index is ordered by preference.
     if (rank === undefined || rank >= bestRank) continue;
     best = candidate;
     bestRank = rank;
@@ -18,15 +21,15 @@ export function choosePlatform(index: Index, wanted: Platform): Index["manifests
   return best;
 }
 
-/** The 32-bit architecture whose programs a processor runs as well. */
+/** The 32-bit architecture that each 64-bit CPU can also run. */
 const narrowerPlatforms: ReadonlyMap<string, Platform> = new Map([
   ["amd64", { os: "linux", architecture: "386", variant: undefined }],
   ["arm64", { os: "linux", architecture: "arm", variant: "v8" }],
 ]);
-/** Behind every variant of the processor's own architecture. */
+/** Ranks a 32-bit image after every variant of the native architecture. */
 const narrowerRank = 100;
 
-/** Other names of an architecture, as containerd takes them. */
+/** Architecture aliases, as in containerd. */
 const aliases: ReadonlyMap<string, string> = new Map([
   ["x86_64", "amd64"],
   ["x86-64", "amd64"],
@@ -36,7 +39,10 @@ const aliases: ReadonlyMap<string, string> = new Map([
   ["armel", "arm"],
 ]);
 
-/** 0 is exact, more is older or narrower, undefined cannot run here. */
+/**
+ * Returns 0 for an exact match, a higher rank for an older variant or a 32-bit image, and undefined if the
+ * image cannot run here.
+ */
 export function platformRank(named: Platform, wanted: Platform): number | undefined {
   const architecture = named.architecture.toLowerCase();
   const variant = architecture === "armel" ? "v6" : named.variant;
@@ -53,9 +59,9 @@ function variantRank(offered: Platform, wanted: Platform): number | undefined {
   const has = versionOf(offered);
   const wants = versionOf(wanted);
   if (has === undefined || wants === undefined) return offered.variant === wanted.variant ? 0 : undefined;
-  // A newer processor runs code for an older one of its line.
+  // A newer CPU runs code built for an older variant of its architecture.
   const older = wants.major - has.major;
-  // Armv9.N has all of Armv8.(N+5). Other lines have no minor versions.
+  // Armv9.N includes Armv8.(N+5). Other architectures have no minor versions.
   const newestMinor = wants.minor + older * 5;
   return older < 0 || has.minor > newestMinor ? undefined : older * 10 + newestMinor - has.minor;
 }
@@ -71,14 +77,14 @@ interface Version {
   readonly minor: number;
 }
 
-/** 64-bit ARM starts at v8. */
+/** Default versions for a platform without a variant. 64-bit ARM starts at v8. */
 const unstatedVersions: ReadonlyMap<string, number> = new Map([
   ["amd64", 1],
   ["arm64", 8],
   ["arm", 7],
 ]);
 
-/** Of a variant such as `v7`, `7` or `v8.2`. */
+/** Parses a variant such as `v7`, `7` or `v8.2`. */
 function versionOf({ variant = "", architecture }: Platform): Version | undefined {
   if (variant === "") return { major: unstatedVersions.get(architecture) ?? 0, minor: 0 };
   const [, major, minor = "0"] = /^v?([0-9]{1,2})(?:\.([0-9]))?$/i.exec(variant) ?? [];

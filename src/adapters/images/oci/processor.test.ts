@@ -14,11 +14,11 @@ test.each([
   ["arm64", `Features\t: ${arm}`, "v8.1"],
   ["arm64", `Features\t: ${arm} sve2`, "v8.1"],
   ["riscv64", "isa\t: rv64imafdc", ""],
-])("of %s with %p: %p", (architecture, info, variant) => {
+])("%s with cpuinfo %p is variant %p", (architecture, info, variant) => {
   expect(variantIn(architecture, info)).toBe(variant);
 });
 
-test("this machine's own is one of those", async () => {
+test("this machine's CPU has a known variant or none", async () => {
   const architecture = process.arch === "x64" ? "amd64" : process.arch;
   expect(await processorVariant(architecture)).toMatch(/^(v[2-4]|v8\.[1-5]|v9|)$/);
 });

@@ -1,15 +1,15 @@
-/** Which variant of its architecture this machine's processor is, as images name them: `v3` of amd64, `v8.2` of arm64. */
+/** Detects the CPU's variant as named in image platforms, such as `v3` for amd64 or `v8.2` for arm64. */
 import { open } from "node:fs/promises";
 
 interface Level {
   readonly variant: string;
-  /** What it takes beside all of the levels before, by the kernel's names. */
+  /** The /proc/cpuinfo flags required in addition to those of all earlier levels. */
   readonly flags: string;
 }
 
 /**
- * amd64: the levels of the x86-64 psABI. arm64: what each version of the architecture makes mandatory,
- * as far as programs see it and the kernel names it (Documentation/arch/arm64/elf_hwcaps.rst).
+ * amd64: the x86-64 psABI levels. arm64: the mandatory features of each architecture version that are visible
+ * to user space and named by the kernel (Documentation/arch/arm64/elf_hwcaps.rst).
  */
 const levels: Readonly<Record<string, readonly Level[]>> = {
   amd64: [
@@ -26,10 +26,10 @@ const levels: Readonly<Record<string, readonly Level[]>> = {
     { variant: "v9", flags: "sve2" },
   ],
 };
-/** One processor takes some 2 KB of the file; a kernel may need long for all of them. */
+/** Reads only the start of /proc/cpuinfo: one CPU takes about 2 KB, and listing all CPUs can be slow. */
 const infoBytes = 8 * 1024;
 
-/** Empty where the architecture has no variants, or the processor none that is known. */
+/** Returns the CPU's variant, or an empty string if the architecture has none or no known one matches. */
 export async function processorVariant(architecture: string): Promise<string> {
   const file = await open("/proc/cpuinfo", "r").catch(() => undefined);
   if (file === undefined) return "";

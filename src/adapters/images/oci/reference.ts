@@ -1,15 +1,15 @@
-/** Image references as people write them, read as Docker reads them: `busybox` is docker.io/library/busybox:latest. */
+/** Parses image references with Docker's rules: `busybox` means docker.io/library/busybox:latest. */
 import { splitRegistry, splitVersion } from "../../../model/images/image-name.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 
 export interface ImageReference {
-  /** As the user wrote it. */
+  /** The reference as the user wrote it. */
   readonly written: string;
-  /** As in the reference: `docker.io`, `ghcr.io`, `127.0.0.1:5000`, `[::1]:5000`. */
+  /** The registry host: `docker.io`, `ghcr.io`, `127.0.0.1:5000`, `[::1]:5000`. */
   readonly registry: string;
   /** `library/busybox` */
   readonly repository: string;
-  /** The tag, or the digest when there is one: a digest says exactly which, so a tag beside it says nothing. */
+  /** The digest if there is one, otherwise the tag. A tag next to a digest is ignored. */
   readonly version: string;
   readonly isDigest: boolean;
 }
@@ -60,7 +60,7 @@ export function parseReference(text: string): ImageReference {
   };
 }
 
-/** One spelling for all that mean the same image. */
+/** Returns the canonical form of a reference. */
 export function formatReference(reference: ImageReference): string {
   const separator = reference.isDigest ? "@" : ":";
   return `${reference.registry}/${reference.repository}${separator}${reference.version}`;

@@ -1,4 +1,4 @@
-/** One piece of work that several wait for. It is aborted when the last of them gives up. */
+/** A task shared by several waiters (singleflight). The task is aborted when the last waiter cancels. */
 export class SharedTask<Result, Progress> {
   readonly #controller = new AbortController();
   readonly #listeners = new Set<(progress: Progress) => void>();
@@ -8,20 +8,20 @@ export class SharedTask<Result, Progress> {
   #lastProgress: Progress | undefined;
 
   constructor(work: (signal: AbortSignal, report: (progress: Progress) => void) => Promise<Result>) {
-    // A microtask later, so that whoever keeps the task has it before the work can end.
+    // Start in a microtask, so that the caller can store the task before it finishes.
     this.#result = Promise.resolve().then(() =>
       work(this.#controller.signal, (progress) => this.#report(progress)),
     );
-    // All may have given up by the time it fails.
+    // Avoid an unhandled rejection if all waiters have cancelled.
     this.#result.catch(() => {});
   }
 
-  /** Whether everybody gave up: its end is of no use to a newcomer. */
+  /** Whether all waiters have left. A new caller must then start a new task. */
   get isAbandoned(): boolean {
     return this.#isAbandoned;
   }
 
-  /** The result; or a rejection with `givenUp()` as soon as `signal` is aborted. */
+  /** Waits for the result. Rejects with `givenUp()` as soon as `signal` is aborted. */
   async join(
     signal: AbortSignal,
     givenUp: () => Error,

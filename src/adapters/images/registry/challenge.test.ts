@@ -22,6 +22,6 @@ test.each([
   expect(Object.fromEntries(challenge?.parameters ?? [])).toEqual(parameters);
 });
 
-test("a header that offers nothing", () => {
+test("a header without a challenge yields undefined", () => {
   for (const header of ["", " , ", '"']) expect(chooseChallenge(header)).toBeUndefined();
 });

@@ -1,16 +1,16 @@
-/** What a server wants of whom it does not know: the WWW-Authenticate header (RFC 9110 11.6.1). */
+/** Parser for the WWW-Authenticate header (RFC 9110 11.6.1). */
 
 export interface Challenge {
   /** In lower case, such as `bearer`. */
   readonly scheme: string;
-  /** By their names in lower case. */
+  /** Parameters by lower-case name. */
   readonly parameters: ReadonlyMap<string, string>;
 }
 
-/** A word, which is a scheme; or a word with a value, which is a parameter of the scheme before it. */
+/** Matches a bare token (a scheme) or `name=value` (a parameter of the preceding scheme). */
 const partPattern = /([\w-]+)(?:\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+)))?/g;
 
-/** Of the ways that a header offers the one to take: a token where there is a choice. */
+/** Returns the preferred challenge in a header: Bearer, then Basic, then the first. */
 export function chooseChallenge(header: string): Challenge | undefined {
   const challenges: { readonly scheme: string; readonly parameters: Map<string, string> }[] = [];
   for (const [, word = "", quoted, bare] of header.matchAll(partPattern)) {

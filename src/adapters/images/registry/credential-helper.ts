@@ -1,7 +1,4 @@
-/**
- * Asks a program that keeps logins for Docker (docker-credential-helpers): `docker-credential-NAME get`,
- * the registry on its input.
- */
+/** Client for Docker credential helpers: runs `docker-credential-NAME get` with the registry on stdin. */
 import { homedir } from "node:os";
 import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
@@ -9,29 +6,29 @@ import { runProgram } from "../../../linux/run-program.ts";
 
 export type Login =
   | { readonly kind: "password"; readonly user: string; readonly password: string }
-  /** Buys tokens as a password does, and opens nothing else. */
+  /** An OAuth2 refresh token, which can only be exchanged for access tokens. */
   | { readonly kind: "identity-token"; readonly token: string };
 
 export interface FoundLogin {
   readonly login?: Login;
-  /** Why there is none although the file speaks of one, in words. */
+  /** Explains why no login was found although the config refers to one. */
   readonly trouble?: string;
 }
 
 const answerSchema = v.object({ Username: v.string(), Secret: v.string() });
-/** The user name that stands for "the secret is an identity token". */
+/** The user name that marks the secret as an identity token. */
 const tokenUser = "<token>";
 const timeoutMs = 30_000;
 const answerBytesMax = 1024 * 1024;
 const complaintLengthMax = 200;
 
-/** The helper runs as the agent does, with its environment. What it says it does not know is no trouble. */
+/** Runs the helper with the agent's user and environment. "Credentials not found" is not an error. */
 export async function askHelper(name: string, registry: string, signal: AbortSignal): Promise<FoundLogin> {
   const program = `docker-credential-${name}`;
   if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is no name of a credential helper` };
   try {
     const { exitCode, stdout, stderr } = await runProgram([program, "get"], {
-      // Services have no HOME, where most helpers keep their store.
+      // Most helpers keep their store under HOME, which is unset in a system service.
       env: { HOME: homedir(), ...process.env },
       input: registry,
       timeoutMs,

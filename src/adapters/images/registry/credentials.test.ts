@@ -1,4 +1,7 @@
-/** Where logins are found: Docker's file by any way to write a registry, and helpers as a service runs them. */
+/**
+ * Tests credential lookup: registry spellings in Docker's config.json, and credential helpers run from a
+ * service.
+ */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { homedir, tmpdir } from "node:os";
@@ -35,14 +38,14 @@ test.each([
   ["Reg.Example", "reg.example"],
   ["https://index.docker.io/v1/", "docker.io"],
   ["docker.io", "docker.io"],
-])("a login stored as %s is that of %s", async (key, registry) => {
+])("a login stored as %s is used for %s", async (key, registry) => {
   expect(await find({ auths: { "other.example": entry("nobody"), [key]: entry("joe") } }, registry)).toEqual(
     login("joe"),
   );
   expect(await find({ auths: { [key]: entry("joe") } }, "reg.example:5001")).toEqual({});
 });
 
-test("of several for one host, the one of its very name counts", async () => {
+test("an exact host match wins among several logins for one host", async () => {
   const auths = { "https://reg.example/v1/": entry("old"), "reg.example": entry("joe") };
   expect(await find({ auths }, "reg.example")).toEqual(login("joe"));
 });
@@ -52,13 +55,13 @@ async function writeHelper(script: string): Promise<void> {
   process.env["PATH"] = `${directory}:${PATH}`;
 }
 
-test("a helper has a home in a service, which has none", async () => {
+test("a helper gets HOME even if the agent has none", async () => {
   await writeHelper(`printf '{"Username": "%s", "Secret": "secret"}' "$HOME"`);
   delete process.env["HOME"];
   expect(await find({ credsStore: "own" }, "reg.example")).toEqual(login(homedir()));
 });
 
-test("a helper's reason is told, on whichever output it gives it", async () => {
+test("a helper's error on stderr is reported", async () => {
   await writeHelper("echo 'gpg: no secret key' >&2; exit 2");
   expect((await find({ credsStore: "own" }, "reg.example")).trouble).toEndWith("failed: gpg: no secret key");
 });

@@ -1,6 +1,6 @@
 /**
- * Logins of registries as Docker keeps them: in config.json, where `docker login` writes them,
- * or with a helper that it names.
+ * Reads registry credentials from Docker's config.json (written by `docker login`) or from a credential
+ * helper that it names.
  */
 import { readFile } from "node:fs/promises";
 import * as v from "valibot";
@@ -23,7 +23,7 @@ const configSchema = v.object({
 
 type DockerConfig = v.InferOutput<typeof configSchema>;
 
-/** What Docker Hub is called towards helpers. */
+/** The key under which credential helpers store Docker Hub's login. */
 const dockerHubKey = "https://index.docker.io/v1/";
 const dockerHubKeys = [dockerHubKey, "index.docker.io", "docker.io", "registry-1.docker.io"];
 const emptyConfig: DockerConfig = { auths: {}, credsStore: "", credHelpers: {} };
@@ -37,7 +37,7 @@ export class DockerCredentials {
     this.#path = path;
   }
 
-  /** Of a registry as references name it. Looked up each time: logins change. */
+  /** Returns the login for a registry, named as in image references. Not cached, because logins change. */
   async loginFor(registry: string, signal: AbortSignal): Promise<FoundLogin> {
     const config = await this.#read();
     const helper = helperFor(config, registry);
@@ -57,7 +57,7 @@ export class DockerCredentials {
       return v.parse(configSchema, json);
     } catch (error) {
       const isAbsent = isErrno(error, "ENOENT");
-      // Its content must not reach the log: it holds passwords.
+      // Do not log the error: it may quote the file, which contains passwords.
       if (!isAbsent)
         this.#log.warn("the registry credentials file cannot be used", {
           path: this.#path,
@@ -77,12 +77,15 @@ function loginOf(entry: v.InferOutput<typeof entrySchema>): Login | undefined {
   return { kind: "password", user: username, password };
 }
 
-/** A registry's own helper, or the one for all; empty when there is none. */
+/** Returns the registry's credential helper, else the default one, else an empty string. */
 function helperFor(config: DockerConfig, registry: string): string {
   return entriesFor(config.credHelpers, registry)[0] ?? config.credsStore;
 }
 
-/** Also those kept under an address, such as `https://reg.example/v1/`: its host counts, as for Docker. */
+/**
+ * Returns the entries for a registry. As in Docker, a URL key such as `https://reg.example/v1/` matches by
+ * its host.
+ */
 function entriesFor<T>(entries: Readonly<Record<string, T>>, registry: string): readonly T[] {
   const keys = registry === "docker.io" ? dockerHubKeys : [registry];
   const all = Object.entries(entries);

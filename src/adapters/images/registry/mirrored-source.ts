@@ -1,4 +1,7 @@
-/** A registry behind its mirrors: each is asked in turn, the registry itself last. Digests are checked whoever answers. */
+/**
+ * An image source that tries each mirror in order and then the registry. Digests are verified for all of
+ * them.
+ */
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BlobSink, ImageSource } from "../oci/image-source.ts";
@@ -11,7 +14,7 @@ export class MirroredSource implements ImageSource {
   readonly #log: Pick<Logger, "info">;
   readonly #mirrors: ReadonlyMap<string, readonly string[]>;
 
-  /** `mirrors`: by the registry's name in references, `host:port` of those that hold the same. */
+  /** `mirrors` maps a registry's name in references to the `host:port` of its mirrors. */
   constructor(
     ports: { readonly client: RegistryClient; readonly log: Pick<Logger, "info"> },
     mirrors: Readonly<Record<string, readonly string[]>>,
@@ -43,7 +46,7 @@ export class MirroredSource implements ImageSource {
       try {
         await this.#client.blob(from, descriptor, sink, signal);
       } catch (error) {
-        // What a liar sent is nothing to go on from.
+        // Discard the corrupt bytes, so that the next source does not resume from them.
         if (error instanceof ImageError && error.info.code === "digest-mismatch") await sink.restart();
         throw error;
       }

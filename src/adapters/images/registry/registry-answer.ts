@@ -1,11 +1,14 @@
-/** What a registry's answer means when it is no success, told in the registry's own words where it has some. */
+/** Converts a registry's error responses to errors, quoting the registry's own message if there is one. */
 import * as v from "valibot";
 import { lacksImageWords, refusesImageWords } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { type Exchange, TransientFailure } from "./registry-http.ts";
 
-/** distribution-spec, "Error Codes". Some servers send `details` alone, which distribution's own client reads, too. */
+/**
+ * See "Error Codes" in the distribution spec. Some servers send only `details`, which the reference client
+ * also reads.
+ */
 const complaintSchema = v.object({
   errors: v.optional(v.array(v.object({ message: v.nullish(v.string()), code: v.nullish(v.string()) })), []),
   details: v.optional(v.string()),
@@ -13,7 +16,7 @@ const complaintSchema = v.object({
 const complaintBytesMax = 64 * 1024;
 const wordsLengthMax = 300;
 
-/** Passes 2XX. Throws what else an answer means for `reference`: TransientFailure or ImageError. */
+/** Returns for a 2xx status. Otherwise throws TransientFailure, or an ImageError about `reference`. */
 export async function requireSuccess(exchange: Exchange, reference: string): Promise<void> {
   const { ok, status } = exchange.response;
   if (ok) return;
@@ -32,7 +35,7 @@ export async function requireSuccess(exchange: Exchange, reference: string): Pro
   });
 }
 
-/** Throws TransientFailure where the answer is of the kind that passes: the server is busy or broken. */
+/** Throws TransientFailure if the status is retryable: 408, 429 or 5xx. */
 export async function requireNoPassing(exchange: Exchange): Promise<void> {
   const { status, headers } = exchange.response;
   if (status !== 429 && status !== 408 && status < 500) return;
@@ -45,7 +48,7 @@ export async function requireNoPassing(exchange: Exchange): Promise<void> {
   });
 }
 
-/** Fit to stand in a message; empty where the answer has no such words. */
+/** Returns the response's error text, sanitized for use in a message, or an empty string. */
 export async function wordsOf(exchange: Exchange): Promise<string> {
   const text = await beginningOf(exchange);
   const isPlain = exchange.response.headers.get("content-type")?.startsWith("text/plain") === true;
@@ -62,7 +65,7 @@ function complaintIn(text: string): string | undefined {
   return [...errors.map(({ message, code }) => message || code), details].filter(Boolean).join("; ");
 }
 
-/** As the end of a sentence. */
+/** Formats a server's error text as a quoted suffix for a message. */
 export function said(words: string): string {
   return words === "" ? "" : `: "${words}"`;
 }
@@ -77,12 +80,14 @@ async function beginningOf(exchange: Exchange): Promise<string> {
       if (length > complaintBytesMax) break;
     }
   } catch {
-    // The status alone says enough.
+    // The status code is enough if the body cannot be read.
   }
   return Buffer.concat(pieces).toString();
 }
 
-/** Seconds or a date (RFC 9110 10.2.3); the date counts by the clock of who says it. */
+/**
+ * Parses Retry-After, in seconds or as a date (RFC 9110 10.2.3). A date is relative to the server's clock.
+ */
 function retryAfterMs(headers: Headers): number {
   const text = headers.get("retry-after") ?? "";
   const dateMs = Date.parse(headers.get("date") ?? "") || Date.now();

@@ -20,7 +20,7 @@ test.each([
   ["https://plain.example/v2/", "plain.example"],
   ["https://plain.example:5000/v2/", undefined],
   ["https://other.example/v2/", undefined],
-])("for %s the directory %p counts", async (address, name) => {
+])("%s uses the certificate directory %p", async (address, name) => {
   const certificates = new RegistryCertificates({ directory, systemBundles: [] });
   const { ca } = await certificates.tlsFor(new URL(address).host);
   expect(ca).toEqual(name === undefined ? undefined : [`the authority of ${name}`]);

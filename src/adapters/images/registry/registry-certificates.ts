@@ -1,7 +1,7 @@
 /**
- * Whom to trust for a registry's certificate: the roots that the program brings, then what the machine trusts, and for a
- * registry with a directory of its own what is in there, laid out as Docker has it: `HOST:PORT/*.crt` are
- * authorities, `NAME.cert` and `NAME.key` what the client shows of itself.
+ * TLS settings for registries. Trust comes from the bundled root CAs, then from the system's CAs, and from a
+ * per-registry directory in Docker's layout: `HOST:PORT/*.crt` are CAs, and `NAME.cert` and `NAME.key` are
+ * the client certificate.
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { join } from "node:path";
 export interface CertificateOptions {
   /** Such as `/etc/docker/certs.d`; undefined for none. */
   readonly directory: string | undefined;
-  /** What the machine trusts, by the names that distributions have for it; the first that is there counts. */
+  /** Paths of the system CA bundle in various distributions. The first that exists is used. */
   readonly systemBundles: readonly string[];
 }
 
@@ -20,7 +20,7 @@ export const systemBundlesDefault: readonly string[] = [
   "/etc/ssl/cert.pem",
 ];
 
-/** As fetch takes them. */
+/** TLS options in the form that `fetch` accepts. */
 export interface RegistryTls {
   readonly ca?: string[];
   readonly cert?: string;
@@ -29,14 +29,17 @@ export interface RegistryTls {
 
 export class RegistryCertificates {
   readonly #options: CertificateOptions;
-  /** Hosts whose certificate the narrower choice of authorities did not cover. */
+  /** Hosts whose certificates failed verification without the system CAs. */
   readonly #wide = new Set<string>();
 
   constructor(options: CertificateOptions) {
     this.#options = options;
   }
 
-  /** Read each time: certificates are renewed. `host` has its port where it is not the usual one. */
+  /**
+   * Returns the TLS options for `host`, which includes its port unless that is the default. Files are read on
+   * every call, because certificates are renewed.
+   */
   async tlsFor(host: string): Promise<RegistryTls> {
     const own = await this.#own(host);
     const authorities = own.ca ?? [];
@@ -44,7 +47,7 @@ export class RegistryCertificates {
     return all.length === 0 ? own : { ...own, ca: all };
   }
 
-  /** After a certificate was refused: whether a second attempt trusts more than the first one did. */
+  /** Adds the system CAs for `host` after a verification failure. Returns whether a retry could succeed. */
   async widen(host: string): Promise<boolean> {
     if (this.#wide.has(host) || (await this.#system()).length === 0) return false;
     this.#wide.add(host);
@@ -55,7 +58,7 @@ export class RegistryCertificates {
     const { directory } = this.#options;
     if (directory === undefined) return {};
     const hosts = await readdir(directory).catch((): string[] => []);
-    // `HOST:443` and capitals are other ways to write what a URL has as `host`.
+    // Normalize directory names like a URL's `host`, so that `HOST:443` and upper case match.
     const own = hosts.find(
       (name) => URL.canParse(`https://${name}`) && new URL(`https://${name}`).host === host,
     );
@@ -82,7 +85,7 @@ export class RegistryCertificates {
   }
 }
 
-/** Of fetch: the other end's certificate is not trusted. */
+/** Returns whether `fetch` failed because the server's certificate is not trusted. */
 export function isCertificateFailure(error: unknown): boolean {
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
   return /CERT|SIGNATURE|ISSUER|SELF_SIGNED/.test(code);

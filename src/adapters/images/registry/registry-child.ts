@@ -1,11 +1,10 @@
 /**
- * `muster internal-registry`: speaks to registries in a process of its own,
- * for as long as the agent has something to pull or push.
- * What that takes (a thread for HTTP, its buffers, the certificates of the world's authorities,
- * megabytes that pass through) an agent would keep for good,
- * and what a hostile registry sends never gets into the agent.
+ * `muster internal-registry`: the child process that talks to registries while the agent pulls or pushes. In
+ * the agent, its resources (an HTTP thread, buffers, root CAs, transferred data) would never be freed. The
+ * separate process also isolates the agent from a malicious registry's responses.
  *
- * Argument: options as JSON (registry-messages.ts). Orders and reports go over the channel that the agent opens.
+ * Takes its options as a JSON argument (registry-messages.ts). Commands and reports use the IPC channel that
+ * the agent opens.
  */
 import { writeSync } from "node:fs";
 import * as v from "valibot";
@@ -32,17 +31,20 @@ import {
 import { RegistryPush } from "./registry-push.ts";
 import { RegistrySession } from "./registry-session.ts";
 
-/** Between two reports of bytes that came. */
+/** Minimum interval between download progress reports. */
 const reportIntervalMs = 100;
 
-/** Entry of the child process. Ends when the agent closes the channel, or dies. Returns the exit status. */
+/**
+ * Entry point of the child process. Runs until the agent closes the channel or dies, and returns the exit
+ * status.
+ */
 export async function registryMain(args: readonly string[]): Promise<number> {
   const options = parseJson(registryOptionsSchema, args[0] ?? "");
   if (options === undefined || process.send === undefined) {
     writeSync(2, "internal-registry is for the agent's own use\n");
     return 2;
   }
-  // A terminal tells the whole group to end. The agent ends its pulls in order first.
+  // A terminal signals the whole process group. Ignore that, so that the agent can cancel its pulls cleanly.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   const { promise: ended, resolve: end } = Promise.withResolvers<number>();
   process.on("disconnect", () => end(0));
@@ -123,7 +125,9 @@ class RegistryServer {
   }
 }
 
-/** A report for each piece would cost the agent more than the pieces did. */
+/**
+ * Batches progress reports, because a report per chunk would cost the agent more than the download itself.
+ */
 class ByteCount {
   readonly #report: (bytes: number) => void;
   #bytes = 0;
@@ -145,7 +149,7 @@ class ByteCount {
   }
 }
 
-/** Silent once the agent is gone: then the process ends, too. */
+/** Sends a report, unless the agent has disconnected and this process is about to exit. */
 function tell(report: Report): void {
   if (process.connected) process.send?.(report);
 }
@@ -157,7 +161,7 @@ function failureOf(error: unknown): Failure {
   return { name, message, ...(code === undefined ? {} : { code }) };
 }
 
-/** What is logged here is the agent's to write. */
+/** Forwards log entries to the agent. */
 const agentsLog: Pick<Logger, "warn" | "info"> = {
   warn: (message, fields = {}) => tell({ kind: "log", level: "warn", message, fields }),
   info: (message, fields = {}) => tell({ kind: "log", level: "info", message, fields }),

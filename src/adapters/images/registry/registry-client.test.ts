@@ -1,4 +1,4 @@
-/** What registries may answer to whoever reads, by the distribution specification and by what they are seen to do. */
+/** Tests the pull client against registry responses, both as specified and as seen in practice. */
 import { afterEach, expect, test } from "bun:test";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -20,7 +20,7 @@ afterEach(async () => {
 
 type Answer = (request: Request, path: string) => Response | undefined;
 
-/** `host:port`; what `answer` leaves gets the manifest. */
+/** Starts a server and returns its `host:port`. Requests that `answer` does not handle get the manifest. */
 function serve(answer: Answer, hostname = "127.0.0.1"): string {
   const server = Bun.serve({
     hostname,
@@ -40,27 +40,24 @@ async function refusal(attempt: Promise<unknown>): Promise<ImageError> {
   throw new Error(`no refusal: ${String(error)}`);
 }
 
-test.each([403, 404, 405, 500])(
-  "where HEAD is answered with %i, GET says what a tag stands for",
-  async (status) => {
-    const asked: string[] = [];
-    const host = serve(({ method }) => {
-      asked.push(method);
-      return method === "HEAD" ? new Response(null, { status }) : undefined;
-    });
-    const found = await openSpeaker().client.digestOf(parseReference(`${host}/app:1`), signal);
-    expect(found).toBe(digest);
-    expect(asked).toEqual(["HEAD", "GET"]);
-  },
-);
+test.each([403, 404, 405, 500])("a tag is resolved with GET when HEAD returns %i", async (status) => {
+  const asked: string[] = [];
+  const host = serve(({ method }) => {
+    asked.push(method);
+    return method === "HEAD" ? new Response(null, { status }) : undefined;
+  });
+  const found = await openSpeaker().client.digestOf(parseReference(`${host}/app:1`), signal);
+  expect(found).toBe(digest);
+  expect(asked).toEqual(["HEAD", "GET"]);
+});
 
-test("a digest by another algorithm than asked for says nothing", async () => {
+test("a Docker-Content-Digest with another algorithm is ignored", async () => {
   const other = `sha512:${Bun.CryptoHasher.hash("sha512", manifest, "hex")}`;
   const host = serve(() => new Response(manifest, { headers: { "docker-content-digest": other } }));
   expect((await askFor(host)).digest).toBe(digest);
 });
 
-test("what a registry says is wrong reaches the user, also after all attempts", async () => {
+test("the registry's error message reaches the user, also after all retries", async () => {
   const words = "You have reached your unauthenticated pull rate limit.";
   const body = { errors: [{ code: "TOOMANYREQUESTS", message: words }] };
   const error = await refusal(askFor(serve(() => Response.json(body, { status: 429 }))));
@@ -75,7 +72,7 @@ test("what a registry says is wrong reaches the user, also after all attempts", 
 test.each([
   ["a date", (): string => new Date(Date.now() + 3000).toUTCString()],
   ["seconds", (): string => "1"],
-])("told by %s when to come back, it does not come before", async (_name, retryAfter) => {
+])("the client waits for a Retry-After given as %s", async (_name, retryAfter) => {
   const times: number[] = [];
   const host = serve(() => {
     times.push(performance.now());
@@ -87,7 +84,7 @@ test.each([
   expect((times[1] ?? 0) - (times[0] ?? 0)).toBeGreaterThan(900);
 });
 
-test("who wants to be asked much later is not asked again, and says so at once", async () => {
+test("a very long Retry-After fails immediately without a retry", async () => {
   let count = 0;
   const host = serve(() => {
     count += 1;
@@ -103,7 +100,7 @@ test.each([
   [{ token: "", access_token: "right" }],
   [{ token: "right", access_token: "" }],
   [{ token: "right" }],
-])("a token may come as %p", async (answer) => {
+])("a token response of %p is accepted", async (answer) => {
   const host = serve((request, path) => {
     if (path === "/token") return Response.json(answer);
     if (request.headers.get("authorization") === "Bearer right") return undefined;
@@ -113,7 +110,7 @@ test.each([
   expect((await askFor(host)).digest).toBe(digest);
 });
 
-test("a token server's reason is told", async () => {
+test("the token server's error message is reported", async () => {
   const host = serve((_request, path) => {
     if (path === "/token")
       return Response.json({ details: "incorrect username or password" }, { status: 401 });
@@ -123,7 +120,7 @@ test("a token server's reason is told", async () => {
   expect((await refusal(askFor(host))).message).toContain('"incorrect username or password"');
 });
 
-test("an identity token is not sent on to another server", async () => {
+test("an identity token does not follow a redirect to another server", async () => {
   const directory = await mkdtemp(join(tmpdir(), "muster-identity-"));
   let isReached = false;
   const other = serve(() => {
@@ -145,7 +142,7 @@ test("an identity token is not sent on to another server", async () => {
   }
 });
 
-test("a proxy is not asked for what is on the machine's own loopback", async () => {
+test("requests to loopback bypass the HTTP proxy", async () => {
   const proxied: string[] = [];
   const proxy = serve((request) => {
     proxied.push(request.url);
@@ -163,7 +160,7 @@ test("a proxy is not asked for what is on the machine's own loopback", async () 
 
 const http = (...plainHttpRegistries: string[]): RegistryHttp => openSpeaker({ plainHttpRegistries }).http;
 
-test("a registry is exempt from TLS however it is written", () => {
+test("a plain HTTP exemption matches any spelling of the registry", () => {
   const exempt = http("10.9.9.9:80", "Reg.Example:5030");
   expect(exempt.originOf("10.9.9.9:80")).toBe("http://10.9.9.9");
   expect(exempt.originOf("10.9.9.9")).toBe("https://10.9.9.9");
@@ -183,7 +180,7 @@ test.each([
   ["http://reg.test:5000", "http://127.0.0.1:9", false],
   ["http://reg.test:5000", "http://other.test", false],
   ["http://127.0.0.1:5000", "http://localhost:5001", true],
-])("whom %s names to log in at %s: %p", (registry, tokenServer, isAllowed) => {
+])("registry %s may use the token server %s: %p", (registry, tokenServer, isAllowed) => {
   expect(http("reg.test:5000", "auth.test").mayLogIn(new URL(tokenServer), new URL(registry))).toBe(
     isAllowed,
   );

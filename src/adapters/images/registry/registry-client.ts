@@ -26,7 +26,9 @@ export class RegistryClient implements ImageSource {
     return this.#session.retry(reference, signal, () => this.#manifest(reference, version, signal));
   }
 
-  /** What the reference stands for now, without its content where the registry says so. */
+  /**
+   * Resolves a reference to its current digest, with HEAD if the registry supports it and otherwise with GET.
+   */
   async digestOf(reference: ImageReference, signal: AbortSignal): Promise<string> {
     const { version } = reference;
     const request = { method: "HEAD", path: `manifests/${version}`, headers: acceptHeaders, signal } as const;
@@ -54,7 +56,7 @@ export class RegistryClient implements ImageSource {
         badManifest(written, `its manifest is over ${manifestBytesMax} bytes`),
       );
       const digest = sha256(bytes);
-      // A registry may name a manifest by another algorithm than it was asked for.
+      // The registry may report the digest with a different algorithm, in which case it is ignored.
       const claimed = exchange.response.headers.get("docker-content-digest") ?? "";
       const expected = isDigest(version) ? version : claimed;
       if (isDigest(expected) && expected !== digest) throw digestMismatch(expected, digest);
@@ -92,7 +94,10 @@ export class RegistryClient implements ImageSource {
   }
 }
 
-/** Storage behind a registry may refuse HEAD, and the answer has no words for what is wrong: GET decides. */
+/**
+ * Ignores a permanent failure of HEAD, so that GET is tried: a registry's storage may reject HEAD, and a HEAD
+ * response has no error text.
+ */
 function unlessForGood(error: unknown): null {
   if (error instanceof ImageError) return null;
   throw error;

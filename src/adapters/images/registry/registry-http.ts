@@ -1,6 +1,6 @@
 /**
- * HTTP as registries need it: encrypted unless the registry is exempt, redirects followed by our own rules,
- * silence noticed, and failures that pass tried again.
+ * HTTP client for registries, with TLS unless the registry is exempt, its own redirect rules, stall detection
+ * and retries.
  */
 import { ImageError } from "../../../ports/image-store.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
@@ -14,20 +14,20 @@ export interface RegistryHttpPorts {
 }
 
 export interface RegistryHttpOptions {
-  /** `host:port` (or `host`) of registries spoken to without TLS. Loopback is always one of them. */
+  /** `host:port` (or `host`) of registries that use plain HTTP. Loopback addresses always do. */
   readonly plainHttpRegistries: readonly string[];
-  /** A request without a byte for so long is given up and tried again. */
+  /** A request that transfers nothing for this long is aborted and retried. */
   readonly stallTimeoutMs: number;
   readonly attemptsMax: number;
   readonly backoffBaseMs: number;
   readonly backoffMaxMs: number;
 }
 
-/** A failure that may pass: the network's, a busy or broken server's. */
+/** A retryable failure: a network error, or a busy or failing server. */
 export class TransientFailure extends Error {
   override readonly name = "TransientFailure";
   readonly retryAfterMs: number;
-  /** It passes when less is asked. */
+  /** True for HTTP 429. */
   readonly isRateLimit: boolean;
   constructor(detail: string, { retryAfterMs = 0, isRateLimit = false } = {}) {
     super(detail);
@@ -38,7 +38,7 @@ export class TransientFailure extends Error {
 
 export interface Exchange {
   readonly response: Response;
-  /** The pieces of the body; silence for too long ends it with TransientFailure. */
+  /** Yields the body in chunks. A stall ends it with TransientFailure. */
   body(): AsyncGenerator<Uint8Array>;
 }
 
@@ -49,18 +49,18 @@ export interface HttpRequest {
   readonly headers: Readonly<Record<string, string>>;
   readonly authorization: string | undefined;
   readonly body?: Blob;
-  /** The body is a login, and goes along no redirect to another origin either. */
+  /** The body contains credentials, so it must not follow a redirect to another origin. */
   readonly isLogin?: boolean;
 }
 
 const redirectsMax = 5;
-/** Who wants to be left alone for longer is not asked again: whoever waits for the image hears why. */
+/** A longer Retry-After fails the request instead, so that the user sees the reason. */
 const retryAfterMsMax = 30_000;
-/** 64 KB a second: slower lines are taken for broken. */
+/** Minimum upload rate, 64 KB/s. Slower connections count as broken. */
 const uploadBytesPerMsMin = 64;
-/** So much of a body may be in the buffers of this machine and of proxies when its last piece was taken. */
+/** Maximum amount of a body that may still be in local and proxy buffers after its last chunk was read. */
 const bufferedBytesMax = 16 * 1024 * 1024;
-/** Longer bodies are read as they are sent: fetch would have the whole file in memory. */
+/** Larger bodies are streamed, because `fetch` would load the whole file into memory. */
 const wholeBytesMax = 1024 * 1024;
 
 export class RegistryHttp {
@@ -72,7 +72,7 @@ export class RegistryHttp {
     this.#options = options;
   }
 
-  /** The origin to speak to a registry at, such as `https://ghcr.io`. */
+  /** Returns a registry's origin, such as `https://ghcr.io`. */
   originOf(registry: string): string {
     const { plainHttpRegistries } = this.#options;
     const isPlain = isLoopback(registry) || plainHttpRegistries.some((host) => isSameHost(host, registry));
@@ -80,15 +80,15 @@ export class RegistryHttp {
   }
 
   /**
-   * Sends and hands the answer to `use`; the connection is given back when `use` is done. Credentials
-   * (`authorization`) go to the origin of `url` only, never along a redirect to another.
+   * Sends a request and passes the response to `use`, then releases the connection. `authorization` is sent
+   * only to the origin of `url`, never to a redirect target on another origin.
    */
   async send<T>(
     url: string,
     request: HttpRequest & { readonly signal: AbortSignal },
     use: (exchange: Exchange) => Promise<T>,
   ): Promise<T> {
-    // While buffers are sent nothing is heard: they have time as over a slow line.
+    // No progress is visible while buffers drain, so allow time for that at the minimum upload rate.
     const sendingMs = Math.min(request.body?.size ?? 0, bufferedBytesMax) / uploadBytesPerMsMin;
     const timeoutMs = this.#options.stallTimeoutMs + sendingMs;
     const guard = new StallGuard(this.#ports.clock, timeoutMs, request.signal);
@@ -103,7 +103,7 @@ export class RegistryHttp {
     }
   }
 
-  /** Runs `attempt` until it succeeds, fails for good, or has been tried often enough. */
+  /** Runs `attempt` until it succeeds, fails permanently, or reaches the retry limit. */
   async retry<T>(registry: string, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
     for (let count = 1; ; count += 1) {
       try {
@@ -134,7 +134,7 @@ export class RegistryHttp {
     const { origin } = target;
     for (let hops = 0; hops <= redirectsMax; hops += 1) {
       const headers = new Headers(request.headers);
-      // The digest is of the bytes as stored, so they must come as stored.
+      // Disable content encoding, because digests cover the bytes as stored.
       headers.set("accept-encoding", "identity");
       if (request.authorization !== undefined && target.origin === origin)
         headers.set("authorization", request.authorization);
@@ -164,9 +164,9 @@ export class RegistryHttp {
     });
   }
 
-  /** Trusts what the machine trusts when the program's own roots do not do. */
+  /** Fetches, and retries with the system CAs if the bundled roots do not trust the server. */
   async #fetch(target: URL, request: BunFetchRequestInit): Promise<Response> {
-    // Nobody else's proxy leads to this machine's own loopback.
+    // A proxy cannot reach this machine's loopback interface.
     const init: BunFetchRequestInit = isLoopback(target.hostname) ? { ...request, proxy: false } : request;
     if (target.protocol !== "https:") return fetch(target.href, init);
     const { certificates } = this.#ports;
@@ -197,15 +197,15 @@ export class RegistryHttp {
     return target;
   }
 
-  /** Whether a registry's storage at `url` may be spoken to. */
+  /** Returns whether `url`, such as an upload location, uses HTTPS or is exempt from it. */
   isAllowed(url: URL): boolean {
     return url.protocol === "https:" || (url.protocol === "http:" && this.#isPlain(url));
   }
 
-  /** Whether a login may be sent to the token server at `url` that a registry names. */
+  /** Returns whether credentials may be sent to the token server `url` named by `registry`. */
   mayLogIn(url: URL, registry: URL): boolean {
     if (url.protocol === "https:") return true;
-    // What is encrypted on its way to the registry must not go on in the clear.
+    // Credentials for an HTTPS registry must never be sent in clear text.
     if (url.protocol !== "http:" || registry.protocol !== "http:") return false;
     const isSameMachine =
       url.hostname === registry.hostname || (isLoopback(url.hostname) && isLoopback(registry.hostname));
@@ -213,13 +213,13 @@ export class RegistryHttp {
   }
 
   #isPlain({ host }: URL): boolean {
-    // A URL leaves out the usual port.
+    // Compare as URLs, which omit the default port.
     const isExempt = (named: string) =>
       URL.canParse(`http://${named}`) && new URL(`http://${named}`).host === host;
     return isLoopback(host) || this.#options.plainHttpRegistries.some(isExempt);
   }
 
-  /** Full jitter: anything between nothing and the doubled bound, so that many nodes do not come back at once. */
+  /** Exponential backoff with full jitter, so that many nodes do not retry at the same time. */
   #jitteredMs(attempt: number): number {
     const { backoffBaseMs, backoffMaxMs } = this.#options;
     const bound = Math.min(backoffMaxMs, backoffBaseMs * 2 ** (attempt - 1));
@@ -228,7 +228,7 @@ export class RegistryHttp {
   }
 }
 
-/** Aborts a request when nothing has been heard for a while, or when its owner gives up. */
+/** Aborts a request when it makes no progress within the timeout, or when the caller aborts. */
 class StallGuard {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
@@ -264,11 +264,13 @@ class StallGuard {
   close(): void {
     this.#cancelTimer();
     this.#owner.removeEventListener("abort", this.#onOwnerAbort);
-    // Ends what `use` left unread.
+    // Cancels any body that `use` left unread.
     this.#controller.abort();
   }
 
-  /** One timer at a time, moved on when it fires early: a timer per chunk would cost more than the chunk. */
+  /**
+   * Uses one timer and re-arms it if there was progress, because a timer per chunk would be too expensive.
+   */
   #arm(): () => void {
     return this.#clock.at(this.#heardAt + this.#timeoutMs, () => {
       if (this.#clock.now() - this.#heardAt < this.#timeoutMs) {
@@ -281,7 +283,7 @@ class StallGuard {
   }
 }
 
-/** The whole body; throws `tooLong()` past `bytesMax`. */
+/** Reads the whole body. Throws `tooLong()` if it exceeds `bytesMax`. */
 export async function readAll(
   exchange: Exchange,
   bytesMax: number,
@@ -297,10 +299,10 @@ export async function readAll(
   return Buffer.concat(chunks);
 }
 
-/** A body for one request; its pieces are signs of life. */
+/** Returns the body for one request. A large body is streamed, and each chunk resets the stall timeout. */
 function outgoing(body: Blob, headers: Headers, guard: StallGuard): Blob | ReadableStream<Uint8Array> {
   if (body.size <= wholeBytesMax) return body;
-  // Many registries take no body of unknown length.
+  // Many registries reject a body of unknown length.
   headers.set("content-length", String(body.size));
   const noting = new TransformStream<Uint8Array, Uint8Array>({
     transform(piece, controller) {
@@ -316,12 +318,12 @@ async function* readBody(response: Response, guard: StallGuard): AsyncGenerator<
   for await (const chunk of response.body) {
     guard.touch();
     yield chunk;
-    // The time its reader takes is not the server's silence.
+    // Time spent in the consumer does not count as a server stall.
     guard.touch();
   }
 }
 
-/** Errors of fetch carry a code; ours are passed on. */
+/** Classifies a `fetch` error by its code. Muster's own errors are returned unchanged. */
 function asTransient(error: unknown, url: string): unknown {
   if (error instanceof ImageError || error instanceof TransientFailure) return error;
   const code =
@@ -354,7 +356,10 @@ function plainHttpError(registry: string): ImageError {
   );
 }
 
-/** Letter by letter but for capitals: `host:80` is another registry than `host`, which has TLS at 443. */
+/**
+ * Compares case-insensitively without normalizing ports: `host:80` differs from `host`, which means TLS on
+ * port 443.
+ */
 function isSameHost(one: string, other: string): boolean {
   return one.toLowerCase() === other.toLowerCase();
 }

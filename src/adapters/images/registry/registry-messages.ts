@@ -1,4 +1,4 @@
-/** What the agent and the process that speaks to registries (registry-child.ts) tell each other. */
+/** IPC messages between the agent and the registry process (registry-child.ts). */
 import * as v from "valibot";
 import { descriptorSchema, manifestSchema } from "../oci/manifest.ts";
 
@@ -7,17 +7,17 @@ const hostsSchema = v.pipe(v.array(v.string()), v.readonly());
 export const registryOptionsSchema = v.object({
   /** `host:port` of registries without TLS; loopback is always allowed. */
   plainHttpRegistries: hostsSchema,
-  /** `host:port` of mirrors by the registry's name in references; asked in this order, the registry last. */
+  /** Mirrors (`host:port`) by registry name. They are tried in order, before the registry. */
   mirrors: v.record(v.string(), hostsSchema),
   /** Docker's config.json with registry passwords; undefined for none. */
   credentialsPath: v.optional(v.string()),
-  /** Certificates by registry, as Docker lays them out; undefined for none. */
+  /** Per-registry certificates in Docker's certs.d layout; undefined for none. */
   certificatesDirectory: v.optional(v.string()),
   parallelUploads: v.number(),
-  /** The length of the pieces that a blob is pushed in, where a registry does not take it whole. */
+  /** Chunk size for pushes to registries that reject a monolithic upload. */
   uploadChunkBytes: v.number(),
   stallTimeoutMs: v.number(),
-  /** How often one request is tried while its failures are of the passing kind. */
+  /** Maximum attempts for a request that fails with transient errors. */
   attemptsMax: v.number(),
   backoffBaseMs: v.number(),
   backoffMaxMs: v.number(),
@@ -38,7 +38,7 @@ export const pushedImageSchema = v.object({
   manifestBytes: bytesSchema,
   /** Paths of the blobs by digest. */
   files: v.record(v.string(), v.string()),
-  /** Another repository of the registry that has a blob, as far as is known. */
+  /** By digest, another repository of the same registry that is known to have the blob. */
   repositories: v.record(v.string(), v.string()),
 });
 
@@ -58,10 +58,10 @@ const taskSchema = v.variant("what", [
 
 export type RegistryTask = v.InferOutput<typeof taskSchema>;
 
-/** To the child. `id` is the agent's choice, and never used again. */
+/** Commands from the agent to the child. The agent chooses `id` and never reuses it. */
 export const orderSchema = v.variant("kind", [
   v.object({ kind: v.literal("do"), id: v.number(), task: taskSchema }),
-  /** Ends early; `failed` follows all the same, when nothing is written any more. */
+  /** Cancels a task. The child still reports `failed`, once it has stopped writing. */
   v.object({ kind: v.literal("stop"), id: v.number() }),
 ]);
 
@@ -92,9 +92,9 @@ const imageErrorInfoSchema = v.variant("code", [
 const failureSchema = v.object({
   name: v.string(),
   message: v.string(),
-  /** Of an ImageError. */
+  /** Set for an ImageError. */
   info: v.optional(imageErrorInfoSchema),
-  /** Of the system's errors, such as ENOSPC. */
+  /** Set for a system error, such as ENOSPC. */
   code: v.optional(v.string()),
 });
 
@@ -107,18 +107,18 @@ const progressSchema = v.object({
   layersTotal: v.number(),
 });
 
-/** From the child. */
+/** Reports from the child to the agent. */
 export const reportSchema = v.variant("kind", [
-  /** Orders are heard from now on. */
+  /** The child is ready for commands. */
   v.object({ kind: v.literal("ready") }),
   v.object({ kind: v.literal("received"), id: v.number(), bytes: v.number() }),
   v.object({ kind: v.literal("sent"), id: v.number(), progress: progressSchema }),
   v.object({
     kind: v.literal("done"),
     id: v.number(),
-    /** Of a manifest or of what a reference stands for. */
+    /** The digest, for `manifest` and `digest` tasks. */
     digest: v.optional(v.string()),
-    /** A manifest. */
+    /** The content, for a `manifest` task. */
     bytes: v.optional(bytesSchema),
   }),
   v.object({ kind: v.literal("failed"), id: v.number(), failure: failureSchema }),

@@ -1,7 +1,6 @@
 /**
- * The agent's end of the process that speaks to registries (registry-child.ts).
- * It lives while somebody needs it, and a little longer:
- * tokens and what was learned of a registry's certificates are good for the next pull, too.
+ * The agent's client for the registry process (registry-child.ts). The process runs while it is in use and
+ * briefly afterwards, so that the next pull can reuse its tokens and certificate settings.
  */
 import type { Subprocess } from "bun";
 import * as v from "valibot";
@@ -24,11 +23,14 @@ import {
 
 export type RegistryOptions = Readonly<v.InferOutput<typeof registryOptionsSchema>>;
 
-/** Registries and their mirrors, as seen from here. Rejects with ImageError, or with the system's error for a file. */
+/**
+ * Access to registries and their mirrors. Methods reject with ImageError, or with a system error from file
+ * I/O.
+ */
 export interface Registries extends ImageFiles {
-  /** What the reference stands for now. */
+  /** Resolves a reference to its current digest. */
   digestOf(reference: ImageReference, signal: AbortSignal): Promise<string>;
-  /** Sends what the registry does not have, the manifest last. */
+  /** Uploads the blobs that the registry lacks, then the manifest. */
   push(
     destination: ImageReference,
     image: PushedImage,
@@ -42,13 +44,16 @@ export class RegistryProcess {
   readonly #command: readonly string[];
   #child: RegistryChild | undefined;
 
-  /** `command`: the words that lead to `registryMain`. */
+  /** `command` is the command line that runs `registryMain`. */
   constructor(ports: { readonly log: Logger }, command: readonly string[], options: RegistryOptions) {
     this.#log = ports.log;
     this.#command = [...command, JSON.stringify(options)];
   }
 
-  /** Starts the process where there is none. Rejects with ImageError when it cannot be started, and as `work` does. */
+  /**
+   * Runs `work`, starting the process if needed. Rejects with ImageError if it cannot start, or with the
+   * error of `work`.
+   */
   async during<T>(work: (registries: Registries) => Promise<T>): Promise<T> {
     if (this.#child === undefined || this.#child.isClosed) this.#child = this.#start();
     const child = this.#child;
@@ -79,9 +84,9 @@ interface Asked {
 }
 
 const complaintLengthMax = 4096;
-/** After its last user. */
+/** Idle time after which the process exits. */
 const restMs = 3_000;
-/** For its start, and for an end to what it is told to stop. */
+/** Timeout for the process to start or to cancel a task, after which it is killed. */
 const patienceMs = 10_000;
 
 class RegistryChild implements Registries {
@@ -94,7 +99,7 @@ class RegistryChild implements Registries {
   #lastId = 0;
   #users = 0;
   #isClosed = false;
-  /** What to say to those who ask a process that is gone. */
+  /** The error for all calls after the process has exited. */
   #end: ImageError | undefined;
 
   constructor(log: Logger, command: readonly string[]) {
@@ -106,12 +111,12 @@ class RegistryChild implements Registries {
       ipc: (message) => this.#hear(message),
     });
     this.#starting = setTimeout(() => this.#process.kill("SIGKILL"), patienceMs);
-    // Whoever asks hears of it; nobody may be asking.
+    // Avoid an unhandled rejection if no call is waiting.
     this.#ready.promise.catch(() => {});
     void this.#watch();
   }
 
-  /** Takes no new users any more. */
+  /** Whether the process has stopped accepting new users. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -125,7 +130,7 @@ class RegistryChild implements Registries {
   leave(): void {
     this.#users -= 1;
     if (this.#users > 0 || this.#isClosed) return;
-    // It ends with this process, and does not keep it.
+    // An idle child must not keep the agent alive. It exits when the agent does.
     this.#process.unref();
     this.#resting = setTimeout(() => {
       this.#isClosed = true;
@@ -200,14 +205,14 @@ class RegistryChild implements Registries {
     try {
       this.#process.send(order);
     } catch {
-      // The process is gone, and what was asked of it fails with it (#watch).
+      // The process has exited; `#watch` rejects its pending calls.
     }
   }
 
   #hear(message: unknown): void {
     const parsed = v.safeParse(reportSchema, message);
     if (!parsed.success) {
-      // Its file was replaced while this agent ran.
+      // The executable was replaced while this agent was running.
       this.#fail(failed("the process that speaks to registries is of another version: start the agent anew"));
       this.#process.kill("SIGKILL");
       return;
@@ -230,7 +235,7 @@ class RegistryChild implements Registries {
     }
   }
 
-  /** Fails what is still asked when the process ends. */
+  /** Rejects all pending calls when the process exits. */
   async #watch(): Promise<void> {
     const complaint = (await this.#process.stderr.text()).slice(0, complaintLengthMax).trim();
     const code = await this.#process.exited;
@@ -240,7 +245,7 @@ class RegistryChild implements Registries {
     );
   }
 
-  /** The first reason is the one to tell. */
+  /** Rejects all pending calls with the first error that occurred. */
   #fail(error: ImageError): void {
     this.#end ??= error;
     this.#isClosed = true;
@@ -255,7 +260,10 @@ function failed(detail: string): ImageError {
   return new ImageError(detail, { code: "failed", detail });
 }
 
-/** Proxies, authorities and what helpers for logins need count for it, too; the agent's own may hold an invite. */
+/**
+ * The child needs the proxy, CA and credential helper variables. `MUSTER_*` is removed because it may contain
+ * an invite.
+ */
 function environmentOfChild(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("MUSTER_")));
 }

@@ -1,4 +1,4 @@
-/** Long blobs at registries that are particular about them, as the documentation of each says. */
+/** Tests pushing large blobs to registries with documented upload restrictions. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -32,7 +32,7 @@ interface Received {
   readonly requests: string[];
 }
 
-/** Keeps what it is sent; `refuse` is asked before each body. */
+/** Starts a registry that stores uploads. `refuse` is called before each body and may reject it. */
 function startRegistry(
   refuse: (method: string, bytes: number) => Response | undefined,
   headers: Record<string, string> = {},
@@ -83,7 +83,7 @@ async function push(): Promise<void> {
 const error = (status: number, message: string): Response =>
   Response.json({ errors: [{ code: "SIZE_INVALID", message, detail: null }] }, { status });
 
-test("a registry that takes short pieces only gets a long blob whole", async () => {
+test("a registry that limits the chunk size gets a large blob in one request", async () => {
   const registry = startRegistry((method, bytes) =>
     method === "PATCH" && bytes > 4 * mebibyte ? error(416, "over 4.00MiB") : undefined,
   );
@@ -92,7 +92,7 @@ test("a registry that takes short pieces only gets a long blob whole", async () 
   expect(registry.requests).toContain(`PUT ${long.length}`);
 });
 
-test("behind a proxy that bounds requests it goes in pieces, as long as the registry wants them", async () => {
+test("behind a proxy that limits request size, a blob is uploaded in chunks of the registry's minimum length", async () => {
   const refuse = (_method: string, bytes: number) =>
     bytes > 18 * mebibyte ? new Response("too large", { status: 413 }) : undefined;
   const registry = startRegistry(refuse, { "oci-chunk-min-length": String(17 * mebibyte) });
@@ -101,7 +101,7 @@ test("behind a proxy that bounds requests it goes in pieces, as long as the regi
   expect(registry.requests).toContain(`PATCH ${17 * mebibyte}`);
 });
 
-test("a registry that takes it in no way is told in its own words", async () => {
+test("a rejected upload reports the registry's message, sanitized", async () => {
   startRegistry((method) =>
     method === "PUT" ? error(403, "the quota\n of this\u001b[31m project is used up") : undefined,
   );

@@ -1,4 +1,4 @@
-/** Sends images to registries (OCI distribution-spec 1.1, push): blobs first, the manifest that names them last. */
+/** Pushes images to registries (OCI distribution-spec 1.1): the blobs first, then the manifest. */
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
@@ -11,13 +11,13 @@ import type { RegistryRequest, RegistrySession } from "./registry-session.ts";
 
 export interface RegistryPushOptions {
   readonly parallelUploads: number;
-  /** The length of pieces, where a registry takes no longer ones. */
+  /** Chunk size, used when a monolithic upload is rejected as too large. */
   readonly chunkBytes: number;
 }
 
 interface Upload {
   readonly location: string;
-  /** What the registry wants each piece but the last to have. */
+  /** The registry's minimum size for every chunk except the last. */
   readonly chunkBytesMin: number;
 }
 
@@ -56,7 +56,7 @@ export class RegistryPush {
         report({ ...progress });
       }),
     );
-    // The first to fail ends the others, so its reason is the one to tell.
+    // The first failure aborts the other uploads and is the one reported.
     for (const upload of uploads) upload.catch((error: unknown) => controller.abort(error));
     const outcomes = await Promise.allSettled(uploads);
     signal.throwIfAborted();
@@ -76,13 +76,13 @@ export class RegistryPush {
       actions: "pull,push",
       ...(from === undefined ? {} : { alsoFrom: from }),
     } as const;
-    // A transfer that broke starts over: what the registry has of it is its own business.
+    // An interrupted upload restarts from the beginning; the registry cleans up the partial one.
     await this.#session.retry(destination, signal, async () => {
       signal.throwIfAborted();
       const isThere = await this.#session.once(
         destination,
         { ...rights, method: "HEAD", path: `blobs/${blob.digest}` },
-        // Storage behind a registry may refuse HEAD; whether blobs are taken the upload tells.
+        // A registry's storage may reject HEAD, so ignore errors here. The upload will report them.
         async ({ response }) => response.ok,
       );
       if (isThere) return;
@@ -106,7 +106,7 @@ export class RegistryPush {
     });
   }
 
-  /** Where to send a blob; undefined when the registry has taken it from another repository. */
+  /** Starts an upload session. Returns undefined if the registry mounted the blob from another repository. */
   #begin(destination: ImageReference, query: string, rights: Rights): Promise<Upload | undefined> {
     const request = { ...rights, method: "POST", path: `blobs/uploads/${query}` } as const;
     return this.#session.once(destination, request, async (exchange) => {
@@ -122,8 +122,8 @@ export class RegistryPush {
   }
 
   /**
-   * For registries behind a proxy that bounds the length of a request. Not for others:
-   * some take no pieces at all, some only such of a few megabytes.
+   * Uploads in chunks, for registries behind a proxy that limits request size. This is only a fallback,
+   * because some registries reject chunks or limit them to a few megabytes.
    */
   async #inPieces(
     destination: ImageReference,
@@ -164,7 +164,7 @@ export class RegistryPush {
   }
 }
 
-/** Sends all of a blob, or its last piece, with the digest that ends the upload. */
+/** Returns the PUT request that completes an upload, with the whole blob or its last chunk. */
 function closing(location: string, { digest }: Descriptor, body: Blob, signal: AbortSignal): RegistryRequest {
   const path = `${location}${location.includes("?") ? "&" : "?"}digest=${encodeURIComponent(digest)}`;
   return { signal, actions: "pull,push", method: "PUT", path, headers: blobHeaders, body };

@@ -1,4 +1,6 @@
-/** Requests to registries with the login they ask for: none, a password, or a token bought with it. */
+/**
+ * Sends registry requests with the authentication that the registry demands: none, Basic, or a Bearer token.
+ */
 import * as v from "valibot";
 import { refusesImageWords } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
@@ -22,15 +24,15 @@ export interface RegistrySessionPorts {
 }
 
 export interface RegistryRequest {
-  /** Below `/v2/REPOSITORY/`, or a whole URL of the registry's own. */
+  /** A path relative to `/v2/REPOSITORY/`, or an absolute URL returned by the registry. */
   readonly path: string;
   readonly signal: AbortSignal;
   readonly method?: HttpMethod;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Blob;
-  /** What the login has to allow; reading by default. */
+  /** The actions in the token's scope; `pull` by default. */
   readonly actions?: "pull" | "pull,push";
-  /** Another repository of the registry that has to be readable, too. */
+  /** Another repository for which the token needs pull access. */
   readonly alsoFrom?: string;
 }
 
@@ -43,7 +45,7 @@ const tokenBytesMax = 1024 * 1024;
 export class RegistrySession {
   readonly #http: RegistryHttp;
   readonly #credentials: DockerCredentials;
-  /** By registry, repository and actions; replaced when the registry asks again. */
+  /** Cached Authorization headers by registry, repository and actions. An entry is replaced after a 401. */
   readonly #authorizations = new Map<string, string>();
 
   constructor(ports: RegistrySessionPorts) {
@@ -51,7 +53,7 @@ export class RegistrySession {
     this.#credentials = ports.credentials;
   }
 
-  /** Sends until it is answered for good; failures that pass are tried again. Rejects with ImageError. */
+  /** Sends a request and retries transient failures. Rejects with ImageError. */
   request<T>(
     reference: ImageReference,
     request: RegistryRequest,
@@ -60,12 +62,12 @@ export class RegistrySession {
     return this.retry(reference, request.signal, () => this.once(reference, request, use));
   }
 
-  /** Runs `attempt` again while its failures are of the passing kind (TransientFailure). */
+  /** Runs `attempt` and retries it on TransientFailure. */
   retry<T>(reference: ImageReference, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
     return this.#http.retry(reference.registry, signal, attempt);
   }
 
-  /** Sends with what authorization there is; asked for another, gets it and sends once more. */
+  /** Sends a request with the cached authorization. After a 401, authenticates and sends it once more. */
   async once<T>(
     reference: ImageReference,
     request: RegistryRequest,
@@ -78,7 +80,7 @@ export class RegistrySession {
     const body = request.body === undefined ? {} : { body: request.body };
     const send = (authorization: string | undefined, take: (exchange: Exchange) => Promise<T | Refusal>) =>
       this.#http.send(url, { method, headers, authorization, signal, ...body }, take);
-    // An upload may go to another host, which proves itself by its address: a password is none of its business.
+    // An upload URL on another host carries its own authorization, and must not receive our credentials.
     const isOwn = new URL(url).origin === this.#originOf(reference);
     if (!isOwn)
       return this.#http.send(url, { method, headers, authorization: undefined, signal, ...body }, use);
@@ -116,7 +118,7 @@ export class RegistrySession {
     );
   }
 
-  /** What opens the registry, as it asked for it: a password, or a token. */
+  /** Returns the Authorization header that the challenge demands: Basic or Bearer. */
   async #authorize(
     reference: ImageReference,
     { header, words }: Refusal,
@@ -159,7 +161,7 @@ export class RegistrySession {
   }
 }
 
-/** An answer of 401, with what it wants and says. */
+/** A 401 response: its challenge header and error text. */
 class Refusal {
   readonly header: string;
   readonly words: string;
@@ -178,7 +180,10 @@ function basicOf({ user, password }: { readonly user: string; readonly password:
   return `Basic ${Buffer.from(`${user}:${password}`).toString("base64")}`;
 }
 
-/** A token for an identity token (distribution's OAuth2 token specification, RFC 6749 6). */
+/**
+ * Returns the request that exchanges an identity token for an access token (distribution's OAuth2 spec, RFC
+ * 6749 section 6).
+ */
 function refreshRequest(token: string, service: string, scopes: readonly string[]): HttpRequest {
   const form = new URLSearchParams({
     grant_type: "refresh_token",
@@ -197,7 +202,7 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
   };
 }
 
-/** `words` are those of the registry or its token server. */
+/** `words` is the error text from the registry or its token server. */
 function unauthorized(
   { registry, written }: ImageReference,
   { login, trouble }: FoundLogin,
@@ -216,6 +221,6 @@ function unauthorized(
 
 function parseToken(bytes: Uint8Array): string | undefined {
   const answer = parseJson(tokenSchema, new TextDecoder().decode(bytes));
-  // Either may be there and empty.
+  // Either field may be present but empty.
   return answer?.access_token || answer?.token || undefined;
 }

@@ -1,15 +1,15 @@
 /**
- * `muster internal-copy`: copies between an archive and a container's file tree, in a process of its own that has
- * changed its root into that tree before it looks at the first name: wherever links and `..` lead, and whatever
- * the program inside does to them meanwhile, they lead to what the program itself can reach.
+ * `muster internal-copy`: copies between a tar archive and a container's filesystem. The child process
+ * chroots into the container's root first, so symlinks and `..` can reach only what the container can, even
+ * if the container changes them concurrently.
  *
- * An image need not hold a `tar` to run inside, and the machine's own would follow the container's links to the
- * machine's files.
- * Resolving each name in the agent would need every call that takes a path done without one.
- * Devices and pipes are told of on the way out and refused on the way in; extended attributes are not copied.
+ * The alternatives do not work: an image may have no `tar`, the host's `tar` would follow the container's
+ * symlinks to host files, and resolving paths in the agent would need a descriptor-based form of every path
+ * system call. Devices are listed when copying out and rejected when copying in; FIFOs are copied without
+ * content. Extended attributes are not copied.
  *
- * Argument: a CopyRequest as JSON. `out` writes the archive to standard output, `in` reads it from standard input.
- * A failure is one line of JSON on standard error, and exit status 1.
+ * Takes a CopyRequest as a JSON argument. `out` writes the archive to stdout, and `in` reads it from stdin.
+ * On failure, prints one line of JSON to stderr and exits with 1.
  */
 import { writeSync } from "node:fs";
 import * as v from "valibot";
@@ -20,7 +20,7 @@ import { copyRequestSchema, PathRefusal, type CopyFailure } from "./copy-request
 import { packTree } from "./pack-tree.ts";
 import { TreeWriter } from "./tree-writer.ts";
 
-/** Entry of the child process. Returns the exit status. */
+/** Entry point of the child process. Returns the exit status. */
 export async function copyMain(args: readonly string[]): Promise<number> {
   try {
     const { direction, root, path, name, ownerBase } = v.parse(copyRequestSchema, JSON.parse(args[0] ?? ""));
@@ -41,7 +41,8 @@ export async function copyMain(args: readonly string[]): Promise<number> {
 
 async function unpack(writer: TreeWriter): Promise<void> {
   const reader = new TarReader(writer);
-  // Whoever copies gave up: half an archive may look whole, so its end must not be waited for.
+  // SIGTERM means that the copy was cancelled. Do not wait for EOF, because a truncated archive may look
+  // complete.
   process.once("SIGTERM", () => {
     writer.close();
     process.kill(process.pid, "SIGKILL");
@@ -55,13 +56,16 @@ async function unpack(writer: TreeWriter): Promise<void> {
   }
 }
 
-/** prctl(2) PR_SET_SECUREBITS, and capabilities(7) SECBIT_NO_SETUID_FIXUP: privileges stay when the user changes. */
+/**
+ * PR_SET_SECUREBITS in prctl(2), and SECBIT_NO_SETUID_FIXUP in capabilities(7), which keeps capabilities
+ * across a uid change.
+ */
 const setSecureBits = 28;
 const keepPrivileges = 1 << 2;
 
 /**
- * Afterwards no library can be found; the answer is what is needed of one in there: it makes a named pipe.
- * What is made from then on belongs to `owner`: mounts of a user namespace take nothing that is of no user of theirs.
+ * Chroots into `root` and returns a `mkfifo` function, since no library can be loaded afterwards. New files
+ * belong to `owner`, because mounts in a user namespace reject files of unmapped users.
  */
 function changeRoot(root: string, owner: number): (path: Buffer) => void {
   const { symbols, errno } = openLibc({

@@ -1,21 +1,24 @@
-/** The agent's side of the copying child: bytes to and from it, and its failures as errors of the port. */
+/**
+ * The agent's client for the copy process: streams archives to and from it, and converts its failures to
+ * RuntimeError.
+ */
 import { isErrno } from "../../../linux/files.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { copyFailureSchema, type CopyRequest } from "./copy-request.ts";
 
 export interface CopyTarget {
-  /** The words that start the child; its request comes after them. */
+  /** Command line that starts the child. The request is appended to it. */
   readonly command: readonly string[];
   readonly id: string;
   readonly root: string;
   readonly path: string;
-  /** What an archive of the whole root is called; empty for a name that says so. */
+  /** Top-level name in an archive of the whole root; empty for the default, `rootfs`. */
   readonly name: string;
   readonly ownerBase: number;
 }
 
-/** Headers and small files are not worth a wait each. */
+/** Flush threshold, so that headers and small files are batched. */
 const writtenBytesMax = 256 * 1024;
 
 export async function copyOut(target: CopyTarget): Promise<AsyncIterable<Uint8Array>> {
@@ -57,12 +60,12 @@ export async function copyIn(target: CopyTarget, archive: AsyncIterable<Uint8Arr
       }
       if (!hasEnded) await child.stdin.end();
     } catch (error) {
-      // A child that gave up takes no more, and says why.
+      // EPIPE means that the child failed. It reports the reason on stderr.
       if (!isErrno(error, "EPIPE")) throw error;
     }
     if ((await child.exited) !== 0) throw failureOf(target, await failure);
   } finally {
-    // It takes away what is not whole.
+    // On SIGTERM the child removes its incomplete files.
     child.kill("SIGTERM");
   }
 }

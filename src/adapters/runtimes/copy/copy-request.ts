@@ -1,15 +1,15 @@
-/** What the copying child is told, and how it says that it failed. */
+/** The request and failure formats of the copy process. */
 import * as v from "valibot";
 
 export const copyRequestSchema = v.object({
   direction: v.picklist(["in", "out"]),
-  /** The container's root directory, as the machine sees it. */
+  /** Host path of the container's root directory. */
   root: v.string(),
-  /** Absolute, inside. */
+  /** Absolute path in the container. */
   path: v.string(),
-  /** What an archive of the whole root is called. */
+  /** Top-level name in an archive of the whole root. */
   name: v.string(),
-  /** The machine's id of the container's root: not 0 in a user namespace. */
+  /** Host uid of the container's root user; nonzero in a user namespace. */
   ownerBase: v.number(),
 });
 
@@ -17,14 +17,14 @@ export type CopyRequest = v.InferOutput<typeof copyRequestSchema>;
 
 /** The one line that the child writes to its standard error. */
 export const copyFailureSchema = v.object({
-  /** Whether the caller named something that is not there or does not fit. */
+  /** True if the caller gave a path that is missing or of the wrong type. */
   isBadPath: v.boolean(),
   detail: v.string(),
 });
 
 export type CopyFailure = v.InferOutput<typeof copyFailureSchema>;
 
-/** Thrown in the child: the path is the caller's to mend. */
+/** Thrown in the child when the caller gave an invalid path. */
 export class PathRefusal extends Error {
   override readonly name = "PathRefusal";
 }

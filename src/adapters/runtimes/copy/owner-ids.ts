@@ -1,14 +1,14 @@
-/** Owners as the machine counts them and as a container with a user namespace does: shifted by the range's base. */
+/** Maps uids and gids between the host and a container's user namespace. */
 
-/** As many ids as a range has. */
+/** Number of IDs in a user namespace's range. */
 const rangeSize = 65_536;
 
-/** What is no id of the range is told as the machine has it. */
+/** Maps a host ID into the container. An ID outside the range is returned unchanged. */
 export function insideId(id: number, base: number): number {
   return base > 0 && id >= base && id < base + rangeSize ? id - base : id;
 }
 
-/** What the range has no room for belongs to nobody inside. */
+/** Maps a container ID to the host. An ID beyond the range maps to the container's `nobody`. */
 export function outsideId(id: number, base: number): number {
   if (base === 0) return id;
   return id < rangeSize ? base + id : base + rangeSize - 2;

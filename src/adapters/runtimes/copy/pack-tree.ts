@@ -1,6 +1,6 @@
 /**
- * Writes a file or directory with all below it as a tar archive.
- * Links and devices are told of, never followed or read.
+ * Writes a file or directory tree as a tar archive. Symlinks and devices are recorded, but never followed or
+ * read.
  */
 import {
   closeSync,
@@ -25,24 +25,24 @@ export interface ArchiveSink {
   flush(): number | Promise<number>;
 }
 
-/** The name of the whole tree in its archive. */
+/** Default top-level name in an archive of the whole root. */
 const wholeTreeName = "rootfs";
 const chunkBytes = 256 * 1024;
 
-/** Written at once as far as this; then the reader's pace counts. */
+/** Bytes to buffer before waiting for the reader (backpressure). */
 const writtenBytesMax = 256 * 1024;
 
 interface Packing {
   readonly ownerBase: number;
   readonly sink: ArchiveSink;
   waitingBytes: number;
-  /** First names of files that have several, by device and number. */
+  /** The first archived name of each hard-linked file, by device and inode. */
   readonly firstNames: Map<string, string>;
 }
 
 /**
- * `path` is absolute, and `wholeName` what the root is called.
- * Throws PathRefusal before the first byte when there is nothing.
+ * Archives the absolute `path`. `wholeName` is the top-level name if `path` is `/`. Throws PathRefusal before
+ * writing anything if `path` does not exist.
  */
 export async function packTree(
   { path, name: wholeName }: { readonly path: string; readonly name: string },
@@ -64,14 +64,14 @@ function write(packing: Packing, bytes: Uint8Array): void {
   packing.waitingBytes += bytes.length;
 }
 
-/** Waits when much has been written that nobody has read. */
+/** Waits for the reader once enough bytes are buffered. */
 async function keepPace(packing: Packing): Promise<void> {
   if (packing.waitingBytes < writtenBytesMax) return;
   packing.waitingBytes = 0;
   await packing.sink.flush();
 }
 
-/** One character per byte. */
+/** Converts text to a byte string (one character per byte). */
 function bytesOf(text: string): string {
   return Buffer.from(text).toString("latin1");
 }
@@ -80,7 +80,7 @@ async function pack(packing: Packing, path: string, name: string): Promise<void>
   await keepPace(packing);
   const file = Buffer.from(path, "latin1");
   const stat = lstatSync(file, { throwIfNoEntry: false });
-  // What is gone since its directory was read is not in the archive; a socket cannot be.
+  // Skip files deleted since the directory was read, and sockets, which tar cannot store.
   if (stat === undefined || stat.isSocket()) return;
   const first = firstNameOf(packing, stat, name);
   if (first !== undefined) {
@@ -150,11 +150,11 @@ function put(
   );
 }
 
-/** As many bytes as the header says, whatever the file becomes while it is read. */
+/** Writes exactly the size in the header, even if the file changes while it is read. */
 async function packFile(packing: Packing, file: Buffer, name: string): Promise<void> {
   let fd: number;
   try {
-    // Without waiting, should a pipe have taken the file's place.
+    // O_NONBLOCK, in case the file has been replaced by a FIFO.
     fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   } catch (error) {
     if (isErrno(error, "ENOENT")) return;
@@ -167,7 +167,7 @@ async function packFile(packing: Packing, file: Buffer, name: string): Promise<v
     for (let left = stat.size; left > 0;) {
       const chunk = Buffer.alloc(Math.min(chunkBytes, left));
       const bytes = readSync(fd, chunk, 0, chunk.length, null);
-      // Shorter than it was: zeros stand for what is gone.
+      // If the file has shrunk, pad it with zeros.
       const piece = bytes === 0 ? chunk : chunk.subarray(0, bytes);
       write(packing, piece);
       left -= piece.length;

@@ -1,7 +1,8 @@
 /**
- * Writes the entries of an archive into the tree that is this process's root. Directories that are there keep
- * their owner and mode; anything else of the same name is replaced, as cp and docker cp do. What gets a new name is
- * written beside it and takes its place when all of it is there: only the end of an archive tells that it is one thing.
+ * Extracts an archive into this process's root. Existing directories keep their owner and mode; other
+ * existing entries are replaced, as with cp and docker cp. When copying to a new name, the content is written
+ * under a temporary name and renamed at the end, since only then is it known that the archive has a single
+ * top-level entry.
  */
 import { randomBytes } from "node:crypto";
 import {
@@ -36,18 +37,21 @@ import { PathRefusal } from "./copy-request.ts";
 import { outsideId } from "./owner-ids.ts";
 
 export class TreeWriter implements TarSink {
-  /** Byte string; where the first names of the archive go. */
+  /** The directory for the archive's top-level entries, as a byte string. */
   readonly #directory: string;
-  /** Where the first name goes at the end, and what it is called until then; undefined keeps it. */
+  /** The final and temporary names of the top-level entry; undefined if it keeps its name. */
   readonly #renamed: { readonly target: Buffer; readonly name: string; readonly aside: Buffer } | undefined;
   readonly #ownerBase: number;
   readonly #makePipe: (path: Buffer) => void;
   #firstName: string | undefined;
   #entry: TarEntry | undefined;
   #fd = -1;
-  /** The open file is written under a temporary name, so a broken copy leaves the file that it would replace. */
+  /** The current file's final and temporary names. A failed copy thus leaves the old file intact. */
   #pending: { readonly target: Buffer; readonly aside: Buffer } | undefined;
-  /** Of directories made here: writing into one changes its time, and its mode may forbid it. */
+  /**
+   * Directories created so far. Their metadata is set last, because writing into one changes its mtime and
+   * its mode may forbid writing.
+   */
   readonly #made: { readonly path: Buffer; readonly entry: TarEntry }[] = [];
 
   constructor(path: string, ownerBase: number, makePipe: (path: Buffer) => void) {
@@ -115,7 +119,7 @@ export class TreeWriter implements TarSink {
     this.#dropPending();
   }
 
-  /** After the last entry. */
+  /** Completes and syncs the copy. Call after the last entry. */
   finish(): void {
     this.#settleDirectories();
     if (this.#renamed !== undefined && this.#firstName !== undefined)
@@ -126,7 +130,8 @@ export class TreeWriter implements TarSink {
   }
 
   /**
-   * Also after a failure: what is there by then is as the archive has it, and nothing of what was to get a new name.
+   * Cleans up, also after a failure. Completed entries remain with their metadata, but a partial copy to a
+   * new name is removed.
    */
   close(): void {
     if (this.#fd !== -1) closeSync(this.#fd);
@@ -178,7 +183,7 @@ export class TreeWriter implements TarSink {
     this.#made.push({ path, entry });
   }
 
-  /** Where a name of the archive goes. */
+  /** Returns the destination path of an archive entry. */
   #place(name: string): Buffer {
     const parts = name.split("/").filter((part) => part !== "" && part !== ".");
     const shown = displayName(name);
@@ -196,7 +201,9 @@ function bytesOf(text: string): string {
   return Buffer.from(text).toString("latin1");
 }
 
-/** What is mounted cannot be replaced, so its contents are. */
+/**
+ * Renames `aside` to `target`. A bind-mounted file cannot be replaced, so its content is overwritten instead.
+ */
 function replace(target: Buffer, aside: Buffer): void {
   try {
     renameSync(aside, target);

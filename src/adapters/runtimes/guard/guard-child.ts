@@ -1,6 +1,6 @@
 /**
- * The guard: a process beside the agent that ends instances whose lease is over. It waits for nobody, and asks nobody: the agent may be
- * dead, or hang, or be in the midst of making what is to be ended.
+ * The guard: a watchdog process that kills instances whose lease has expired. It never depends on the agent,
+ * which may be dead, hung, or still creating the container to be killed.
  */
 import { readdirSync, writeFileSync } from "node:fs";
 import { isErrno, readIfThere } from "../../../linux/files.ts";
@@ -8,23 +8,23 @@ import { killCgroup, readCgroupTree, type CgroupTree } from "../monitored/cgroup
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases } from "./lease-file.ts";
 
-/** A machine that wakes up is looked at as soon: timers stand still while it sleeps. */
+/** Poll interval. Timers pause during suspend, so this also limits the delay after a resume. */
 const lookMs = 1_000;
 
-/** `words`: the file with the leases, where this process says who it is, and the groups above those of the containers. */
+/** Entry point. The arguments are the lease file, the guard's pid file, and the containers' parent cgroup. */
 export async function guardMain([
   leasesPath = "",
   recordPath = "",
   parent = "",
 ]: readonly string[]): Promise<number> {
-  // Who ends the agent by its name means the agent.
+  // Use a different process name, so that killing the agent by name spares the guard.
   writeFileSync("/proc/self/comm", "muster-guard");
   spareFromMemoryShortage();
   const own = String(process.pid);
   writeFileSync(recordPath, own);
   writeFileSync(1, "ready\n");
   for (;;) {
-    // The next one is there, or nothing is left to guard.
+    // Exit if another guard has taken over or there is nothing left to guard.
     if (readIfThere(recordPath) !== own) return 0;
     const leases = readLeases(leasesPath);
     if (![...leases.values()].some(isGuarded)) return 0;
@@ -36,7 +36,7 @@ export async function guardMain([
   }
 }
 
-/** Where it may say so; elsewhere the kernel chooses. */
+/** Exempts this process from the OOM killer, if permitted. */
 function spareFromMemoryShortage(): void {
   try {
     writeFileSync("/proc/self/oom_score_adj", "-1000");

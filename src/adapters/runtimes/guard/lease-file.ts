@@ -1,23 +1,26 @@
 /**
- * What the agent tells the guard: a line for each instance that runs by a lease, with the time when that is over. A file, because it is
- * there whoever of the two has just begun, and because nobody waits for the other.
+ * The lease file, through which the agent passes leases to the guard: one line per leased instance, with its
+ * expiry. A file survives a restart of either process, and neither blocks on the other.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readIfThere } from "../../../linux/files.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 
-/** By the beginning of its containers' ids: milliseconds since the machine's start, those in which it slept included. */
+/** Lease expiry by container ID prefix, in milliseconds since boot including suspend. */
 export type LeaseTimes = ReadonlyMap<string, number>;
 
-/** So long after the end of a lease something may still be made that an agent had begun to make. */
+/** How long to keep guarding after expiry, since the agent may still be creating a container. */
 const lingerMs = 60_000;
 
-/** Whether there is anything left to see to: an agent that has left its fleet, or was killed, lets go of nothing. */
+/**
+ * Returns whether a lease still needs guarding. Entries must time out, because an agent that was killed or
+ * left its fleet never removes them.
+ */
 export function isGuarded(until: number): boolean {
   return until > sinceBootMs() - lingerMs;
 }
 
-/** None in what an agent wrote before the machine started: nothing of that runs. */
+/** Reads the leases. A file from an earlier boot is ignored, since none of its instances are running. */
 export function readLeases(path: string): LeaseTimes {
   const [boot, ...lines] = (readIfThere(path) ?? "").trimEnd().split("\n");
   if (boot !== bootId()) return new Map();
@@ -29,7 +32,7 @@ export function readLeases(path: string): LeaseTimes {
   );
 }
 
-/** Whole or not at all; no disk has to have it, since after a loss of power nothing runs. */
+/** Replaces the file atomically. No fsync is needed, because no instance survives a power loss. */
 export function writeLeases(path: string, leases: LeaseTimes): void {
   const lines = Array.from(leases, ([instance, until]) => `${instance} ${until}`);
   writeFileSync(`${path}.new`, [bootId(), ...lines, ""].join("\n"));

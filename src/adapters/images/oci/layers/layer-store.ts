@@ -1,11 +1,11 @@
 /**
- * Unpacked layers by diff id: `layers/<hex>`; or by chain id, `layers/stack-<hex>`,
- * where a layer depends on the ones below (see lower-layers.ts),
- * and with `bottom-` before either where it hides them all.
- * A layer is unpacked into a directory of its own by a child process, synced and renamed;
- * so what has a layer's name is that layer, whole.
- * Syncing waits for all that is written to the disk, whoever writes it,
- * so layers that are done at about the same time share it.
+ * Store of unpacked layers. A layer is kept as `layers/<hex>` by diff ID, or as `layers/stack-<hex>` by chain
+ * ID if it depends on its lower layers (see lower-layers.ts). Either name gets the prefix `bottom-` if the
+ * layer hides all lower layers.
+ *
+ * A child process unpacks each layer into a temporary directory, which is synced and renamed, so a layer that
+ * exists is complete. A sync flushes the whole filesystem, so layers that finish at about the same time share
+ * one.
  */
 import { renameSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
@@ -24,9 +24,9 @@ import { type UnpackReport, type UnpackRequest, unpackReportSchema } from "./unp
 
 export interface LayerStoreOptions {
   readonly directory: string;
-  /** On the same filesystem. */
+  /** Directory for temporary files, on the same filesystem as `directory`. */
   readonly staging: string;
-  /** Program and first arguments that lead to `unpackMain`. */
+  /** Command line that runs `unpackMain`. */
   readonly unpackCommand: readonly string[];
   readonly bytesMax: number;
   readonly entriesMax: number;
@@ -34,11 +34,11 @@ export interface LayerStoreOptions {
   readonly parallelUnpacks: number;
 }
 
-/** A layer in a stack of layers. */
+/** Identifies a layer and its position in an image. */
 export interface LayerPlace {
   /** Digest of the layer's uncompressed archive. */
   readonly diffId: string;
-  /** Digest of the diff ids from the lowest layer up to this one (image-spec config.md, chain id). */
+  /** Digest over the diff IDs from the lowest layer up to this one (ChainID in image-spec config.md). */
   readonly chainId: string;
 }
 
@@ -73,7 +73,7 @@ export class LayerStore {
     return [...this.#present];
   }
 
-  /** At once nobody finds it any more; `emptyTrash` frees its space. */
+  /** Removes the layer from the store immediately; `emptyTrash` frees its space later. */
   discard(name: string): void {
     const away = join(this.#options.staging, Bun.randomUUIDv7());
     renameSync(this.path(name), away);
@@ -86,7 +86,7 @@ export class LayerStore {
       await rm(path, { recursive: true, force: true });
   }
 
-  /** Where the layer of that name is, or will be. */
+  /** Returns the layer's directory, whether or not it exists. */
   path(name: string): string {
     return join(this.#options.directory, name);
   }
@@ -95,14 +95,14 @@ export class LayerStore {
     return this.#present.has(name);
   }
 
-  /** The name of the layer when it is here, be it on its own or as part of this very stack. */
+  /** Returns the layer's name if it is already unpacked, standalone or for this exact stack. */
   #nameOf(place: LayerPlace): string | undefined {
     return layerNames(place).find((name) => this.has(name));
   }
 
   /**
-   * Unpacks the blob unless the layer is here; the answer is its name. Of two at a time for one layer, the
-   * second waits. `lowerNames` is asked for only when the layer cannot do without; it may take its time.
+   * Unpacks the blob unless the layer exists, and returns the layer's name. Concurrent calls for one layer
+   * are serialized. `lowerNames` may be slow, and is called only if the layer needs its lower layers.
    */
   async unpack(
     place: LayerPlace,
@@ -182,7 +182,7 @@ export class LayerStore {
     }
   }
 
-  /** By a program of its own, since it may take as long as the disk is busy. */
+  /** Syncs in a child process, because a sync can take long on a busy disk. */
   async #sync(): Promise<void> {
     const { directory } = this.#options;
     const { exitCode, stderr } = await runProgram(["sync", "-f", directory]);
@@ -204,13 +204,13 @@ export class LayerStore {
   }
 }
 
-/** Empties `staging`: what a crash left there was never visible. Undeletable leftovers only take space. */
+/** Empties `staging`. Files left there by a crash were never visible, so leftovers only waste space. */
 export async function sweepStaging(staging: string): Promise<void> {
   await mkdir(staging, { recursive: true, mode: 0o700 });
   for (const name of await readdir(staging)) await rm(join(staging, name), { recursive: true, force: true });
 }
 
-/** Whether a call failed for want of room, or of what its user may take of it. */
+/** Returns whether a call failed because the disk is full or a quota is exceeded. */
 export function isDiskFull(error: unknown): boolean {
   return isErrno(error, "ENOSPC", "EDQUOT");
 }
@@ -222,15 +222,15 @@ export function diskFull(path: string): ImageError {
   });
 }
 
-/** The names under which a layer may be kept. */
+/** Returns all names under which a layer may be stored. */
 export function layerNames(place: LayerPlace): readonly string[] {
   return [ownName(place), stackName(place)].flatMap((name) => [name, `${bottomPrefix}${name}`]);
 }
 
-/** Of a layer that hides all below it: it is the lowest of those that are mounted. */
+/** Name prefix of a layer that hides all lower layers, and is therefore the lowest one to mount. */
 const bottomPrefix = "bottom-";
 
-/** The layers of a stack that can be seen, by name, lowest first. */
+/** Returns the names of the layers that are not hidden by a higher one, lowest first. */
 export function visibleLayers(names: readonly string[]): readonly string[] {
   return names.slice(
     Math.max(

@@ -1,11 +1,11 @@
 /**
- * Writes the entries of one layer below one directory, in the form overlayfs reads: a whiteout becomes a
- * character device 0:0 in a directory with `trusted.overlay.origin`, an opaque directory gets `trusted.overlay.opaque`.
+ * Extracts one layer into a directory in overlayfs format. A whiteout becomes a character device 0:0 in a
+ * directory with `trusted.overlay.origin`, and an opaque directory gets `trusted.overlay.opaque`.
  *
- * Invariant: nothing outside the root is read or changed, whatever the archive says. Each name is created
- * by a call relative to a handle of its parent; the handle comes from openat2 with RESOLVE_IN_ROOT, so that
- * symbolic links on the way to a parent (or a hard link's target) lead where they would in a container: merged-usr
- * images and `/var/run -> /run` need that. The last component is never followed.
+ * Invariant: no archive can read or change anything outside the root. Each entry is created relative to a
+ * file descriptor of its parent, opened by openat2 with RESOLVE_IN_ROOT. Symlinks in the path of a parent or
+ * hard link target thus resolve as they would in the container, which merged-usr images and `/var/run ->
+ * /run` need. The last path component is never followed.
  */
 import { fstatSync } from "node:fs";
 import { constants } from "node:os";
@@ -20,24 +20,25 @@ import { followWay } from "./missing-parent.ts";
 import { removeTree } from "../../../../linux/remove-tree.ts";
 
 /**
- * A whiteout, and the devices that every account may open: null, zero, full, random, urandom, tty and ptmx.
- * An account of the machine could open any other one through a container's /proc/PID/root.
+ * The whiteout device, and the devices that any user may open: null, zero, full, random, urandom, tty and
+ * ptmx. Other device nodes are unsafe, because a host user could open them through a container's
+ * /proc/PID/root.
  */
 const harmlessDevices = new Set(["0:0", "1:3", "1:5", "1:7", "1:8", "1:9", "5:0", "5:2"]);
 
 export interface LayerLimits {
   readonly bytesMax: number;
   readonly entriesMax: number;
-  /** Devices but the harmless ones become empty files. */
+  /** Replaces device nodes, except `harmlessDevices`, with empty files. */
   readonly emptiesDevices: boolean;
 }
 
 const { EEXIST, ENOENT, ENOTDIR, EPERM, ENOTSUP, EAGAIN, ENOSPC, EDQUOT } = constants.errno;
-/** EAGAIN from openat2 means that a `..` raced with a rename somewhere; bounded so that nothing hangs. */
+/** Retry limit for openat2, which returns EAGAIN when resolving `..` races with a rename. */
 const openAttemptsMax = 100;
-/** The kernel's "leave it as it is" for owners. */
+/** Highest valid uid or gid: chown(2) treats the next value, -1, as "unchanged". */
 const idMax = 0xffff_fffe;
-/** The overlay's own bookkeeping must not come from an image; SELinux labels are the runtime's to set. */
+/** An image must not set overlayfs's internal attributes. SELinux labels are left to the runtime. */
 const refusedAttributes = ["trusted.overlay.", "user.overlay."];
 const skippedAttributes: ReadonlySet<string> = new Set(["security.selinux"]);
 
@@ -58,12 +59,12 @@ export class LayerWriter implements TarSink {
   #fileFd = -1;
   #parentPath: string | undefined;
   #parentFd = -1;
-  /** Files of the layers below that hard links of this one needed. */
+  /** Files copied up from lower layers as hard link targets. */
   readonly #fetched = new Set<string>();
-  /** Children change a directory's time, so directories get theirs at the end. */
+  /** Directory mtimes, applied at the end because creating an entry changes its parent's mtime. */
   readonly #directoryTimes = new Map<string, bigint>();
 
-  /** `root` is an open directory handle, empty, and stays the caller's. */
+  /** `root` is a file descriptor of an empty directory. The caller closes it. */
   constructor(ports: LayerWriterPorts, root: number, limits: LayerLimits) {
     this.#libc = ports.libc;
     this.#lowerLayers = ports.lowerLayers;
@@ -107,7 +108,7 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  /** After the last entry. */
+  /** Applies the directory mtimes. Call after the last entry. */
   finish(): void {
     const flags = openFlags.pathOnly | openFlags.directoryOnly | openFlags.noFollow;
     for (const [full, timeNs] of this.#directoryTimes) {
@@ -116,14 +117,14 @@ export class LayerWriter implements TarSink {
         this.#libc.setTimes(directory, ".", timeNs);
         this.#libc.close(directory);
       } catch (error) {
-        // Something else has taken its place since.
+        // A later entry has replaced the directory.
         if (!hasErrno(error, ENOENT, ENOTDIR)) throw blameArchive(error, displayName(full));
       }
     }
     this.#forgetParent();
   }
 
-  /** Closes what is open, also after an error. */
+  /** Closes open file descriptors. Safe to call after an error. */
   close(): void {
     if (this.#fileFd !== -1) this.#libc.close(this.#fileFd);
     this.#fileFd = -1;
@@ -156,15 +157,17 @@ export class LayerWriter implements TarSink {
         if (whiteout.kind === "opaque") this.#libc.setAttribute(parent, ".", opaqueAttribute);
         else if (whiteout.kind === "hide") this.#hide(parent, place, whiteout.name);
       } catch (error) {
-        // A file of this layer is in the way: it hides what a directory of that name held below.
+        // A file in this layer replaces the parent directory, and so already hides its lower contents.
         if (!hasErrno(error, ENOTDIR)) throw error;
       }
     }
   }
 
-  /** A whiteout speaks of the layers below only: what this layer itself has under that name stays. */
+  /**
+   * Creates a whiteout. Whiteouts apply only to lower layers, so this layer's own entry of that name is kept.
+   */
   #hide(parent: number, place: LayerPath, name: string): void {
-    // A file that was brought from there is none of its own; other names of it stay.
+    // A copied-up file belongs to a lower layer, so it is hidden. Other hard links to it remain.
     if (this.#fetched.size > 0 && this.#fetched.delete(this.#realPath(place, name)))
       this.#libc.unlink(parent, name);
     try {
@@ -188,13 +191,13 @@ export class LayerWriter implements TarSink {
       this.#createOnce(entry, place, shown);
     } catch (error) {
       if (!hasErrno(error, EEXIST)) throw error;
-      // The later of two entries of one name counts.
+      // Of two entries with the same name, the later one wins.
       if (this.#kindOf(parent, place.name) === "directory") removeTree(this.#libc, parent, place.name);
       else this.#libc.unlink(parent, place.name);
       this.#forgetParent();
       this.#createOnce(entry, place, shown);
     }
-    // A hard link shares the metadata of the first name; a file gets its own after its data.
+    // A hard link shares its target's metadata, and a file's metadata is set after its data.
     if (entry.kind !== "hard-link" && entry.kind !== "file") this.#applyMetadata(entry, place);
   }
 
@@ -247,7 +250,7 @@ export class LayerWriter implements TarSink {
       throw new ArchiveError(shown, `its hard link target "${shownTarget}" is in no layer`);
   }
 
-  /** False when this layer has no `target`. */
+  /** Creates the hard link. Returns false if `target` is not in this layer. */
   #tryLink(target: LayerPath, place: LayerPath, shown: string): boolean {
     const parent = this.#openParent(place, shown);
     let from: number | undefined;
@@ -266,7 +269,9 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  /** Brings the file at `place` from the layers below; false when they show none there. */
+  /**
+   * Copies up the file at `place` from the lower layers. Returns false if they have no visible file there.
+   */
   #fetch(place: LayerPath, shown: string): boolean {
     const parent = this.#openParent(place, shown);
     if (this.#kindOf(parent, place.name) !== undefined) return false;
@@ -279,7 +284,7 @@ export class LayerWriter implements TarSink {
     return true;
   }
 
-  /** Of a name beside `place`, without the links on the way. */
+  /** Returns the path of `name` in the parent directory of `place`, with symlinks resolved. */
   #realPath({ parent }: LayerPath, name: string): string {
     const { path } = followWay(this.#libc, this.#root, parent);
     return path === "" ? name : `${path}/${name}`;
@@ -296,7 +301,7 @@ export class LayerWriter implements TarSink {
       this.#forgetParent();
       const again = this.#openParent(place, shown);
       this.#libc.makeDirectory(again, place.name);
-      // It hides what the file or whiteout before it hid.
+      // The directory must be opaque, to keep hiding what the replaced file or whiteout hid.
       this.#libc.setAttribute(again, place.name, opaqueAttribute);
     }
   }
@@ -309,7 +314,7 @@ export class LayerWriter implements TarSink {
     const { uid, gid } = entry;
     if (!(uid >= 0 && uid <= idMax && gid >= 0 && gid <= idMax))
       throw new ArchiveError(shown, `an impossible owner: ${uid}:${gid}`);
-    // In this order: a change of owner clears setuid bits and file capabilities.
+    // Change the owner first, because chown clears setuid bits and file capabilities.
     this.#libc.changeOwner(parent, name, { uid, gid });
     if (entry.kind !== "symlink") this.#libc.changeMode(parent, name, entry.mode);
     for (const [key, value] of entry.attributes)
@@ -330,9 +335,10 @@ export class LayerWriter implements TarSink {
     try {
       this.#libc.setAttribute(parent, name, attribute);
     } catch (error) {
-      // Not every file system holds every kind; without its capability a program would fail much later.
+      // Ignore attributes that the filesystem does not support, except file capabilities: the program would
+      // fail much later without them.
       if (hasErrno(error, ENOTSUP) && attribute.name !== "security.capability") return;
-      // Links and devices cannot hold these.
+      // Symlinks and devices cannot have `user.*` attributes.
       if (hasErrno(error, EPERM) && attribute.name.startsWith("user.")) return;
       if (hasErrno(error, ENOSPC, EDQUOT)) throw error;
       throw new ArchiveError(
@@ -342,7 +348,7 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  /** What this layer has under that name; undefined for nothing. */
+  /** Returns the kind of this layer's entry `name`, or undefined if there is none. */
   #kindOf(parent: number, name: string): "directory" | "whiteout" | "other" | undefined {
     let fd: number;
     try {
@@ -359,7 +365,7 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  /** A handle of the parent of `place`, made with its ancestors where the archive left them out. */
+  /** Opens the parent directory of `place`, creating any ancestors that the archive omits. */
   #openParent(place: LayerPath, shown: string): number {
     if (this.#parentPath === place.parent) return this.#parentFd;
     this.#forgetParent();
@@ -379,7 +385,10 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  /** A directory that the archive does not describe is as the layers below have it, be it a link that leads to one. */
+  /**
+   * Creates a directory that the archive omits, by copying up the lower layers' directory or symlink if there
+   * is one.
+   */
   #makeImplied(place: LayerPath, isHidden: boolean, shown: string): void {
     const lower = isHidden ? undefined : this.#lowerLayers.find(place.full);
     if (lower === undefined || !(lower.stats.isDirectory() || lower.stats.isSymbolicLink())) {

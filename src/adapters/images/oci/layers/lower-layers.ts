@@ -1,28 +1,27 @@
 /**
- * What an archive names and does not hold: a directory it leaves out (`a/b` without `a/`),
- * the link that stands in its place (`bin/b`, where `bin` leads to `usr/bin`), the target of a hard link.
- * In the image these are the ones of the layers below,
- * and a layer that takes after them is good for one stack of layers only.
+ * Looks up paths that an archive refers to but does not contain: an omitted directory (`a/b` without `a/`), a
+ * symlink in its place (`bin/b`, where `bin` points to `usr/bin`), or a hard link's target. These come from
+ * the lower layers, so a layer that uses them is valid for only one stack of layers.
  */
 import { type BigIntStats, fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno } from "../../../../linux/libc.ts";
 import { type TreeCalls, openFlags } from "../../../../linux/tree-calls.ts";
 
-/** The layers below have to be known to go on. */
+/** Thrown when unpacking cannot continue without the lower layers. */
 export class LowerLayersNeeded extends Error {
   override readonly name = "LowerLayersNeeded";
 }
 
 export interface LowerEntry {
-  /** Handle of the layer that holds it. */
+  /** File descriptor of the layer that contains the entry. */
   readonly root: number;
-  /** In that layer; no part of it is a symbolic link, save the last. */
+  /** Path in that layer. Only the last component may be a symlink. */
   readonly path: string;
   readonly stats: BigIntStats;
 }
 
-/** How overlayfs hides a name of the layers below. */
+/** Returns whether the entry is an overlayfs whiteout. */
 export function isWhiteout(stats: BigIntStats): boolean {
   return stats.isCharacterDevice() && stats.rdev === 0n;
 }
@@ -33,7 +32,9 @@ export class LowerLayers {
   #wasAsked = false;
   #isHidden = false;
 
-  /** `roots` are open directories, lowest first; undefined while the layers below are not known. */
+  /**
+   * `roots` are file descriptors of the lower layers, lowest first, or undefined if they are not known yet.
+   */
   constructor(libc: TreeCalls, roots: readonly number[] | undefined) {
     this.#libc = libc;
     this.#roots = roots;
@@ -44,7 +45,7 @@ export class LowerLayers {
     return this.#wasAsked;
   }
 
-  /** Whether the layer hides all that is below it. */
+  /** Whether the layer hides all lower layers. */
   get isHidden(): boolean {
     return this.#isHidden;
   }
@@ -53,7 +54,10 @@ export class LowerLayers {
     this.#isHidden = true;
   }
 
-  /** What the layers below show at `path`, no link followed. Throws LowerLayersNeeded. */
+  /**
+   * Returns the entry visible at `path` in the lower layers, without following symlinks. Throws
+   * LowerLayersNeeded.
+   */
   find(path: string): LowerEntry | undefined {
     if (this.#isHidden) return undefined;
     this.#wasAsked = true;
@@ -66,7 +70,7 @@ export class LowerLayers {
     return undefined;
   }
 
-  /** Undefined where the next layer below decides. */
+  /** Looks up `path` in one layer. Undefined means that the search continues in the next lower layer. */
   #look(root: number, path: string): BigIntStats | "hidden" | undefined {
     let fd: number;
     try {
@@ -74,7 +78,7 @@ export class LowerLayers {
     } catch (error) {
       if (hasErrno(error, constants.errno.ENOENT))
         return this.#isBelowOpaque(root, path) ? "hidden" : undefined;
-      // A whiteout, a file or a link on the way hides what is below it.
+      // A whiteout, file or symlink in the path hides the lower layers' entry.
       if (hasErrno(error, constants.errno.ENOTDIR, constants.errno.ELOOP)) return "hidden";
       throw error;
     }
@@ -104,15 +108,15 @@ export class LowerLayers {
   }
 }
 
-/** Overlayfs shows nothing of the layers below in a directory that has it. */
+/** Marks a directory as opaque: overlayfs hides its contents in the lower layers. */
 export const opaqueAttribute = {
   name: "trusted.overlay.opaque",
   value: Buffer.from("y"),
 };
 
 /**
- * Overlayfs hides whiteouts in merged directories only, and in those that may have been merged before: they have an
- * origin, which may be unknown. So a layer need not know what it will lie on.
+ * Overlayfs filters out whiteouts only in merged directories and in those with an origin attribute, which may
+ * be empty. Setting it makes whiteouts work regardless of the lower layers.
  */
 export const whiteoutsAttribute = {
   name: "trusted.overlay.origin",

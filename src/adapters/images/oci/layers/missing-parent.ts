@@ -1,27 +1,24 @@
-/** Finds what a layer lacks on the way to a directory, the way leading through its symbolic links. */
+/** Resolves a path in a layer through its symlinks, to find the first missing component. */
 import { fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno, SystemCallError } from "../../../../linux/libc.ts";
 import { type TreeCalls, openFlags } from "../../../../linux/tree-calls.ts";
 import { isWhiteout } from "./lower-layers.ts";
 
-/** As many as Linux follows in one path. */
+/** Linux's limit on symlinks in one path. */
 const linksMax = 40;
 
 export interface Way {
-  /**
-   * The same place with no link on the way to it, as far as the layer has it:
-   * its last name is missing when `isMissing`.
-   */
+  /** The path with symlinks resolved. If `isMissing`, it ends at the first missing component. */
   readonly path: string;
   readonly isMissing: boolean;
-  /** What is missing is hidden in the layers below, too. */
+  /** True if a whiteout also hides the missing component in the lower layers. */
   readonly isHidden: boolean;
 }
 
 /**
- * `root` is an open directory; links that lead out of it lead to it.
- * Throws a SystemCallError for a loop, and for a way through a file.
+ * Resolves `path` within the open directory `root`, which symlinks cannot escape. Throws SystemCallError on a
+ * symlink loop or if a component is not a directory.
  */
 export function followWay(libc: TreeCalls, root: number, path: string): Way {
   const rest = path.split("/");

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { Rounds } from "./rounds.ts";
 
-test("who asks while a round is on its way shares the next one", async () => {
+test("callers that join during a round share the next round", async () => {
   const started: PromiseWithResolvers<void>[] = [];
   const rounds = new Rounds(() => {
     const round = Promise.withResolvers<void>();
@@ -16,7 +16,7 @@ test("who asks while a round is on its way shares the next one", async () => {
   started[0]?.reject(new Error("the disk broke"));
   const ends = await Promise.allSettled(first);
   expect(ends.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
-  // A round that failed is not the next one's trouble, and does not count for those who came late.
+  // A failed round affects neither the next round nor the callers waiting for it.
   expect(outcomes).toEqual([]);
   expect(started).toHaveLength(2);
   started[1]?.resolve();

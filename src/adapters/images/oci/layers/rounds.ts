@@ -1,4 +1,7 @@
-/** Work that serves all who asked before it began: whoever asks while it is done waits for the next round. */
+/**
+ * Coalesces calls to an operation, like a group commit. Callers that arrive during a round share the next
+ * round.
+ */
 export class Rounds {
   readonly #work: () => Promise<void>;
   #current: Promise<void> = Promise.resolve();
@@ -8,7 +11,7 @@ export class Rounds {
     this.#work = work;
   }
 
-  /** Fails as the round does that served the caller. */
+  /** Waits for a round that starts after this call, and rejects if that round fails. */
   join(): Promise<void> {
     const start = (): Promise<void> => {
       this.#next = undefined;

@@ -1,4 +1,4 @@
-/** What the agent and the process that unpacks a layer (unpack.ts) tell each other, as JSON. */
+/** JSON messages between the agent and the unpack process (unpack.ts). */
 import * as v from "valibot";
 
 export const unpackReportSchema = v.variant("outcome", [
@@ -6,9 +6,12 @@ export const unpackReportSchema = v.variant("outcome", [
     outcome: v.literal("done"),
     bytes: v.number(),
     entries: v.number(),
-    /** Good for this stack of layers only. */
+    /** The layer is valid only on top of these lower layers. */
     dependsOnLower: v.boolean(),
-    /** Nothing of the layers below is seen: overlayfs knows no such mark on the root of a layer. */
+    /**
+     * The layer hides all lower layers. Reported here because overlayfs ignores the opaque attribute on a
+     * layer's root.
+     */
     hidesLower: v.boolean(),
   }),
   v.object({
@@ -26,14 +29,14 @@ export type UnpackReport = v.InferOutput<typeof unpackReportSchema>;
 
 export const unpackRequestSchema = v.object({
   blobPath: v.string(),
-  /** Exists and is empty. */
+  /** The target directory, which must exist and be empty. */
   directory: v.string(),
   diffId: v.string(),
   bytesMax: v.number(),
   entriesMax: v.number(),
-  /** Absent when an agent of 0.1.0 starts a program file that was replaced. */
+  /** Absent when a running 0.1.0 agent spawns an upgraded executable. */
   emptiesDevices: v.optional(v.boolean()),
-  /** Directories of the layers below, lowest first; absent while they are not known. */
+  /** Directories of the lower layers, lowest first; absent if they are not known yet. */
   lowerLayers: v.optional(v.array(v.string())),
 });
 

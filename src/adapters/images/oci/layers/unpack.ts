@@ -1,10 +1,10 @@
 /**
- * `muster internal-unpack`: unpacks one layer in a process of its own, so that the agent's event loop never
- * waits for an archive, the memory goes back to the system afterwards, and the process can lock itself into
- * the layer's directory (chroot) before it reads the first byte.
+ * `muster internal-unpack`: unpacks one layer in a child process. This keeps the agent's event loop free,
+ * returns the memory to the system afterwards, and allows a chroot into the layer's directory before the
+ * archive is read.
  *
- * Argument: an UnpackRequest as JSON. Prints one line of JSON, an UnpackReport. Exit status 0 when the layer
- * is complete, 1 when it is not. Making it durable is left to who asked: one sync serves many layers.
+ * Takes an UnpackRequest as a JSON argument and prints an UnpackReport as one line of JSON. Exits with 0 if
+ * the layer is complete, otherwise 1. The caller syncs the result, so that one sync can cover many layers.
  */
 import { createReadStream, openSync, readSync, writeSync } from "node:fs";
 import { constants, setPriority } from "node:os";
@@ -20,10 +20,10 @@ import { markBytes, packingOf } from "../../../../model/images/packing.ts";
 import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
 
 const chunkBytes = 256 * 1024;
-/** Lets the agent and the workloads go first. */
+/** Lowers the CPU priority below that of the agent and the workloads. */
 const niceness = 5;
 
-/** Entry of the child process. Returns the exit status. */
+/** Entry point of the child process. Returns the exit status. */
 export async function unpackMain(args: readonly string[]): Promise<number> {
   const request = parseJson(unpackRequestSchema, args[0] ?? "");
   if (request === undefined) {
@@ -66,7 +66,7 @@ async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
   libc.changeRoot(request.directory);
   process.chdir("/");
   const root = libc.openAt(-1, "/", openFlags.directoryOnly | openFlags.closeOnExec, 0);
-  // Whatever the umask of the agent was; an archive may say otherwise.
+  // Default mode of the root, independent of the agent's umask. The archive may override it.
   libc.changeMode(root, ".", 0o755);
   const { bytesMax, entriesMax, emptiesDevices = false } = request;
   const limits = { bytesMax, entriesMax, emptiesDevices };
@@ -88,12 +88,12 @@ async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
   }
 }
 
-/** Feeds the archive to `writer`; the digest of the uncompressed archive. */
+/** Feeds the archive to `writer` and returns the digest of the uncompressed archive. */
 async function readArchive(blob: number, writer: LayerWriter, bytesMax: number): Promise<string> {
   const hasher = new Bun.CryptoHasher("sha256");
   const reader = new TarReader(writer);
   let archiveBytes = 0;
-  // Headers and padding come on top of the data; an archive of nothing but those is bounded too.
+  // Allows for headers and padding, while still limiting an archive that contains nothing else.
   const archiveBytesMax = bytesMax * 2 + chunkBytes;
   for await (const chunk of decompress(blob)) {
     archiveBytes += chunk.length;
@@ -106,7 +106,9 @@ async function readArchive(blob: number, writer: LayerWriter, bytesMax: number):
   return `sha256:${hasher.digest("hex")}`;
 }
 
-/** By its first bytes, not by its media type: registries hold layers whose type says another compression. */
+/**
+ * Detects the compression from the magic bytes, because registries serve layers with the wrong media type.
+ */
 async function* decompress(blob: number): AsyncGenerator<Uint8Array> {
   const first = Buffer.alloc(markBytes);
   readSync(blob, first, 0, first.length, 0);
@@ -132,7 +134,7 @@ async function* decompress(blob: number): AsyncGenerator<Uint8Array> {
       yield chunk;
     }
   } catch (error) {
-    // The blob is the one its digest names, so what cannot be decompressed was packed that way.
+    // The blob's digest has been verified, so a decompression error means that the image itself is corrupt.
     if (readError !== undefined || decoder?.errored !== error) throw error;
     throw new ArchiveError("", `broken compression: ${String(error)}`);
   }

@@ -1,15 +1,15 @@
-/** What of this machine goes into its own image. */
+/** Finds the host files that go into Muster's built-in image. */
 import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { runProgram } from "../../../../linux/run-program.ts";
 
-/** A path of the machine, and its place in the image. */
+/** A host path and its path in the image. */
 export interface Placed {
   readonly source: string;
   readonly target: string;
 }
 
-/** The dynamic loader says what it would load, as it does for ldd(1). */
+/** Returns an executable's shared libraries by querying the dynamic loader, as ldd(1) does. */
 export async function librariesOf(executable: string): Promise<readonly string[]> {
   const { stdout } = await runProgram([executable, "--version"], {
     env: { LD_TRACE_LOADED_OBJECTS: "1" },
@@ -17,13 +17,13 @@ export async function librariesOf(executable: string): Promise<readonly string[]
   });
   const linked = [...stdout.matchAll(/(?:^\s*|=> )(\/.*) \(0x[0-9a-f]+\)$/gm)].map(([, path = ""]) => path);
   const libc = linked.find((path) => path.endsWith("/libc.so.6"));
-  // Before 2.34, glibc loads these at the first question for a name.
+  // glibc before 2.34 loads these lazily, at the first name lookup.
   const late = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
   const beside = libc === undefined ? [] : late.map((name) => join(dirname(libc), name));
   return [...new Set([...linked, ...beside.filter((path) => existsSync(path))])];
 }
 
-/** Where Debian, Fedora, openSUSE and Alpine keep the bundle. */
+/** Paths of the CA bundle on Debian, Fedora, openSUSE and Alpine. */
 const bundles = [
   "/etc/ssl/certs/ca-certificates.crt",
   "/etc/pki/tls/certs/ca-bundle.crt",
@@ -36,14 +36,17 @@ export function certificateBundle(): string | undefined {
 }
 
 export interface Sources {
-  /** The entry's path in the image. */
+  /** Path of the entry point in the image. */
   readonly main: string;
   readonly mounts: readonly Placed[];
-  /** Of the machine: an upgrade changes one of them. */
+  /** Host paths of the source files, used to detect an upgrade. */
   readonly files: readonly string[];
 }
 
-/** Of a program that runs from `ROOT/src/main.ts`. Its dependencies lie below the root or further up, and keep that order. */
+/**
+ * Returns the mounts needed to run from source (`ROOT/src/main.ts`). `node_modules` may be in the root or its
+ * ancestors; the mounts preserve their resolution order.
+ */
 export function sourcesOf(main: string): Sources {
   const source = dirname(realpathSync(main));
   const root = dirname(source);

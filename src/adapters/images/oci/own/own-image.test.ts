@@ -28,7 +28,7 @@ afterEach(() => rmSync(folder, { recursive: true }));
 
 const ofNewAgent = (...inUse: string[]) => new OwnImage(join(folder, "own"), [program], () => inUse).get();
 
-test("a build has one image, which stays while a container has it", async () => {
+test("each build has one image, which is kept while a container uses it", async () => {
   const first = await ofNewAgent();
   expect(first.machineFiles).toEqual([{ source: program, target: "/usr/local/bin/muster" }]);
   expect(await ofNewAgent()).toEqual(first);
@@ -40,13 +40,13 @@ test("a build has one image, which stays while a container has it", async () => 
   expect(readdirSync(join(folder, "own")).map((hex) => `sha256:${hex}`)).toEqual([second.digest]);
 });
 
-test("an executable of its owner alone is copied", async () => {
+test("an executable that only its owner can run is copied", async () => {
   chmodSync(program, 0o700);
   const [file] = (await ofNewAgent()).machineFiles ?? [];
   expect(statSync(file?.source ?? "").mode & 0o777).toBe(0o755);
 });
 
-test("dependencies below and beside a package keep their order", () => {
+test("nested and sibling node_modules keep their resolution order", () => {
   const root = "node_modules/muster";
   for (const path of [`${root}/src/main.ts`, `${root}/node_modules/a/a.js`, "node_modules/b/b.js"]) {
     mkdirSync(dirname(join(folder, path)), { recursive: true });

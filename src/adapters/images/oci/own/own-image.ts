@@ -1,9 +1,10 @@
 /**
- * The image of this very program. Its one layer has the libraries and the certificates, a few MiB; the executable is mounted
- * where it lies. The digest is one of the files' sizes, times and inodes, so nothing large is read.
+ * Muster's built-in image. Its only layer holds the shared libraries and CA certificates (a few MiB); the
+ * executable is bind-mounted from the host. The digest is computed from file sizes, mtimes and inodes, so no
+ * large file is read.
  *
  *     <directory>/<hex>/layer/       the layer
- *     <directory>/<hex>/executable   a copy, only where the machine's file will not do
+ *     <directory>/<hex>/executable   a copy, only if the host's file cannot be used
  */
 import { createHash } from "node:crypto";
 import { statSync } from "node:fs";
@@ -33,7 +34,7 @@ const certificates = "/etc/ssl/certs/ca-certificates.crt";
 interface Recipe {
   readonly hex: string;
   readonly copies: readonly Placed[];
-  /** By their paths in the image. */
+  /** Contents of generated files, by path in the image. */
   readonly texts: Readonly<Record<string, string>>;
   readonly mounts: readonly Placed[];
   readonly executableAt: string;
@@ -44,13 +45,13 @@ interface Recipe {
 export class OwnImage {
   readonly #directory: string;
   readonly #executable: string;
-  /** Undefined: the executable holds its sources. */
+  /** The source entry point, or undefined for a compiled executable. */
   readonly #main: string | undefined;
   readonly #inUse: () => Iterable<string>;
   #recipe: Recipe | undefined;
   #turn: Promise<unknown> = Promise.resolve();
 
-  /** `command` starts this program; `inUse` gives the digests that containers have. */
+  /** `command` is the command line that starts Muster. `inUse` returns the digests used by containers. */
   constructor(directory: string, command: readonly string[], inUse: () => Iterable<string>) {
     this.#directory = directory;
     this.#executable = command[0] ?? "";
@@ -58,7 +59,7 @@ export class OwnImage {
     this.#inUse = inUse;
   }
 
-  /** Makes it where it is not there. Rejects with ImageError. */
+  /** Returns the image, building it if needed. Rejects with ImageError. */
   get(): Promise<Image> {
     const got = this.#turn.then(() => this.#get());
     this.#turn = got.catch(() => undefined);
@@ -87,7 +88,7 @@ export class OwnImage {
     };
   }
 
-  /** Also removes the images of earlier agents that no container has. */
+  /** Builds the image, and removes those of earlier builds that no container uses. */
   async #make(): Promise<Recipe> {
     const recipe = await recipeOf(this.#executable, this.#main);
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
@@ -102,7 +103,9 @@ export class OwnImage {
     return recipe;
   }
 
-  /** The machine's file, unless another build has taken its place or not everybody may run it. */
+  /**
+   * Returns the host's executable, or a copy if it was replaced by another build or is not world-executable.
+   */
   async #runnable(home: string): Promise<string> {
     const running = await stat(this.#executable);
     const path = await realpath(this.#executable).catch(() => undefined);
@@ -140,7 +143,7 @@ async function recipeOf(executable: string, main: string | undefined): Promise<R
     mounts: sources?.mounts ?? [],
     executableAt: sources === undefined ? program : engine,
     env: [
-      // The image has no cache of the loader.
+      // The image has no ld.so.cache.
       `LD_LIBRARY_PATH=${[...new Set(libraries.map((path) => dirname(path)))].join(":")}`,
       ...(bundle === undefined ? [] : [`NODE_EXTRA_CA_CERTS=${certificates}`]),
       ...(sources === undefined
@@ -163,7 +166,7 @@ async function writeLayer(layer: string, { copies, texts }: Recipe): Promise<voi
   await chmod(join(layer, "tmp"), 0o1777);
 }
 
-/** Open to every user whatever the agent's umask is, and on the disk before a name says that it is whole. */
+/** Makes a path world-readable regardless of the umask, and syncs it before the rename that publishes it. */
 async function settle(path: string): Promise<void> {
   await using file = await open(path, "r");
   await file.chmod(0o755);
