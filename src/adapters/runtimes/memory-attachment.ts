@@ -7,7 +7,10 @@ interface Chunk {
   readonly data: Uint8Array;
 }
 
-/** A view of a container's own program: what it prints from now on, and its input where it echoes that. */
+/**
+ * An attach session to an in-memory container's main process: streams new output, and echoes input if the
+ * program does.
+ */
 export class MemoryAttachment implements ExecSession {
   readonly output: AsyncIterable<Chunk>;
   readonly exitCode: Promise<number>;
@@ -17,7 +20,7 @@ export class MemoryAttachment implements ExecSession {
   readonly #exit = Promise.withResolvers<number>();
   readonly #look: () => void;
   #seen: number;
-  /** What it echoed last, and without a newline. */
+  /** The last echoed line, until its newline arrives. */
   #unfinished = "";
   #isOver = false;
   #wake = Promise.withResolvers<void>();
@@ -27,7 +30,7 @@ export class MemoryAttachment implements ExecSession {
     this.#container = container;
     this.#seen = container.lines.length;
     this.exitCode = this.#exit.promise;
-    // A caller need not ask for the code.
+    // Avoid an unhandled rejection if the caller ignores the exit code.
     this.exitCode.catch(() => undefined);
     this.output = this.#read();
     this.#look = () => this.#news();
@@ -42,7 +45,7 @@ export class MemoryAttachment implements ExecSession {
     this.#unfinished = texts.pop() ?? "";
     const { lines, readers } = this.#container;
     for (const text of texts) lines.push({ stream: "stdout", atMs: this.#clock.wallMs(), text });
-    // It has them already, byte by byte.
+    // This session has already received these lines as raw bytes.
     this.#seen = lines.length;
     for (const reader of readers) reader();
   }

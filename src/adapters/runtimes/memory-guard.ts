@@ -1,9 +1,9 @@
-/** The guard of a machine that exists only in memory: like its containers, it outlives the agent. */
+/** Fake lease guard for a `MemoryMachine`. Like the machine's containers, it outlives the agent. */
 import type { Clock } from "../../ports/clock.ts";
 import type { Guard } from "../../ports/guard.ts";
 import type { MemoryMachine } from "./memory-machine.ts";
 
-/** How often it looks for what was made after the end of its lease. */
+/** Poll interval for containers created after their lease expired. */
 const lookMs = 250;
 
 export class MemoryGuard implements Guard {
@@ -32,7 +32,7 @@ export class MemoryGuard implements Guard {
 
   async close(): Promise<void> {}
 
-  /** Nothing runs any more, and what is said after the next start is all there is. */
+  /** Simulates a power loss, which drops all leases. */
   losePower(): void {
     this.#held.clear();
     this.#cancel();

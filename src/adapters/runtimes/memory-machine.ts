@@ -1,7 +1,6 @@
 /**
- * The containers of a machine that exists only in memory. They outlive the agent, as on a real
- * machine: whoever plays the machine keeps this object, and every agent that starts on it opens a
- * `MemoryRuntime` over it.
+ * The containers of a simulated machine. They outlive the agent, as on a real machine: the caller keeps this
+ * object, and each agent run opens a new `MemoryRuntime` on it.
  */
 import { assert } from "../../model/assert.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
@@ -9,26 +8,26 @@ import type { LimitCounts } from "../../model/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerSpec, ContainerStatus } from "../../ports/container-runtime.ts";
 
-/** What a program in a container, or one started in it by exec, does. */
+/** The scripted behavior of a container's main process or of an exec process. */
 export interface MemoryProgram {
-  /** False: it is not in the image, and cannot be started. */
+  /** If false, the program is missing from the image and cannot start. */
   readonly exists: boolean;
   /** Printed when it starts. */
   readonly output: readonly {
     readonly stream: "stdout" | "stderr";
     readonly text: string;
   }[];
-  /** Ends by itself this long after its start; undefined: it runs until a signal ends it. */
+  /** Time after which the program exits. If undefined, it runs until it gets a signal. */
   readonly endsAfterMs: number | undefined;
-  /** What it exits with when it ends by itself. */
+  /** The exit code when the program exits without a signal. */
   readonly exitCode: number;
-  /** Only SIGKILL ends it. */
+  /** If true, only SIGKILL stops the program. */
   readonly ignoresSignals: boolean;
-  /** For exec: copies its input to its output, and ends by itself when the input does. */
+  /** For exec: copies stdin to stdout, and exits at end of input. */
   readonly echoesInput: boolean;
 }
 
-/** Runs until it is told to end. */
+/** A program that runs until it gets a signal. */
 export const waitingProgram: MemoryProgram = {
   exists: true,
   output: [],
@@ -39,7 +38,7 @@ export const waitingProgram: MemoryProgram = {
 };
 
 export interface MemoryMachineOptions {
-  /** What the program with these arguments does, asked at each start. */
+  /** Returns the behavior of the program with these arguments. Called for each start. */
   readonly programOf: (args: readonly string[], spec?: ContainerSpec) => MemoryProgram;
 }
 
@@ -47,16 +46,16 @@ export interface MemoryContainer {
   spec: ContainerSpec;
   readonly program: MemoryProgram;
   status: ContainerStatus;
-  /** Those that it was sent, oldest first. */
+  /** Signals received, oldest first. */
   signals?: readonly number[];
-  /** Set by whoever plays the kernel. */
+  /** Set by a test to simulate the kernel's counters. */
   limitCounts?: LimitCounts;
-  /** Set by a test that plays the program. */
+  /** Set by a test to simulate writes by the program. */
   writtenVolumes?: readonly string[];
   readonly lines: LogLine[];
-  /** What was copied in, by its path; it comes out as it was. */
+  /** Archives copied in, by path. `copyOut` returns them unchanged. */
   readonly archives: Map<string, Uint8Array>;
-  /** Called when a line was written or the container went. */
+  /** Callbacks for a new log line or the container's removal. */
   readonly readers: Set<() => void>;
   cancelEnd: () => void;
 }
@@ -77,7 +76,7 @@ export class MemoryMachine {
     return this.#containers.get(id);
   }
 
-  /** In order of their creation. */
+  /** Returns all containers in creation order. */
   all(): readonly MemoryContainer[] {
     return [...this.#containers.values()];
   }
@@ -111,25 +110,25 @@ export class MemoryMachine {
     container.cancelEnd = this.clock.at(this.clock.now() + endsAfterMs, () => this.end(id, exitCode));
   }
 
-  /** The container's program ends, whatever the reason; harmless when it does not run. */
+  /** Makes the container's program exit. Does nothing if it is not running. */
   end(id: string, exitCode: number): void {
     const container = this.#containers.get(id);
     if (container === undefined || container.status.phase !== "running") return;
     this.#ended(container, { phase: "exited", exitCode });
   }
 
-  /** Of those whose ids begin with this one. */
+  /** Returns the IDs of an instance's containers. */
   idsOf(instance: string): readonly string[] {
     return [...this.#containers.keys()].filter((id) => id.startsWith(`${instance}-`));
   }
 
-  /** As SIGKILL to all its processes: what was made and has not begun never will. */
+  /** Simulates SIGKILL to all of a container's processes. A container that has not started is deleted. */
   kill(id: string): void {
     if (this.#containers.get(id)?.status.phase === "created") this.#containers.delete(id);
     else this.end(id, 137);
   }
 
-  /** The power went: no program runs any more, nobody is told, and nobody can say how they ended. */
+  /** Simulates a power loss: all programs stop with an unknown exit status, and no listener is notified. */
   losePower(): void {
     this.#listeners.clear();
     for (const container of this.#containers.values())

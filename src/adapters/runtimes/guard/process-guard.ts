@@ -1,4 +1,7 @@
-/** The agent's side of the guard: it starts the process, sees to it that there is one, and tells it until when what may run. */
+/**
+ * The agent's side of the lease guard: starts the guard process, restarts it if it exits, and writes the
+ * lease expiries for it.
+ */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Guard } from "../../../ports/guard.ts";
@@ -7,11 +10,11 @@ import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases, writeLeases } from "./lease-file.ts";
 
 export interface ProcessGuardOptions {
-  /** Where the two tell each other what they do. */
+  /** Directory for the lease file and the guard's pid file. */
   readonly directory: string;
-  /** Starts `guardMain`. */
+  /** Command line that runs `guardMain`. */
   readonly command: readonly string[];
-  /** The control group that has those of the containers in it. */
+  /** The parent cgroup of the containers. */
   readonly cgroupParent: string;
 }
 
@@ -22,7 +25,7 @@ export class ProcessGuard implements Guard {
   readonly #options: ProcessGuardOptions;
   readonly #leasesPath: string;
   readonly #leases: Map<string, number>;
-  /** Resolves once there is a process that guards; undefined while there is none, and none is needed. */
+  /** Resolves once a guard process is running; undefined while none is running or starting. */
   #guard: Promise<void> | undefined;
   #isClosed = false;
 
@@ -32,7 +35,7 @@ export class ProcessGuard implements Guard {
     mkdirSync(options.directory, { recursive: true, mode: 0o700 });
     this.#leasesPath = join(options.directory, "leases");
     this.#leases = new Map(readLeases(this.#leasesPath));
-    // The guard of the agent before may be gone with it.
+    // The previous agent's guard may have died with that agent.
     if (this.#isNeeded) void this.#ensure().catch(() => undefined);
   }
 
@@ -67,7 +70,10 @@ export class ProcessGuard implements Guard {
     return this.#guard;
   }
 
-  /** It is this agent's child, so that its end is known at once, and outlives it. One that guards already ends when the new one does. */
+  /**
+   * Starts a detached guard process. As a child, its exit is noticed immediately, but it outlives the agent.
+   * An older guard exits once the new one starts.
+   */
   async #start(): Promise<void> {
     const { command, directory, cgroupParent } = this.#options;
     const child = Bun.spawn([...command, this.#leasesPath, join(directory, "guard"), cgroupParent], {

@@ -1,13 +1,10 @@
-/**
- * What was written of each container when it was made, read from disk once: it does not change while the container
- * exists.
- */
+/** Cache of each container's `meta.json`, which never changes after creation. */
 import { readMeta, type BundleMeta, type BundlePaths } from "./bundle.ts";
 
 export class BundleMetas {
   readonly #known = new Map<string, BundleMeta>();
 
-  /** Undefined when it is missing or damaged. */
+  /** Returns the metadata, or undefined if it is missing or corrupt. */
   read(paths: BundlePaths): BundleMeta | undefined {
     const known = this.#known.get(paths.directory);
     if (known !== undefined) return known;
@@ -16,12 +13,12 @@ export class BundleMetas {
     return meta;
   }
 
-  /** Of a container just made. */
+  /** Adds the metadata of a newly created container. */
   add(paths: BundlePaths, meta: BundleMeta): void {
     this.#known.set(paths.directory, meta);
   }
 
-  /** Those known and not forgotten. */
+  /** Returns all cached entries. */
   all(): readonly BundleMeta[] {
     return [...this.#known.values()];
   }

@@ -1,21 +1,21 @@
 /**
- * One container on disk. Everything the runtime knows is here, so that a new agent needs nothing else:
+ * On-disk layout of a container. All runtime state is here, so that a restarted agent needs nothing else:
  *
- *   <root>/containers/<id>/meta.json    labels, cgroup, limits: written first, for an agent that did not make it
- *                          config.json  what the OCI runtime reads
- *                          upper work merged   the overlay mount
- *                          pid          written by the OCI runtime: proof that `create` went through
- *                          conmon.pid   the monitor
- *                          started      empty: `start` went through
- *                          log log.1 .. output, CRI format, written by conmon; the highest number is the oldest
- *                          ended        why the node itself ended it, for people
- *                          files        the contents of declared files
- *                          secrets      those of secret ones, in a tmpfs
- *   <root>/volumes/<id>/<place>         what a program writes where its image wants it kept, from that container on
- *                                       for all that take its place (image-volumes.ts)
- *   <root>/exits/<id>                   exit code, written by conmon
- *   <root>/sandboxes/<name>             what containers of one sandbox share (sandbox.ts)
- *   <root>/runtime/<id>                 the OCI runtime's own state
+ *     <root>/containers/<id>/
+ *       meta.json              labels, cgroup and limits; written first, for later agents
+ *       config.json            the OCI runtime's configuration
+ *       upper, work, merged    the overlay mount
+ *       pid                    written by the OCI runtime; proves that `create` succeeded
+ *       conmon.pid             pid of the container's conmon
+ *       started                empty file; proves that `start` succeeded
+ *       log, log.1, ...        output in CRI format, from conmon; the highest number is the oldest
+ *       ended                  why the node killed the container, as a message for users
+ *       files                  contents of the declared files
+ *       secrets                contents of the secret files, in a tmpfs
+ *     <root>/volumes/<id>/     image volumes, inherited by replacement containers (image-volumes.ts)
+ *     <root>/exits/<id>        exit code, written by conmon
+ *     <root>/sandboxes/<name>  resources shared by the containers of a sandbox (sandbox.ts)
+ *     <root>/runtime/<id>      the OCI runtime's own state
  */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -60,7 +60,7 @@ export interface BundlePaths {
 
 const idPattern = /^[a-z0-9][a-z0-9.-]{0,126}$/;
 
-/** Ids become path components and cgroup names, hence the check. */
+/** Validates a container ID, which is used in paths and cgroup names. */
 export function isContainerId(id: string): boolean {
   return idPattern.test(id);
 }
@@ -87,21 +87,26 @@ export function bundlePaths(directories: RuntimeDirectories, id: string): Bundle
 
 export interface BundleMeta {
   readonly labels: Readonly<Record<string, string>>;
-  /** Below the root of each cgroup hierarchy, as the runtime was told. */
+  /** The cgroup path given to the runtime, relative to the root of each hierarchy. */
   readonly cgroup: string;
   /** The OCI runtime, by name or path; empty for the node's default. */
   readonly runtime: string;
   readonly sandbox?: string;
-  /** 0: no limit. */
+  /** Ephemeral storage limit; 0 means no limit. */
   readonly ephemeralBytes: number;
   readonly logs: LogLimits;
-  /** First of the machine's user ids that are the container's; undefined without a user namespace. */
+  /** First host uid of the container's user namespace; undefined if it has none. */
   readonly idBase?: number;
-  /** Whose directory below `volumes` it has: its own, or that of the first container in whose place it is. Undefined: none. */
+  /**
+   * Name of the container's directory under `volumes`: its own ID, or that of the first container in its
+   * chain of replacements. Undefined if it has none.
+   */
   readonly volumes?: string;
 }
 
-/** Makes the directory and writes what `list` and `remove` need, before anything else exists. */
+/**
+ * Creates the bundle directory and the metadata that `list` and `remove` need. Must precede all other setup.
+ */
 export function createBundle(
   paths: BundlePaths,
   spec: ContainerSpec,
@@ -119,7 +124,7 @@ export function createBundle(
     ...made,
   };
   writeFileSync(paths.meta, JSON.stringify(meta));
-  // The overlay's root takes mode and owner of its upper layer; images expect 0755.
+  // The overlay's root gets the mode and owner of the upper directory, and images expect 0755.
   mkdirSync(paths.upper, { mode: 0o755 });
   mkdirSync(paths.work, { mode: 0o700 });
   mkdirSync(paths.merged, { mode: 0o755 });
@@ -127,8 +132,7 @@ export function createBundle(
 }
 
 /**
- * What was written; undefined when the file is missing or was cut short by a crash.
- * Fields of a later version are left out.
+ * Reads `meta.json`, ignoring unknown fields. Returns undefined if it is missing or was truncated by a crash.
  */
 export function readMeta(paths: BundlePaths): BundleMeta | undefined {
   const text = readIfThere(paths.meta);

@@ -1,4 +1,7 @@
-/** Which privileges of root a container's processes may hold: Docker's defaults, with what the user adds and drops. */
+/**
+ * Computes a container's Linux capabilities: Docker's defaults, adjusted by the user's `add` and `drop`
+ * lists.
+ */
 import { readFileSync } from "node:fs";
 import { defaultCapabilities } from "../../../model/container/capability.ts";
 import type { Capabilities } from "../../../model/spec.ts";
@@ -19,10 +22,11 @@ export type CapabilitiesResult =
   { readonly ok: true; readonly names: readonly string[] } | { readonly ok: false; readonly detail: string };
 
 /**
- * What a container gets, as `CAP_` names.
- * As Docker has it: what is added wins over what is dropped, but a drop wins over `ALL` added.
- * `own` is what the agent holds and the runtime knows: more cannot be given away, and a name that was asked for is
- * never left out in silence.
+ * Returns a container's capabilities as `CAP_` names. As in Docker, `add` overrides `drop`, except that
+ * `drop` overrides `add: ALL`.
+ *
+ * `own` is the set that the agent holds and the runtime supports. Requesting a capability outside it by name
+ * is an error.
  */
 export function grantCapabilities(
   asked: Capabilities | undefined,
@@ -45,7 +49,7 @@ export function grantCapabilities(
   return { ok: true, names: names.filter(isGranted).map((name) => `CAP_${name}`) };
 }
 
-/** The kernel's number of one that was granted. */
+/** Returns the kernel's number for a known capability. */
 export function capabilityNumber(name: string): number {
   return names.findIndex((known) => known === plainName(name));
 }
@@ -54,12 +58,12 @@ function plainName(name: string): string {
   return name.toUpperCase().replace(/^CAP_/, "");
 }
 
-/** What this process may do and hand on, without `CAP_`. */
+/** Returns this process's effective capabilities, without the `CAP_` prefix. */
 export function ownCapabilities(): ReadonlySet<string> {
   return parseCapabilities(readFileSync("/proc/self/status", "utf8"));
 }
 
-/** From the text of a /proc status file; a set no line of which is there is empty. */
+/** Parses `CapEff` from /proc/PID/status. A missing line gives the empty set. */
 export function parseCapabilities(status: string): ReadonlySet<string> {
   const effective = BigInt(`0x${/^CapEff:\s*([0-9a-f]+)$/m.exec(status)?.[1] ?? "0"}`);
   return new Set(names.filter((_name, bit) => (effective >> BigInt(bit)) & 1n));
@@ -71,7 +75,10 @@ export interface ProcessCapabilities {
   readonly permitted: readonly string[];
 }
 
-/** Root holds all that was granted; anybody else could only gain from it what its files' capabilities allow. */
+/**
+ * Returns a process's capability sets. Root holds all granted capabilities. Other users get only the bounding
+ * set, and can gain capabilities only from the files that they execute.
+ */
 export function effectiveCapabilities(uid: number, granted: readonly string[]): ProcessCapabilities {
   const held = uid === 0 ? granted : [];
   return { bounding: granted, effective: held, permitted: held };

@@ -8,31 +8,31 @@ export interface ConmonOptions {
   readonly conmonPath: string;
   readonly runtimePath: string;
   readonly logBytesMax: number;
-  /** Come before the runtime's command; undefined: where it keeps its state. */
+  /** Global arguments for the runtime. The default sets its state directory with `--root`. */
   readonly runtimeArgs?: readonly string[];
   readonly runtimeEnvironment?: Readonly<Record<string, string>>;
-  /** The container's input stays open for those who attach, whoever comes and goes. */
+  /** Keeps the container's stdin open across attach sessions. */
   readonly stdin?: boolean;
-  /** That input ends when the first of them ends theirs. */
+  /** Closes stdin when the first attached client closes its input. */
   readonly hasOneCaller?: boolean;
   readonly terminal?: boolean;
 }
 
-/** The first process of the container, or the runtime's words on why there is none. */
+/** The pid of the container's init process, or the runtime's error message. */
 export type ConmonAnswer =
   { readonly ok: true; readonly pid: number } | { readonly ok: false; readonly detail: string };
 
-/** A conmon that waits in front of its work: half of its own start is over while the bundle is still being filled. */
+/** A started conmon that waits on its start pipe, so that its startup overlaps with preparing the bundle. */
 export interface WaitingConmon {
-  /** Returns once the OCI runtime made the container. */
+  /** Lets conmon proceed, and resolves once the OCI runtime has created the container. */
   create(): Promise<ConmonAnswer>;
-  /** There will be no container. */
+  /** Kills conmon without creating a container. */
   abandon(): void;
 }
 
 /**
- * Needs the bundle's directory and its log, nothing else yet. conmon forks away once it may go on, and answers over
- * descriptor 3; it is told nothing of this process's environment but the search path.
+ * Starts conmon, which at this point needs only the bundle directory and the log. Once released, conmon
+ * daemonizes and reports on file descriptor 3. Only PATH is passed on from the agent's environment.
  */
 export function startConmon(
   id: string,
@@ -64,9 +64,8 @@ export function startConmon(
         PATH: process.env["PATH"] ?? "/usr/sbin:/usr/bin:/sbin:/bin",
         _OCI_SYNCPIPE: "3",
         _OCI_STARTPIPE: "4",
-        // Symbols are looked up before conmon forks (ld.so(8)).
-        // Later, the process that stays would map the symbol tables of its libraries for it, and weigh a fifth more for
-        // as long as the container runs.
+        // Resolve symbols before conmon forks (ld.so(8)). With lazy binding, the long-lived process would map
+        // its libraries' symbol tables and use 20% more memory.
         LD_BIND_NOW: "1",
       },
       stdio: ["ignore", "ignore", "pipe", "pipe", "pipe"],
@@ -79,7 +78,7 @@ export function startConmon(
       try {
         writeSync(startFd, "\n");
       } catch {
-        // It has ended already, and has said why.
+        // conmon has already exited, with the reason on stderr.
       }
       closeSync(startFd);
       return answerOf(child, answerFd);
@@ -105,8 +104,8 @@ async function answerOf(
         detail: said.trim() || `conmon ended with ${await child.exited}`,
       };
     }
-    // The process that was started writes down the pid of the one that stays before it ends; with a quick runtime that
-    // is later than the answer.
+    // The initial process writes the daemon's pid file before it exits. With a fast runtime, that happens
+    // after the response.
     await child.exited;
     await child.stderr.cancel();
     return parseAnswer(line);
@@ -115,12 +114,12 @@ async function answerOf(
   }
 }
 
-/** Of a log that goes on with that of an earlier run; conmon counts from nothing. */
+/** Returns the size of a log inherited from an earlier run, which conmon does not count towards its limit. */
 function bytesOf(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 }
 
-/** conmon keeps its end open for as long as it lives, so the end of the line counts, not the end of the stream. */
+/** Reads one line without waiting for EOF, because conmon keeps the pipe open until it exits. */
 async function readLine(fd: number): Promise<string | undefined> {
   const decoder = new TextDecoder();
   let text = "";

@@ -1,4 +1,7 @@
-/** What each kind of container does in its own way. All else is the same for everything that a conmon watches. */
+/**
+ * The interface for behavior that differs between container kinds (OCI and plain process).
+ * `MonitoredContainers` implements the rest.
+ */
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
@@ -10,47 +13,52 @@ import type { ConmonAnswer, ConmonOptions, WaitingConmon } from "./conmon.ts";
 export interface MonitoredContainer {
   readonly id: string;
   readonly paths: BundlePaths;
-  /** Below the root of each hierarchy of control groups. */
+  /** The cgroup path, relative to the root of each hierarchy. */
   readonly cgroup: string;
 }
 
-/** One that is being made. Nothing of it is on disk before `open`. */
+/** A container being created. Nothing is on disk until `open` is called. */
 export interface NewContainer extends MonitoredContainer {
   readonly spec: ContainerSpec;
-  /** Where it has what is kept when another one takes its place. */
+  /** Directory of the image volumes, which a replacement container inherits. */
   readonly volumes: string;
-  /** Makes its directory, with what a later agent has to know of it, and its log. */
+  /** Creates the bundle directory, with its metadata and log. */
   open(made?: Partial<Pick<BundleMeta, "runtime" | "idBase">>): void;
-  /** Starts its conmon. It waits in front of its work, so that the directory can be filled meanwhile. */
+  /** Starts the container's conmon, which waits while the bundle is prepared. */
   monitor(runtime: Pick<ConmonOptions, "runtimePath" | "runtimeArgs" | "runtimeEnvironment">): WaitingConmon;
 }
 
-/** An error that is no RuntimeError is told as the failure of what was attempted. */
+/** Errors other than RuntimeError are wrapped as a failure of the attempted operation. */
 export interface ContainerKind {
-  /** Up to where its program would begin. What is half made when this throws is torn down. */
+  /**
+   * Creates the container without starting its program. If this throws, the partial container is torn down.
+   */
   make(container: NewContainer): Promise<ConmonAnswer>;
-  /** Lets the program begin. `pid` is undefined while no process is in the container's control group. */
+  /** Starts the program. `pid` is undefined while the container's cgroup has no process. */
   begin(container: MonitoredContainer, pid: number | undefined): Promise<void>;
-  /** `pid` is alive and the container's. */
+  /** Sends a signal. The caller has checked that `pid` is alive and belongs to the container. */
   signal(container: MonitoredContainer, pid: number, signal: number): Promise<void>;
-  /** In a container that runs. */
+  /** Executes a command in a running container. */
   exec(container: MonitoredContainer, request: ExecRequest): Promise<ExecSession>;
-  /** `pid` is undefined when the container does not run. */
+  /** Returns the target for a copy. `pid` is undefined if the container is not running. */
   copyTarget(
     container: MonitoredContainer,
     path: string,
     options: { readonly pid: number | undefined; readonly isWriting: boolean },
   ): CopyTarget;
-  /** Takes away what it has outside its own directory. No process of it is left; all of it may be gone already. */
+  /**
+   * Releases resources outside the bundle directory. Called after all processes have exited; must be
+   * idempotent.
+   */
   release(container: MonitoredContainer): Promise<void>;
-  /** Containers go on. */
+  /** Closes this object and leaves the containers running. */
   close(): Promise<void>;
 }
 
-/** What all kinds find on the machine. */
+/** Host state shared by all container kinds. */
 export interface MonitoredPlace {
   readonly directories: RuntimeDirectories;
   readonly tree: CgroupTree;
-  /** Of all containers that are there. */
+  /** Metadata of all existing containers. */
   readonly metas: BundleMetas;
 }

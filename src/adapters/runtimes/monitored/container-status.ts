@@ -1,4 +1,4 @@
-/** What the disk and /proc say about one container. */
+/** Derives a container's status from its bundle and /proc. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { readIfThere } from "../../../linux/files.ts";
@@ -9,7 +9,7 @@ import { isThere, livesInCgroup, livesWithArgument } from "./processes.ts";
 
 const killedBySignal9 = 137;
 
-/** `cgroup` is used when the container's own record of it is damaged. */
+/** `cgroup` is the fallback if the container's metadata is corrupt. */
 export function containerStatus(
   id: string,
   paths: BundlePaths,
@@ -45,7 +45,7 @@ export function containerStatus(
   const conmonPid = readPid(paths.conmonPid);
   const isWatched = conmonPid !== undefined && livesWithArgument(conmonPid, id);
   if (livesInCgroup(pid, group)) return { ...(isWatched ? { ...named, phase } : gone), pid };
-  // Between the end of the process and conmon's record of it the container still counts as running.
+  // The container counts as running until conmon has recorded the process's exit.
   if (isWatched) return { ...named, phase };
   return ended() ?? gone;
 }
@@ -55,7 +55,7 @@ function readExitCode(paths: BundlePaths): number | undefined {
   return text !== undefined && /^\d{1,3}$/.test(text) ? Number(text) : undefined;
 }
 
-/** A container that ran when all of it was looked at. */
+/** A cached status of a container that was running at its last full check. */
 interface Seen {
   readonly status: ContainerStatus;
   readonly pid: number;
@@ -64,20 +64,20 @@ interface Seen {
 }
 
 /**
- * How long a process counts as the one it was by its pid alone, if nothing speaks against it (`doubt`). Pids are used
- * again after some ten thousand others.
+ * How long a pid alone is trusted to identify a process, unless `doubt` is called. Pids are reused only after
+ * tens of thousands of others.
  */
 const trustMs = 240_000;
 
 /**
- * Statuses of many containers at little cost: one that runs is looked at in full now and then, and in between only
- * asked whether its two processes are there and its end is not.
+ * Reads container statuses cheaply. A running container gets an occasional full check. In between, the reader
+ * checks only that its process and conmon exist and that it has no exit file.
  */
 export class StatusReader {
   readonly #now: () => number;
   readonly #running = new Map<string, Seen>();
 
-  /** `now` in milliseconds, of a clock that does not jump. */
+  /** `now` returns monotonic time in milliseconds. */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -93,7 +93,10 @@ export class StatusReader {
     return status;
   }
 
-  /** Something happened to it: the next look is a full one. A process that has just ended is there for a moment longer. */
+  /**
+   * Invalidates the cached status. Needed after an event, because a process that just exited keeps its pid
+   * briefly.
+   */
   doubt(id: string): void {
     this.#running.delete(id);
   }

@@ -1,4 +1,4 @@
-/** Where a bundle has the files of its spec. */
+/** Returns the path of a declared file in the bundle. */
 import { closeSync, ftruncateSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
@@ -9,7 +9,10 @@ export function declaredFilePath(paths: BundlePaths, index: number, { secret }: 
   return join(secret === true ? paths.secrets : paths.files, String(index));
 }
 
-/** In place: the mount keeps the inode, and would not show a file that is renamed there. A reader never finds it empty. */
+/**
+ * Overwrites a declared file in place, because its bind mount would not see a renamed file. Truncation comes
+ * last, so that readers never see an empty file.
+ */
 export function rewriteFile(paths: BundlePaths, index: number, file: FileSpec): void {
   const bytes = bytesOfContent(file);
   const descriptor = openSync(declaredFilePath(paths, index, file), "r+");

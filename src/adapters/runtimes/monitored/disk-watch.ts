@@ -1,12 +1,11 @@
 /**
- * Ends containers that use more of the node's disk than they may: their writable layer, their output, their files.
- * A child (du) adds up what those with a limit have written, as often as that costs a hundredth of a core at most;
- * so a container can be over its limit for a moment, and by as much as it can write in it.
+ * Enforces ephemeral storage limits, which cover a container's writable layer, logs and files. `du`
+ * periodically measures the containers that have a limit, using at most 1% of a core, so a container can
+ * exceed its limit until the next scan. tmpfs counts as memory; volumes and bind mounts do not count.
  *
- * Quotas of XFS and ext4 would be exact and give the writer ENOSPC, but are off on most machines,
- * and switching them on takes an unmount.
- * A file system in a file for each container costs tens of milliseconds and megabytes a start.
- * Memory file systems count as memory; volumes and bind mounts do not count.
+ * XFS and ext4 quotas would be exact and return ENOSPC, but most machines have them off and enabling them
+ * needs an unmount. A loopback filesystem per container would cost tens of milliseconds and megabytes per
+ * start.
  */
 import { diskUsage } from "../../../linux/disk-usage.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -15,12 +14,12 @@ import type { Logger } from "../../../ports/logger.ts";
 export interface DiskWatchPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Told of each container over its limit, at every look for as long as it is. */
+  /** Called on every scan for each container that exceeds its limit. */
   readonly onExcess: (id: string, usedBytes: number, limitBytes: number) => Promise<void>;
 }
 
 export interface DiskWatchOptions {
-  /** The shortest pause between two looks. */
+  /** Minimum pause between scans. */
   readonly pauseMinMs: number;
 }
 
@@ -30,7 +29,7 @@ interface Limited {
 }
 
 const pauseMaxMs = 60_000;
-/** So much longer than a look takes is the pause after it. */
+/** The pause after a scan is this many times the scan's duration. */
 const pauseFactor = 100;
 const lookTimeoutMs = 60_000;
 
@@ -46,7 +45,7 @@ export class DiskWatch {
     this.#options = options;
   }
 
-  /** 0 bytes: no limit. */
+  /** Starts watching a container, unless `bytesMax` is 0 (no limit). */
   add(id: string, limited: Limited): void {
     if (limited.bytesMax <= 0) return;
     this.#limited.set(id, limited);

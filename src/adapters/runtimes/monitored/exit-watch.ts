@@ -1,7 +1,6 @@
 /**
- * Notices that containers ended. conmon leaves a file for each end, and closes the container's log when it ends itself;
- * the kernel tells of both at once. All are looked at when the watch begins, and seldom after that: whatever ended in
- * another way is found then.
+ * Detects container exits. conmon writes an exit file and closes the log when it exits, and inotify reports
+ * both immediately. A full scan at the start and at long intervals finds any other exits.
  */
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
@@ -9,23 +8,23 @@ import type { FileNews } from "./file-news.ts";
 
 export interface ExitWatchOptions {
   readonly exitsDirectory: string;
-  /** How late an end is noticed at worst when nothing told of it. */
+  /** Interval between full scans, and so the longest delay for an exit without an event. */
   readonly scanIntervalMs: number;
 }
 
 export interface ExitWatchPorts {
   readonly clock: Clock;
   readonly news: Pick<FileNews, "add" | "remove">;
-  /** Status of one container; undefined when there is none of that id. */
+  /** Returns a container's status, or undefined if it does not exist. */
   readonly statusOf: (id: string) => ContainerStatus | undefined;
-  /** Ids of all containers. */
+  /** Returns the IDs of all containers. */
   readonly ids: () => readonly string[];
 }
 
 export class ExitWatch {
   readonly #ports: ExitWatchPorts;
   readonly #options: ExitWatchOptions;
-  /** Ends already told, per listener: each is told of every end it can still see. */
+  /** The exits already reported to each listener. A new listener also receives earlier exits. */
   readonly #told = new Map<(status: ContainerStatus) => void, Set<string>>();
   #cancelScan: (() => void) | undefined;
 
@@ -49,7 +48,7 @@ export class ExitWatch {
     };
   }
 
-  /** The container may have ended. */
+  /** Checks whether the container has exited, and notifies the listeners. */
   look(id: string): void {
     const untold = [...this.#told].filter(([, told]) => !told.has(id));
     if (untold.length === 0) return;

@@ -38,7 +38,7 @@ afterEach(() => {
   rmSync(root, { recursive: true });
 });
 
-/** Resolves with the names told until `last` is. */
+/** Resolves with the reported names, up to and including `last`. */
 const toldUntil = (directory: string, last: string): Promise<readonly (string | undefined)[]> =>
   new Promise((resolve) => {
     const names: (string | undefined)[] = [];
@@ -48,7 +48,7 @@ const toldUntil = (directory: string, last: string): Promise<readonly (string | 
     });
   });
 
-test("a name taken and a file closed are told, each in its directory", async () => {
+test("a rename and a close after writing are reported for the right directory", async () => {
   const [one, other] = [join(root, "one"), join(root, "other")];
   for (const directory of [one, other]) mkdirSync(directory);
   const told = [toldUntil(one, "last"), toldUntil(other, "last")];
@@ -60,7 +60,7 @@ test("a name taken and a file closed are told, each in its directory", async () 
   expect(timers).toEqual([]);
 });
 
-test("nothing is told of a directory that was given up", async () => {
+test("a removed directory gets no more events", async () => {
   const [one, other] = [join(root, "one"), join(root, "other")];
   for (const directory of [one, other]) mkdirSync(directory);
   const names: (string | undefined)[] = [];
@@ -73,7 +73,7 @@ test("nothing is told of a directory that was given up", async () => {
   expect(names).toEqual([]);
 });
 
-test("what the kernel does not watch is looked at for as long as it is wanted", () => {
+test("a directory that inotify cannot watch is polled until it is removed", () => {
   const directory = join(root, "not there");
   const names: (string | undefined)[] = [];
   news.add(directory, (name) => void names.push(name));

@@ -1,17 +1,16 @@
 /**
- * Tells of files that took a name in a directory, and of those that a writer has closed there, at the moment it happens
- * (inotify(7)). It is silent while they are written to: `watch` of node:fs would wake the agent for every line that a
- * container prints.
+ * An inotify(7) watcher that reports files moved into a directory or closed after writing. Unlike `watch`
+ * from node:fs it ignores writes, which would wake the agent for every line that a container prints.
  *
- * What the kernel takes no watch for, because its users have as many as they may (fs.inotify in sysctl(8)), is told of
- * every second as if something had happened. So whoever is told looks for himself.
+ * If a watch cannot be added, for example at the `fs.inotify` limits, the callback is invoked every second
+ * instead. Callbacks must therefore check for themselves what has changed.
  */
 import { ptr } from "bun:ffi";
 import { cString, openLibc, SystemCallError, type Libc } from "../../../linux/libc.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
-/** `name` is that of the file; undefined: it may have been any, or none. */
+/** `name` is the file that changed. If it is undefined, any file may have changed, or none. */
 export type Notice = (name: string | undefined) => void;
 
 export interface FileNewsPorts {
@@ -20,7 +19,7 @@ export interface FileNewsPorts {
 }
 
 const closeOnExec = 0o2_000_000;
-/** Bun then waits for the file as for a socket, and else in one of its few threads. */
+/** IN_NONBLOCK, so that Bun polls the descriptor instead of blocking one of its few threads. */
 const notBlocking = 0o4_000;
 const closedAfterWriting = 0x8;
 const movedTo = 0x80;
@@ -43,7 +42,7 @@ interface Queue {
 
 interface Watched {
   readonly notice: Notice;
-  /** The kernel's number of the watch, which it never gives again; undefined when it has none. */
+  /** The inotify watch descriptor, which is never reused; undefined if the watch could not be added. */
   watch: number | undefined;
 }
 
@@ -58,7 +57,7 @@ export class FileNews {
     this.#ports = ports;
   }
 
-  /** Tells of what happens in the directory from now on. */
+  /** Starts reporting changes in the directory. */
   add(directory: string, notice: Notice): void {
     const watched: Watched = { notice, watch: undefined };
     this.#watched.set(directory, watched);
@@ -71,12 +70,12 @@ export class FileNews {
     }
   }
 
-  /** Harmless when it is not watched. */
+  /** Stops watching the directory, if it is watched. */
   remove(directory: string): void {
     const watch = this.#watched.get(directory)?.watch;
     this.#watched.delete(directory);
     if (watch === undefined || !this.#directories.delete(watch)) return;
-    // Refused when the directory has gone, and its watch with it.
+    // This fails harmlessly if the directory, and so its watch, is already gone.
     this.#queue?.libc.symbols.inotify_rm_watch(this.#queue.fd, watch);
   }
 
@@ -88,7 +87,7 @@ export class FileNews {
     const queue = this.#queue;
     this.#queue = undefined;
     if (queue === undefined) return;
-    // What cannot be ended has ended.
+    // Cancelling fails only if the stream has already ended.
     queue.events.cancel().catch(() => {});
     queue.libc.symbols.close(queue.fd);
     queue.libc.close();
@@ -119,11 +118,11 @@ export class FileNews {
   }
 
   #tell(events: Buffer): void {
-    /** By watch; what happened to a file several times is told once. */
+    /** Group the names by watch, so that repeated events for a file are reported once. */
     const news = new Map<number, Set<string>>();
     for (let at = 0; at < events.length;) {
       const watch = events.readInt32LE(at);
-      // More happened than the queue holds.
+      // The inotify queue has overflowed.
       if (watch === -1) return this.#tellAll(() => true);
       const end = at + headerBytes + events.readUInt32LE(at + 12);
       const name = events.toString("utf8", at + headerBytes, end).replace(/\0+$/, "");

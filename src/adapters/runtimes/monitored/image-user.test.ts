@@ -30,7 +30,7 @@ describe("user of an image", () => {
       expect(resolveImageUser(root, text)).toMatchObject({ ok: true, user: { uid, gid, additionalGids } });
     });
 
-  test("is at home where the image says", () => {
+  test("has the home directory from the image's passwd file", () => {
     expect(resolveImageUser(root, "")).toMatchObject({ home: "/root" });
     expect(resolveImageUser(root, "web:mail")).toMatchObject({ home: "/" });
     expect(resolveImageUser(root, "12345")).toMatchObject({ home: "/" });
@@ -41,7 +41,7 @@ describe("user of an image", () => {
       expect(resolveImageUser(root, text).ok).toBe(false);
     });
 
-  test("an image without the files has numbers only", () => {
+  test("must be numeric if the image has no passwd and group files", () => {
     rmSync(join(root, "etc"), { recursive: true });
     expect(resolveImageUser(root, "5:6")).toMatchObject({ ok: true, user: { uid: 5, gid: 6 } });
     expect(resolveImageUser(root, "web").ok).toBe(false);
@@ -49,7 +49,7 @@ describe("user of an image", () => {
 });
 
 describe("paths inside an image", () => {
-  test("links are followed as if the image were the whole machine", () => {
+  test("resolve symlinks with the image as the root directory", () => {
     mkdirSync(join(root, "usr/share"), { recursive: true });
     writeFileSync(join(root, "usr/share/data"), "x");
     symlinkSync("/usr/share", join(root, "abs"));
@@ -58,7 +58,7 @@ describe("paths inside an image", () => {
     expect(resolveInside(root, "/etc/up")).toBe(join(root, "usr/share/data"));
   });
 
-  test("nothing for loops, directories, devices and what is missing", () => {
+  test("resolve to undefined for loops, directories, devices and missing files", () => {
     symlinkSync("loop", join(root, "loop"));
     symlinkSync("/dev/zero", join(root, "zero"));
     for (const path of ["/loop", "/zero", "/etc", "/none", "/etc/passwd/x"])

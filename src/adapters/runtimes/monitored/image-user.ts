@@ -1,4 +1,4 @@
-/** Who a container runs as: `uid[:gid]`, or names looked up in the image's own passwd and group files. */
+/** Resolves a container's user: `uid[:gid]`, or names from the image's own passwd and group files. */
 import { closeSync, constants, fstatSync, openSync, readFileSync, readlinkSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { userIdMax } from "../../../model/template.ts";
@@ -7,7 +7,10 @@ import { followInside } from "./inside-path.ts";
 export interface ImageUser {
   readonly uid: number;
   readonly gid: number;
-  /** With the primary one: access lists of some file systems look here alone, and other runtimes put it here. */
+  /**
+   * Includes the primary group, as in other runtimes, because some filesystems' ACL checks use only this
+   * list.
+   */
   readonly additionalGids: readonly number[];
 }
 
@@ -15,14 +18,17 @@ export type ImageUserResult =
   | {
       readonly ok: true;
       readonly user: ImageUser;
-      /** Where the user is at home; the root for one that is only a number. */
+      /** The home directory; `/` for a uid without a passwd entry. */
       readonly home: string;
     }
   | { readonly ok: false; readonly detail: string };
 
 const fileBytesMax = 1024 * 1024;
 
-/** `root` is the image's root directory on this node; `user` as the image or the caller wrote it, empty for root. `where` is for the refusal. */
+/**
+ * `root` is the host path of the image's root. `user` comes from the image or the caller; empty means root.
+ * `where` is used in error messages.
+ */
 export function resolveImageUser(root: string, user: string, where = "in the image"): ImageUserResult {
   const separator = user.indexOf(":");
   const userPart = separator === -1 ? user : user.slice(0, separator);
@@ -54,7 +60,7 @@ export function resolveImageUser(root: string, user: string, where = "in the ima
   return { ok: true, user: { uid, gid, additionalGids: [gid, ...others] }, home };
 }
 
-/** The same with more groups, names of the image or numbers. */
+/** Adds supplementary groups, given as numbers or as names from the image. */
 export function withGroups(
   root: string,
   result: ImageUserResult,
@@ -88,8 +94,8 @@ function table(root: string, path: string): string[][] {
 }
 
 /**
- * The program inside may be running, and since the path was resolved have put a link to the machine's own files on the
- * way, or a pipe that keeps its reader: undefined then.
+ * Reads a file, or returns undefined if it is outside `root` or not a regular file. Since the path was
+ * resolved, a running container may have swapped in a symlink to a host file, or a FIFO that would block.
  */
 function readInside(root: string, file: string): string | undefined {
   const fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
@@ -101,7 +107,10 @@ function readInside(root: string, file: string): string | undefined {
   }
 }
 
-/** Where on the node an image's file is; undefined when there is none, or it is no ordinary file of ordinary size. */
+/**
+ * Returns the host path of a file in the image, or undefined if it is missing, too large or not a regular
+ * file.
+ */
 export function resolveInside(root: string, path: string): string | undefined {
   const found = followInside(root, path);
   const isOrdinary = found?.stat.isFile() === true && found.stat.size <= fileBytesMax;

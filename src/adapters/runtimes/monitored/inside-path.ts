@@ -1,11 +1,11 @@
 /**
- * Where paths lead in an image's tree: an image must not be able to make the agent read or change the machine's files.
+ * Resolves paths within an image's root, so that an image cannot make the agent read or change host files.
  */
 import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { join } from "node:path";
 
 export interface InsidePlace {
-  /** As the container itself sees it, without links. */
+  /** The path in the container, with symlinks resolved. */
   readonly path: string;
   readonly stat: Stats;
 }
@@ -13,9 +13,9 @@ export interface InsidePlace {
 const linksMax = 40;
 
 /**
- * Follows every symbolic link as if `root` were the root directory, as the container itself would.
- * `make` is called with the place of a directory that is missing on the way, or at its end; without it, and for what
- * lies in something that is no directory: undefined.
+ * Resolves `path` with `root` as the root directory, as the container would. `make` is called with the host
+ * path of each missing component, to create it. Returns undefined if a component is still missing or its
+ * parent is not a directory.
  */
 export function followInside(
   root: string,

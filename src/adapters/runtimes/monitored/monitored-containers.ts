@@ -1,9 +1,8 @@
 /**
- * Containers without a daemon: each is watched by a conmon of its own, which outlives the agent.
+ * Daemonless container runtime. Each container has its own conmon, which outlives the agent.
  *
- * All state is on disk (bundle.ts), and the order of the steps makes every crash recoverable: the
- * container's directory is made first and removed last, so whatever half exists is listed, and
- * `remove` takes any of it away.
+ * All state is on disk (bundle.ts). A container's directory is created first and removed last, so after a
+ * crash any partial container is listed and `remove` can clean it up.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -64,25 +63,25 @@ import { rewriteFile } from "./declared-file.ts";
 export interface MonitoredContainersPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Called once, when the containers are first asked for. */
+  /** Called once, on first use. */
   readonly openKind: (place: MonitoredPlace) => ContainerKind;
 }
 
 export interface MonitoredContainersOptions {
-  /** A directory of this runtime alone. */
+  /** A directory used only by this runtime. */
   readonly root: string;
   readonly conmonPath: string;
-  /** Control group that holds those of the containers, such as `/muster/1a2b3c4d`. */
+  /** The parent cgroup of the containers, such as `/muster/1a2b3c4d`. */
   readonly cgroupParent: string;
-  /** Size at which the log of a container that does not say starts anew. */
+  /** Default size at which a container's log file is replaced. */
   readonly logBytesMax: number;
-  /** Most processes and threads in a container that does not say. */
+  /** Default limit on a container's processes and threads. */
   readonly pidsMax: number;
-  /** Most containers being made or removed at the same time. */
+  /** Maximum number of containers created or removed concurrently. */
   readonly parallelMax: number;
-  /** How often ends are looked for that nothing told of. */
+  /** Interval between scans for exits that produced no event. */
   readonly scanIntervalMs: number;
-  /** The shortest pause between two looks at how much disk containers use. */
+  /** Minimum pause between disk usage scans. */
   readonly diskPauseMs: number;
 }
 
@@ -103,7 +102,10 @@ interface Opened {
   readonly kind: ContainerKind;
 }
 
-/** Each takes a dozen files: hundreds in one go would keep the agent from its peers' pings. */
+/**
+ * Containers to read before yielding to the event loop. Each needs a dozen file reads, and hundreds would
+ * delay replies to peers' pings.
+ */
 const usagesAtOnce = 25;
 
 export class MonitoredContainers implements ContainerRuntime {
@@ -118,7 +120,7 @@ export class MonitoredContainers implements ContainerRuntime {
   readonly #logChanges: LogChanges;
   readonly #disk: DiskWatch;
   readonly #metas = new BundleMetas();
-  /** Being made or removed in this process; they do not exist for `list`. */
+  /** Containers being created or removed by this process, which `list` omits. */
   readonly #inTransition = new Set<string>();
   #opened: Opened | undefined;
 
@@ -182,7 +184,7 @@ export class MonitoredContainers implements ContainerRuntime {
     try {
       await this.#open().kind.begin(container, status.pid);
     } catch (error) {
-      // One that ended at once has begun.
+      // A container that exited immediately did start.
       if (this.#status(id)?.phase !== "exited") throw asRuntimeError(id, "start", error);
     }
     writeFileSync(started, "");
@@ -290,7 +292,7 @@ export class MonitoredContainers implements ContainerRuntime {
       removeNodeCgroup(opened.tree, this.#options.cgroupParent);
   }
 
-  /** What is asked of the machine once, at the first call. */
+  /** Prepares the directories and inspects the host, on first use. */
   #open(): Opened {
     if (this.#opened !== undefined) return this.#opened;
     for (const directory of Object.values(this.#directories))
@@ -298,7 +300,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const conmonPath = Bun.which(this.#options.conmonPath);
     if (conmonPath === null) throw unavailable(this.#options.conmonPath, "it is not installed");
     const tree = readCgroupTree();
-    // Known before the kind looks for what no container needs any more.
+    // Load all metadata before the kind cleans up resources that no container uses.
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
     this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place) };
@@ -306,7 +308,7 @@ export class MonitoredContainers implements ContainerRuntime {
     return this.#opened;
   }
 
-  /** Makes or removes a container, a few of them at a time; until that is over it does not exist for others. */
+  /** Runs a create or remove operation with limited concurrency, and hides the container until it is done. */
   async #change(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
     this.#inTransition.add(id);
     try {
@@ -318,7 +320,7 @@ export class MonitoredContainers implements ContainerRuntime {
     }
   }
 
-  /** A session with what runs in the container. */
+  /** Opens an exec or attach session with a running container. */
   async #join(
     attempt: string,
     id: string,
@@ -354,7 +356,7 @@ export class MonitoredContainers implements ContainerRuntime {
         inheritLog(replaced.log, paths.log, limits);
       },
       monitor: (runtime) => {
-        // A leftover of a container of this name that was not removed properly would read as this one's end.
+        // A stale exit file from an earlier container with this ID would be taken for this container's exit.
         rmSync(paths.exit, { force: true });
         return startConmon(id, paths, this.#directories, {
           ...runtime,
@@ -368,7 +370,7 @@ export class MonitoredContainers implements ContainerRuntime {
     };
   }
 
-  /** What a container needs of an agent for as long as it lives, whoever made it. */
+  /** Starts log rotation and disk monitoring for a container, including one created by an earlier agent. */
   #tend({ id, paths }: MonitoredContainer): void {
     if (existsSync(paths.exit)) return;
     this.#logChanges.add(id, paths.directory);
@@ -387,7 +389,7 @@ export class MonitoredContainers implements ContainerRuntime {
     await this.signal(id, SIGKILL);
   }
 
-  /** Harmless when there is nothing of it. */
+  /** Removes a container and its resources. Idempotent. */
   async #tearDown(id: string): Promise<void> {
     const container = this.#container(id);
     const { paths } = container;
@@ -401,7 +403,7 @@ export class MonitoredContainers implements ContainerRuntime {
     await this.#removeVolumes();
   }
 
-  /** Of containers that have gone without another one in their place. Nothing while it is not known of all that are there what they have. */
+  /** Removes image volumes that no container uses. Does nothing if any container's metadata is unreadable. */
   async #removeVolumes(): Promise<void> {
     const there = listIds(this.#directories.containers).map((id) =>
       this.#metas.read(this.#container(id).paths),

@@ -1,21 +1,21 @@
-/**
- * What /proc says about processes that are not children of this one.
- * Pids are used again, so identity is always checked.
- */
+/** Inspects other processes through /proc. Pids are reused, so a process's identity is always checked. */
 import { readdirSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno, readIfThere } from "../../../linux/files.ts";
 
 export const SIGKILL = constants.signals.SIGKILL;
 
-/** Whether `pid` is alive and in the control group `group`; ids are never used again, so the group is the identity. */
+/**
+ * Returns whether `pid` is alive and in the cgroup `group`. Container IDs are never reused, so the cgroup
+ * identifies the process.
+ */
 export function livesInCgroup(pid: number, group: string): boolean {
   if (isDead(readIfThere(`/proc/${pid}/stat`))) return false;
   const groups = readIfThere(`/proc/${pid}/cgroup`) ?? "";
   return groups.split("\n").some((line) => `${line}/`.includes(`${group}/`));
 }
 
-/** Whether there is a process of this number, dead but unreaped ones included; says nothing about who it is. */
+/** Returns whether the pid exists, including as a zombie. Does not check identity. */
 export function isThere(pid: number): boolean {
   try {
     return process.kill(pid, 0);
@@ -25,7 +25,7 @@ export function isThere(pid: number): boolean {
   }
 }
 
-/** None for a process that is dead, or in the midst of an exec, or the kernel's own. */
+/** Returns a process's arguments; empty for a dead process, a kernel thread, or during an exec. */
 export function argumentsOf(pid: number): readonly string[] {
   const text = readIfThere(`/proc/${pid}/cmdline`) ?? "";
   return text === "" ? [] : text.split("\0");
@@ -37,8 +37,8 @@ export function livesWithArgument(pid: number, argument: string): boolean {
 }
 
 /**
- * Whether `pid` is alive and the container's: in its control group or, until its program begins, named by its
- * configuration.
+ * Returns whether `pid` is alive and belongs to the container: it is in its cgroup or, before its program
+ * starts, has its config path as an argument.
  */
 export function isProcessOf(
   pid: number,
@@ -47,7 +47,10 @@ export function isProcessOf(
   return livesInCgroup(pid, container.cgroup) || livesWithArgument(pid, container.paths.config);
 }
 
-/** All processes with `argument` among their arguments. Reads the whole table: for cleaning up after a crash only. */
+/**
+ * Returns all processes that have `argument` as an argument. Scans all of /proc, so use it only for crash
+ * cleanup.
+ */
 export function processesWithArgument(argument: string): number[] {
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
@@ -55,7 +58,7 @@ export function processesWithArgument(argument: string): number[] {
     .filter((pid) => pid !== process.pid && livesWithArgument(pid, argument));
 }
 
-/** Whether any thread of the process still runs; a dead process that nobody has reaped has none. */
+/** Returns whether any thread of the process is still running. A zombie has none. */
 export function hasThreads(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).some(
@@ -67,14 +70,14 @@ export function hasThreads(pid: number): boolean {
   }
 }
 
-/** By the text of its /proc stat file. */
+/** `stat` is the text of /proc/PID/stat. */
 function isDead(stat: string | undefined): boolean {
-  // The program's name is in parentheses and may hold anything; the state letter follows the last one.
+  // The command name is in parentheses and may contain any character, so the state follows the last `)`.
   const state = stat?.charAt(stat.lastIndexOf(")") + 2);
   return state === undefined || state === "" || state === "Z" || state === "X";
 }
 
-/** Harmless when the process is gone. */
+/** Sends a signal, ignoring a process that no longer exists. */
 export function sendSignal(pid: number, signal: number): void {
   try {
     process.kill(pid, signal);

@@ -1,15 +1,15 @@
-/** What the OCI runtime says when it refuses, as an error of the port. */
+/** Converts OCI runtime error output to RuntimeError. */
 import { errorMessage } from "../../../model/error-message.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 
-/** Words of runc, crun and runsc for a program or working directory that is not there or cannot be run. */
+/** Matches runc, crun and runsc errors about a missing or unusable executable or working directory. */
 const badCommandWords =
   /exec: "|executable file|chdir to cwd|exec format error|open executable|failed to load |mkdir .* not a directory/i;
 
-/** Words of runc and crun for a setting of the kernel that this machine does not have, or not with this value. */
+/** Matches runc and crun errors about an unknown sysctl or an invalid value for one. */
 const badSettingWords = /\/proc\/sys\/|sysctl/;
 
-/** `attempt` is what was being done, such as "create"; `detail` the runtime's words. */
+/** `attempt` is the failed operation, such as "create". `detail` is the runtime's error output. */
 export function describeFailure(id: string, attempt: string, detail: string): RuntimeError {
   const words = plainWords(detail);
   const code = badCommandWords.test(words)
@@ -30,7 +30,10 @@ export function unavailable(program: string, cause: unknown): RuntimeError {
   return new RuntimeError(detail, { code: "unavailable", detail }, { cause });
 }
 
-/** runc logs as `time="..." level=error msg="..."`, the last line says it best. */
+/**
+ * Extracts the message from the last line, which is the most specific. runc logs `time="..." level=error
+ * msg="..."`.
+ */
 function plainWords(detail: string): string {
   const line = detail.split("\n").findLast((text) => text.trim() !== "") ?? "";
   const message = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
@@ -57,7 +60,7 @@ export function badCommand(id: string, detail: string): RuntimeError {
   });
 }
 
-/** This node cannot carry out what is asked for. */
+/** Returns the error for a spec that this node cannot satisfy. */
 export function badSpec(id: string, detail: string): RuntimeError {
   return new RuntimeError(`create ${id}: ${detail}`, {
     code: "bad-spec",

@@ -1,4 +1,4 @@
-/** Takes a container away, whatever state a crash left it in. Every step may find its work already done. */
+/** Removes a container in any state, including after a crash. Every step is idempotent. */
 import { rm } from "node:fs/promises";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { readPid, type BundlePaths } from "./bundle.ts";
@@ -15,24 +15,25 @@ import {
 } from "./processes.ts";
 
 /**
- * A killed process that is still there after this hangs in the kernel; its monitor gets as long to write its record.
+ * A killed process that outlasts this timeout is stuck in the kernel. conmon gets the same time to record the
+ * exit.
  */
 const endTimeoutMs = 5_000;
 const pollMinMs = 2;
 const pollMaxMs = 40;
-/** From fork to exec, on a slow machine; there are several looks. */
+/** Pause between process scans, to cover the time from fork to exec on a slow machine. */
 const becomingMs = 10;
-/** The same for the one look at a process that is known by its number. */
+/** Time to wait for an exec to finish in a process with a known pid. */
 const executingMs = 50;
 
 export interface TeardownPorts {
   readonly clock: Clock;
   readonly tree: CgroupTree;
-  /** Takes away what is outside the container's directory. */
+  /** Releases the resources outside the bundle directory. */
   readonly release: () => Promise<void>;
 }
 
-/** Resolves when nothing is left; rejects when a process does not die or a directory cannot be removed. */
+/** Removes the container completely. Rejects if a process does not die or a directory cannot be removed. */
 export async function tearDown(
   container: MonitoredContainer,
   { clock, tree, release }: TeardownPorts,
@@ -44,7 +45,7 @@ export async function tearDown(
   if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
   if (!(await waitUntil(clock, isEmpty))) throw new Error(`processes of ${id} do not end`);
-  // conmon writes its record into the directories that go next.
+  // Wait for conmon, which records the exit in directories that are removed below.
   await endMonitor(id, paths, clock);
   await release();
   if (!(await waitUntil(clock, () => removeCgroup(tree, cgroup))))
@@ -54,14 +55,14 @@ export async function tearDown(
 }
 
 /**
- * The program is in the container's control group; what has yet to become it names the configuration.
- * In the midst of an exec a process names nothing, which shows whose it is only a moment later.
- * Whoever else has got its number by now does name something.
+ * Kills `pid` if it belongs to the container: it is in its cgroup or, before the program starts, has the
+ * config path as an argument. A process has no arguments during an exec, so wait briefly in that case. Other
+ * arguments mean that the pid has been reused.
  */
 async function endProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
   const end = clock.now() + executingMs;
   for (;;) {
-    // Read once: between two readings the exec may begin, or end.
+    // Read the arguments once, because an exec may start or finish between two reads.
     const words = argumentsOf(pid);
     if (words.includes(paths.config) || livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
     if (words.length > 0 || !hasThreads(pid) || clock.now() >= end) return;
@@ -79,8 +80,8 @@ async function endMonitor(id: string, paths: BundlePaths, clock: Clock): Promise
 }
 
 /**
- * An agent that died in mid-create leaves conmon and the OCI runtime at work: both name the bundle.
- * One that is just becoming its program names nothing yet, so there has to be nobody for a while.
+ * Kills the conmon and OCI runtime left by an agent that died during create. Both have the bundle as an
+ * argument. A process in the middle of an exec has no arguments, so two consecutive scans must find nothing.
  */
 async function endInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<void> {
   for (let quietLooks = 0; quietLooks < 2; quietLooks += 1) {
@@ -88,13 +89,13 @@ async function endInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<v
     const working = processesWithArgument(paths.directory);
     if (working.length === 0) continue;
     for (const pid of working) sendSignal(pid, SIGKILL);
-    // Their arguments are gone before their last thread is, which may yet finish making a control group.
+    // A process loses its arguments before its last thread exits, and that thread may still create a cgroup.
     await waitUntil(clock, () => working.every((pid) => !hasThreads(pid)));
     quietLooks = -1;
   }
 }
 
-/** Whether `condition` came true in time. */
+/** Polls `condition`, and returns whether it became true before the timeout. */
 async function waitUntil(clock: Clock, condition: () => boolean): Promise<boolean> {
   const end = clock.now() + endTimeoutMs;
   for (let pauseMs = pollMinMs; !condition(); pauseMs *= 2) {

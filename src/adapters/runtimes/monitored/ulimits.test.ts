@@ -11,7 +11,7 @@ const files = new Map([
 ]);
 const read = (path: string): string => files.get(path) ?? "";
 
-test("without the privilege the agent's own hard limit is the bound, with it the kernel's", () => {
+test("a limit is capped by the agent's hard limit, or with CAP_SYS_RESOURCE by the kernel's", () => {
   const asked = { nofile: "100:5000" };
   expect(rlimitsOf(asked, new Set(), read)).toEqual({
     ok: false,
@@ -26,7 +26,7 @@ test("without the privilege the agent's own hard limit is the bound, with it the
   });
 });
 
-test("no limit is the kernel's greatest number", () => {
+test("unlimited becomes RLIM_INFINITY", () => {
   expect(rlimitsOf({ core: "0:unlimited" }, new Set(), read)).toMatchObject({
     limits: [{ soft: 0n, hard: infinity }],
   });

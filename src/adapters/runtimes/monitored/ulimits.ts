@@ -1,10 +1,10 @@
-/** What the limits that a container asks for come to on this machine. */
+/** Converts a container's ulimits to rlimits, and checks them against this machine's maximums. */
 import { readFileSync } from "node:fs";
 import { ulimitNumbers, unlimited } from "../../../model/container/ulimit.ts";
 
 export interface Rlimit {
   readonly name: string;
-  /** The kernel's. */
+  /** The kernel's RLIMIT_* number. */
   readonly number: number;
   readonly soft: bigint;
   readonly hard: bigint;
@@ -13,7 +13,7 @@ export interface Rlimit {
 /** RLIM_INFINITY. */
 export const infinity = 2n ** 64n - 1n;
 
-/** As /proc/self/limits calls them. */
+/** The name of each limit in /proc/self/limits. */
 const titles: ReadonlyMap<string, string> = new Map([
   ["core", "core file size"],
   ["cpu", "cpu time"],
@@ -35,7 +35,10 @@ const titles: ReadonlyMap<string, string> = new Map([
 export type RlimitsResult =
   { readonly ok: true; readonly limits: readonly Rlimit[] } | { readonly ok: false; readonly detail: string };
 
-/** Of texts such as `1024:2048`. Raising a hard limit takes a privilege, and no privilege raises that of open files beyond the kernel's. */
+/**
+ * Parses values such as `1024:2048`. Raising a hard limit needs CAP_SYS_RESOURCE, and `nofile` can never
+ * exceed `fs.nr_open`.
+ */
 export function rlimitsOf(
   ulimits: Readonly<Record<string, string>> = {},
   own: ReadonlySet<string>,

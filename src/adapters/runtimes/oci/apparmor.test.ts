@@ -29,7 +29,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
-/** A kernel that keeps what is loaded in a file, and how often in another one. */
+/** Fakes AppArmor, with one file for the loaded profiles and one that counts the loads. */
 function kernel(enabled: string): AppArmorOptions {
   warnings = [];
   const profiles = join(directory, "profiles");
@@ -41,7 +41,7 @@ function kernel(enabled: string): AppArmorOptions {
 
 const loads = (): number => readFileSync(join(directory, "loads"), "utf8").length;
 
-test("a profile is loaded once, and again when somebody has taken it away", async () => {
+test("the profile is loaded once, and again after it has been unloaded", async () => {
   const options = kernel("on");
   const appArmor = new AppArmor({ log }, options);
   const both = [appArmor.profileFor(spec, []), appArmor.profileFor(spec, [])];
@@ -52,7 +52,7 @@ test("a profile is loaded once, and again when somebody has taken it away", asyn
   expect([loads(), warnings]).toEqual([2, []]);
 });
 
-test("what is granted is not taken back by a profile", async () => {
+test("no profile is applied if it would block requested privileges", async () => {
   const appArmor = new AppArmor({ log }, kernel("on"));
   const inSys = {
     kind: "bind",
@@ -66,13 +66,13 @@ test("what is granted is not taken back by a profile", async () => {
   expect(loads()).toBe(0);
 });
 
-test("a kernel without AppArmor is asked for nothing", async () => {
+test("no profile is loaded if the kernel has AppArmor disabled", async () => {
   for (const enabled of ["off", "missing"])
     expect(await new AppArmor({ log }, kernel(enabled)).profileFor(spec, [])).toBeUndefined();
   expect([loads(), warnings]).toEqual([0, []]);
 });
 
-test("containers start without a profile that cannot be loaded, and the log says why, once", async () => {
+test("if the profile cannot be loaded, containers start without it and one warning is logged", async () => {
   const lacking = { ...kernel("on"), parser: ["muster-no-parser"] } as const;
   const appArmor = new AppArmor({ log }, lacking);
   expect(await appArmor.profileFor(spec, [])).toBeUndefined();

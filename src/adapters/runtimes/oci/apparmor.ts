@@ -1,7 +1,7 @@
 /**
- * The AppArmor profile of containers, on machines whose kernel has it on, as Debian's and Ubuntu's have.
- * It is a second line: what it forbids, a container's capabilities and the way its root is mounted forbid already.
- * It still holds where a fault of the OCI runtime leaves a setting of the machine writable.
+ * The AppArmor profile for containers, used if the kernel has AppArmor enabled, as on Debian and Ubuntu. The
+ * profile is defense in depth: capabilities and mounts already enforce the same rules, but it still protects
+ * the host if an OCI runtime bug leaves a kernel setting writable.
  */
 import { readIfThere } from "../../../linux/files.ts";
 import { runProgram } from "../../../linux/run-program.ts";
@@ -11,7 +11,9 @@ import type { Logger } from "../../../ports/logger.ts";
 
 const profileName = "muster-container";
 
-/** Without any `mount` rule nothing is mounted. A container's own part of these folders is read-only anyway. */
+/**
+ * With no `mount` rule, mounting is denied. A container's own view of the denied paths is read-only anyway.
+ */
 const profile = `profile ${profileName} flags=(attach_disconnected,mediate_deleted) {
   file,
   capability,
@@ -31,11 +33,11 @@ const profile = `profile ${profileName} flags=(attach_disconnected,mediate_delet
 const loadTimeoutMs = 30_000;
 
 export interface AppArmorOptions {
-  /** A file that says Y where the kernel has AppArmor on. */
+  /** A file that contains Y if AppArmor is enabled. */
   readonly enabled: string;
   /** A file with the names of all profiles that are loaded. */
   readonly profiles: string;
-  /** The program that loads one from its standard input, and its arguments. */
+  /** Command line that loads a profile from stdin. */
   readonly parser: readonly [string, ...string[]];
 }
 
@@ -49,7 +51,7 @@ export class AppArmor {
   readonly #log: Pick<Logger, "warn">;
   readonly #options: AppArmorOptions;
   readonly #isOn: boolean;
-  /** The first loading replaces what an agent of another release may have left. */
+  /** The result of loading the profile. The first load replaces any profile left by another release. */
   #loading: Promise<boolean> | undefined;
 
   constructor({ log }: { readonly log: Pick<Logger, "warn"> }, options = appArmorDefaults) {
@@ -58,10 +60,10 @@ export class AppArmor {
     this.#isOn = readIfThere(options.enabled)?.startsWith("Y") === true;
   }
 
-  /** The name of the profile for a container; undefined where none is to hold, or none can be loaded. */
+  /** Returns the profile name for a container, or undefined if none applies or it cannot be loaded. */
   async profileFor(spec: ContainerSpec, capabilities: readonly string[]): Promise<string | undefined> {
     if (!this.#isOn || isOpen(spec, capabilities)) return undefined;
-    // Whoever tidies profiles up takes away those that no file below /etc has.
+    // Reload if needed: cleanup tools unload profiles that have no file under /etc.
     if (this.#loading !== undefined && (await this.#loading) && !this.#isLoaded()) this.#loading = undefined;
     this.#loading ??= this.#load();
     return (await this.#loading) ? profileName : undefined;
@@ -79,7 +81,7 @@ export class AppArmor {
   }
 }
 
-/** Where a deployment asks for more than the profile allows, it would take back what was granted. */
+/** Returns whether the spec requests privileges that the profile would block. */
 function isOpen(
   { privileged, allSystemCalls, mounts = [] }: ContainerSpec,
   capabilities: readonly string[],
@@ -92,7 +94,7 @@ function isOpen(
   );
 }
 
-/** What is wrong, if anything is. */
+/** Loads the profile. Returns an error message, or undefined on success. */
 async function loadProfile(parser: AppArmorOptions["parser"]): Promise<string | undefined> {
   const [program] = parser;
   if (Bun.which(program) === null) return `${program} is not installed; it is in the package apparmor`;

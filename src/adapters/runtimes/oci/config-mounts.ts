@@ -1,5 +1,6 @@
 /**
- * What is mounted into a container, in order: the system's own, then what the user asked for and the files of the node.
+ * Builds the `mounts` list of a container's config: system mounts, then the user's mounts and the files
+ * provided by the node.
  */
 import { statSync } from "node:fs";
 import { sharedMemoryBytesDefault } from "../../../model/template.ts";
@@ -16,24 +17,24 @@ export interface OciMount {
 
 export interface MountsInput {
   readonly mounts: readonly ContainerMount[];
-  /** Of the image: whatever the user mounts goes over them, also where links lead to the same place. */
+  /** The image's volumes. The user's mounts cover them, even if a symlink leads to the same path. */
   readonly imageVolumes: readonly ContainerMount[];
   readonly files: readonly ContainerFile[];
-  /** A directory to share as /dev/shm; undefined for one of the container's own. */
+  /** A directory to share as /dev/shm; undefined for a private one. */
   readonly sharedMemory: string | undefined;
-  /** Of the container's own /dev/shm; undefined for the default. */
+  /** Size of a private /dev/shm; undefined for the default. */
   readonly sharedMemoryBytes?: number | undefined;
-  /** Runtime and kernel can make read-only what is mounted below a mount (`rro`). */
+  /** Whether the runtime and kernel support recursive read-only mounts (`rro`). */
   readonly canRecurseReadOnly: boolean;
-  /** The runtime has no kernel of its own, which would make all of a mount read-only. */
+  /** False for a runtime with its own kernel, such as gVisor, where `ro` always covers submounts. */
   readonly sharesKernel: boolean;
   /**
-   * The container's user namespace does not own its network, or its IPC: the kernel then refuses new mounts that show
-   * them.
+   * True if the container's user namespace does not own its network (or IPC) namespace. The kernel then
+   * refuses a new sysfs (or mqueue) mount.
    */
   readonly isNetworkForeign: boolean;
   readonly isIpcForeign: boolean;
-  /** It may write to the settings of the machine, and make control groups. */
+  /** If true, /sys and the cgroup filesystem are writable. */
   readonly isPrivileged?: boolean;
 }
 
@@ -41,12 +42,12 @@ const sealed = ["nosuid", "noexec", "nodev"];
 const devicesPath = "/dev";
 const sharedMemoryPath = "/dev/shm";
 
-/** Parents before what lies in them, so that nothing is hidden by a later mount. */
+/** Returns the mounts with parents before children, so that no mount hides another. */
 export function ociMounts(input: MountsInput): OciMount[] {
   const given = (mount: ContainerMount) => userMount(mount, input);
   const own = inOrder([...input.mounts.map(given), ...input.files.map(fileMount)]);
   const taken = new Set(own.map(({ destination }) => destination));
-  // The machine's /dev has all of these.
+  // A user's mount on /dev also replaces the system mounts below /dev.
   const isTaken = (path: string): boolean =>
     taken.has(path) || (taken.has(devicesPath) && path.startsWith(`${devicesPath}/`));
   return [
@@ -56,7 +57,10 @@ export function ociMounts(input: MountsInput): OciMount[] {
   ];
 }
 
-/** What the container's root has to be for it (runtime-spec, config-linux.md, "Rootfs Mount Propagation"). */
+/**
+ * Returns the `rootfsPropagation` that these mounts need (runtime-spec config-linux.md, "Rootfs Mount
+ * Propagation").
+ */
 export function rootPropagation(mounts: readonly ContainerMount[]): string {
   return mounts.some((mount) => mount.kind === "bind" && mount.propagation === "shared")
     ? "shared"
@@ -77,11 +81,11 @@ function userMount(mount: ContainerMount, { canRecurseReadOnly, sharesKernel }: 
     const options = [...sealed, "mode=1777", ...size];
     return { destination: mount.target, type: "tmpfs", source: "tmpfs", options };
   }
-  // crun makes a directory for whatever is bound recursively, also for a file.
+  // crun creates a directory as the mount point of any `rbind`, even for a file.
   const isFile = statSync(mount.source, { throwIfNoEntry: false })?.isDirectory() === false;
   const isTree = isMountTree(mount.source);
   const readOnly = [
-    // What is mounted here is read-only already, and crun would make it writable again.
+    // A prepared mount tree is already read-only, and crun's remount would make it writable.
     ...(isTree && !sharesKernel ? [] : ["ro"]),
     ...(canRecurseReadOnly && !isFile && !isTree ? ["rro"] : []),
   ];

@@ -1,7 +1,7 @@
 /**
- * Where a path of a container is on the machine when no process shows its mounts: it has ended, or runs in a sandbox.
- * What is mounted is then reached by its source.
- * Nothing is mounted for a copy: a hostile tree could lead that anywhere.
+ * Maps a container path to a host path when no process exposes the container's mounts, because it has exited
+ * or runs under gVisor. A mounted path is accessed through its source. Nothing is mounted for a copy, since a
+ * malicious filesystem could redirect the mount.
  */
 import { readdirSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
@@ -26,14 +26,14 @@ const mountsSchema = v.object({
 });
 
 export interface CopyPlaceInput {
-  /** The tree that the layers make. */
+  /** The overlay's merged directory. */
   readonly merged: string;
   /** The text of config.json. */
   readonly config: string;
-  /** Absolute, inside. */
+  /** Absolute path in the container. */
   readonly path: string;
   readonly isWriting: boolean;
-  /** gVisor puts memory of its own over an empty /tmp. */
+  /** True under gVisor, which mounts its own tmpfs over an empty /tmp. */
   readonly isSandboxed: boolean;
 }
 

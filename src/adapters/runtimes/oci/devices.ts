@@ -1,4 +1,4 @@
-/** What devices of the machine a container gets, as the OCI runtime is told of them (runtime-spec, config-linux.md). */
+/** Builds the list of host devices for a container's config (runtime-spec config-linux.md). */
 import { readdirSync, statSync, type BigIntStats } from "node:fs";
 import { join } from "node:path";
 import { devicePartsOf, type Device, type DeviceParts } from "../../../model/container/device.ts";
@@ -18,7 +18,10 @@ export type DevicesResult =
   | { readonly ok: true; readonly devices: readonly OciDevice[] }
   | { readonly ok: false; readonly detail: string };
 
-/** Those of a directory, such as /dev/dri, are all that are in it; of two at one place the later is had. */
+/**
+ * Resolves the requested devices. A directory such as /dev/dri expands to all devices in it. Of two devices
+ * at one path, the later wins.
+ */
 export function devicesOf(asked: readonly Device[] = []): DevicesResult {
   const devices: OciDevice[] = [];
   for (const device of asked) {
@@ -31,13 +34,13 @@ export function devicesOf(asked: readonly Device[] = []): DevicesResult {
   return { ok: true, devices: [...new Map(devices.map((one) => [one.path, one])).values()] };
 }
 
-/** What of /dev every container has for itself. */
+/** Entries of /dev that every container gets separately. */
 const ownNames = new Set([
   ...["console", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout"],
   ...["tty", "urandom", "zero"],
 ]);
 
-/** All that the machine has now. */
+/** Returns all devices that the host currently has. */
 export function everyDevice(): readonly Device[] {
   return readdirSync("/dev")
     .filter((name) => !ownNames.has(name) && !name.includes(":"))
@@ -58,7 +61,7 @@ function nodesAt({ source, target, access }: DeviceParts): readonly OciDevice[] 
     : [];
 }
 
-/** Its numbers as the C library's major(3) and minor(3) take them apart. */
+/** Decodes the device number like major(3) and minor(3). */
 function nodeOf({
   rdev,
   mode,

@@ -1,7 +1,6 @@
 /**
- * Where the files of one exec session are: in memory, because the node's disk may be full, and somebody looks for what
- * fills it.
- * One that is killed leaves its directory behind; whoever comes next takes that away.
+ * Temporary directories for exec sessions. They are in /run, so that exec still works for diagnosing a full
+ * disk. A killed process leaves its directory behind, and the next session removes it.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +8,7 @@ import { isThere } from "../monitored/processes.ts";
 
 const sessionsDirectory = "/run/muster-exec";
 
-/** A new one, for its owner only, who removes it. */
+/** Creates a private directory for one session. The caller removes it. */
 export function makeExecDirectory(): string {
   mkdirSync(sessionsDirectory, { recursive: true, mode: 0o700 });
   for (const name of readdirSync(sessionsDirectory))

@@ -1,4 +1,4 @@
-/** What a control group has used, as the kernel counts it, and what went over the network of a process. */
+/** Reads a cgroup's resource usage, and the traffic counters of a process's network namespace. */
 import { readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { readIfThere } from "../../../../linux/files.ts";
@@ -7,7 +7,7 @@ import type { CgroupTree } from "./cgroups.ts";
 
 export type GroupUsage = Omit<ContainerUsage, "id" | "labels" | "atMs">;
 
-/** Version 1 says "no limit" with the largest multiple of a page. */
+/** cgroup v1 represents "no limit" as the largest multiple of the page size. */
 const noLimit = 2 ** 60;
 
 export function readUsage(tree: CgroupTree, group: string, pid: number | undefined): GroupUsage {
@@ -60,7 +60,7 @@ function memoryOf(text: string, droppable: number): number {
   return Math.max(0, numberIn(text) - droppable);
 }
 
-/** `max` and the largest number of version 1 mean none. */
+/** Parses a limit. Returns 0 for unlimited: `max` in v2, or a huge number in v1. */
 function limitIn(text: string): number {
   const limit = numberIn(text);
   return limit >= noLimit ? 0 : limit;
@@ -71,7 +71,7 @@ function numberIn(text: string): number {
   return match === null ? 0 : Number(match[0]);
 }
 
-/** Of a file of `name value` lines. */
+/** Returns a value from a file of `name value` lines. */
 function fieldIn(text: string, name: string): number {
   const line = text.split("\n").find((one) => one.startsWith(`${name} `));
   return line === undefined ? 0 : numberIn(line.slice(name.length + 1));
@@ -97,7 +97,7 @@ function networkOf(pid: number | "self"): string {
   }
 }
 
-/** The kernel's table of interfaces: two lines of headings, then `name: received ... sent ...`. */
+/** Parses /proc/PID/net/dev: two header lines, then `name: received ... sent ...`. */
 function parseNetwork(text: string): Pick<GroupUsage, "receivedBytes" | "sentBytes"> {
   let receivedBytes = 0;
   let sentBytes = 0;

@@ -15,7 +15,7 @@ function file(path: string, text: string): void {
   writeFileSync(join(root, path), text);
 }
 
-test("version 2 alone: kills, swap and processes are read from its own files", () => {
+test("on cgroup v2, OOM kills, swap support and processes are read from the v2 files", () => {
   file("cgroup.controllers", "cpuset cpu io memory pids\n");
   const tree = readCgroupTree(`cgroup2 ${root} cgroup2 rw 0 0\n`);
   expect(hasSwapLimit(tree)).toBe(false);
@@ -28,7 +28,7 @@ test("version 2 alone: kills, swap and processes are read from its own files", (
   expect(cgroupProcesses(tree, "/m/a")).toEqual([7, 12]);
 });
 
-test("the group of all nodes goes with the last of them, and one that somebody else chose stays", () => {
+test("the /muster cgroup is removed with its last node, but a custom parent is kept", () => {
   const tree = readCgroupTree(`cgroup2 ${root} cgroup2 rw 0 0\n`);
   for (const group of ["muster/a/x", "muster/b", "theirs/c"])
     mkdirSync(join(root, group), { recursive: true });
@@ -39,7 +39,7 @@ test("the group of all nodes goes with the last of them, and one that somebody e
   expect(readdirSync(root)).toEqual(["theirs"]);
 });
 
-test("version 1: the same from the memory controller, processes from every hierarchy", () => {
+test("on cgroup v1, OOM kills and swap come from the memory controller, and processes from every hierarchy", () => {
   const tree = readCgroupTree(
     `cgroup ${root}/memory cgroup rw,memory 0 0\ncgroup ${root}/pids cgroup rw,pids 0 0\n`,
   );
@@ -53,7 +53,7 @@ test("version 1: the same from the memory controller, processes from every hiera
   expect(cgroupProcesses(tree, "/m/a")).toEqual([5, 6]);
 });
 
-test("version 2 alone", () => {
+test("a pure cgroup v2 mount is parsed", () => {
   file("cgroup.controllers", "cpu hugetlb memory\n");
   expect(readCgroupTree(`cgroup2 ${root} cgroup2 rw,nosuid 0 0\nproc /proc proc rw 0 0\n`)).toEqual({
     mounts: [root],
@@ -66,7 +66,7 @@ test("version 2 alone", () => {
   });
 });
 
-test("version 1 with version 2 beside it", () => {
+test("hybrid cgroup v1 and v2 mounts are parsed", () => {
   const mounts = [
     "tmpfs /sys/fs/cgroup tmpfs rw 0 0",
     "cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0",

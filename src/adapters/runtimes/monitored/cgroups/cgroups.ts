@@ -1,16 +1,16 @@
-/** Control groups of containers, version 1 (also hybrid) and version 2. This reads and ends them. */
+/** Reads, kills and removes container cgroups. Supports cgroup v1, hybrid and v2. */
 import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { isErrno, readIfThere } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
 
-/** Where control groups are: a hierarchy for each controller in version 1, one for all in version 2. */
+/** The mounted cgroup hierarchies: one per controller in v1, and a single one in v2. */
 export interface CgroupTree {
   /** Mount points of all hierarchies in which a container's group may be. */
   readonly mounts: readonly string[];
   /** Mount points by controller, such as `memory`, as far as the kernel offers them. */
   readonly controllers: ReadonlyMap<string, string>;
-  /** The version 2 hierarchy, with or without controllers. */
+  /** Mount point of the v2 hierarchy, even if it has no controllers. */
   readonly unified: string | undefined;
   readonly isV2: boolean;
 }
@@ -41,7 +41,7 @@ export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8"
   return { mounts: found, controllers, unified, isV2 };
 }
 
-/** How many processes the kernel killed for want of memory in this group. */
+/** Returns the number of OOM kills in the cgroup. */
 export function oomKills(tree: CgroupTree, group: string): number {
   const memory = tree.controllers.get("memory");
   if (memory === undefined) return 0;
@@ -50,19 +50,19 @@ export function oomKills(tree: CgroupTree, group: string): number {
   return Number(/^oom_kill (\d+)$/m.exec(text)?.[1] ?? 0);
 }
 
-/** How often a process of this group could not make another one because of a limit of pids. */
+/** Returns the number of forks in the cgroup that the pids limit refused. */
 export function refusedForks(tree: CgroupTree, group: string): number {
   const pids = tree.controllers.get("pids");
   if (pids === undefined) return 0;
   return Number(/^max (\d+)$/m.exec(readIfThere(`${pids}${group}/pids.events`) ?? "")?.[1] ?? 0);
 }
 
-/** Whether swap is accounted: without it a limit on it is refused. */
+/** Returns whether swap accounting is enabled, which a swap limit requires. */
 export function hasSwapLimit(tree: CgroupTree): boolean {
   const root = tree.controllers.get("memory");
   if (root === undefined) return false;
   if (!tree.isV2) return existsSync(`${root}/memory.memsw.limit_in_bytes`);
-  // The root of version 2 has no limits; any group below it that has the memory controller shows whether there is one.
+  // The v2 root has no limit files, so check its child cgroups.
   return readdirSync(root, { withFileTypes: true }).some(
     (entry) => entry.isDirectory() && existsSync(`${root}/${entry.name}/memory.swap.max`),
   );
@@ -76,7 +76,10 @@ export function cgroupProcesses(tree: CgroupTree, group: string): number[] {
   return [...pids].toSorted((a, b) => a - b);
 }
 
-/** SIGKILL to all in the group: in one stroke where the kernel can (5.14), else one by one. */
+/**
+ * Sends SIGKILL to all processes in the cgroup: through `cgroup.kill` where available (Linux 5.14), and to
+ * each pid.
+ */
 export function killCgroup(tree: CgroupTree, group: string): void {
   if (tree.unified !== undefined)
     try {
@@ -87,15 +90,15 @@ export function killCgroup(tree: CgroupTree, group: string): void {
   for (const pid of cgroupProcesses(tree, group)) sendSignal(pid, SIGKILL);
 }
 
-/** Removes the group and those inside it in every hierarchy; false when one of them is still in use. */
+/** Removes the cgroup and its descendants from every hierarchy. Returns false if any is still in use. */
 export function removeCgroup(tree: CgroupTree, group: string): boolean {
   return tree.mounts.map((mount) => removeGroup(`${mount}${group}`)).every(Boolean);
 }
 
-/** Above those of the nodes of a machine, where nobody asked for another place. */
+/** The default parent of all node cgroups on a machine. */
 const nodesGroup = "/muster";
 
-/** Removes a node's own group, and the one above it with the machine's last node. */
+/** Removes a node's cgroup, and `/muster` too if this was the machine's last node. */
 export function removeNodeCgroup(tree: CgroupTree, group: string): void {
   if (!removeCgroup(tree, group) || dirname(group) !== nodesGroup) return;
   for (const mount of tree.mounts) removeIfEmpty(`${mount}${nodesGroup}`);

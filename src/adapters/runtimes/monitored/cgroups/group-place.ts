@@ -1,10 +1,10 @@
 /**
- * Where the containers of a node have their control groups: in the place that the settings name, else in `/muster/NODE`.
+ * Chooses the parent cgroup for a node's containers: the one in the settings, or else `/muster/NODE`.
  *
- * On a machine that systemd runs all groups are systemd's, the root above all (its CGROUP_DELEGATION.md).
- * There the node asks it for a scope and has its groups in that.
- * The group of the agent's own service cannot hold them: version 2 has no processes in a group with controlled ones
- * below it, so that systemd could start no next agent while containers run (`status=219/CGROUP`, seen with 252).
+ * Under systemd, the whole cgroup tree belongs to systemd (see its CGROUP_DELEGATION.md), so the node
+ * requests a delegated scope instead. The agent's own service cgroup cannot be used: cgroup v2 forbids
+ * processes in a cgroup whose children have controllers, so systemd could not restart the agent while
+ * containers run (`status=219/CGROUP`, seen with systemd 252).
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { runProgram } from "../../../../linux/run-program.ts";
@@ -14,11 +14,11 @@ import { sendSignal, SIGKILL } from "../processes.ts";
 import { cgroupProcesses, readCgroupTree, removeNodeCgroup, type CgroupTree } from "./cgroups.ts";
 
 export interface GroupPlaceOptions {
-  /** Short id of the node. */
+  /** The node's short ID. */
   readonly node: string;
-  /** What the settings name. */
+  /** The parent cgroup from the settings, if any. */
   readonly chosen: string | undefined;
-  /** Is there while systemd runs the machine: sd_booted(3). */
+  /** A path that exists if the machine runs systemd; see sd_booted(3). */
   readonly systemdMark: string;
   readonly runProgram: string;
   readonly controlProgram: string;
@@ -32,7 +32,7 @@ export const groupPlaceDefaults = {
 
 export interface GroupPlace {
   readonly group: string;
-  /** Gives the place back when no container has a group there. */
+  /** Releases the scope if no container uses it. */
   close(): void;
 }
 
@@ -53,12 +53,15 @@ export async function openGroupPlace(
   }
 }
 
-/** Without systemd. Containers of earlier releases are there with it, too. */
+/**
+ * Returns the parent cgroup used without systemd. Containers created by earlier releases are there even under
+ * systemd.
+ */
 function besideSystemd({ node }: GroupPlaceOptions): string {
   return `/muster/${node}`;
 }
 
-/** The scope that an earlier agent of this node was given, or a new one. */
+/** Reuses the scope of this node's previous agent, or starts a new one. */
 async function openScope(options: GroupPlaceOptions): Promise<GroupPlace> {
   const tree = readCgroupTree();
   const unit = `muster-${options.node}.scope`;
@@ -74,12 +77,12 @@ async function openScope(options: GroupPlaceOptions): Promise<GroupPlace> {
   };
 }
 
-/** Of the process without which a scope would end with its last container. */
+/** Returns the cgroup of the placeholder process that keeps the scope alive while it has no containers. */
 function keeperOf(scope: string): string {
   return `${scope}/keeper`;
 }
 
-/** Empty when there is no such unit. */
+/** Returns a systemd unit's cgroup, or an empty string if the unit does not exist. */
 async function groupOfUnit(unit: string, { controlProgram }: GroupPlaceOptions): Promise<string> {
   const words = [controlProgram, "show", "--property=ControlGroup", "--value", unit];
   return (await runProgram(words)).stdout.trim();
@@ -100,7 +103,7 @@ async function startScope(
         `--unit=${unit}`,
         "--description=Containers of Muster",
       ],
-      // When the machine goes off, units end in reverse: the agent first, so that it starts no container again.
+      // Units stop in reverse order at shutdown, so the agent stops first and does not restart any container.
       ...["--property=Delegate=yes", "--property=Before=muster.service"],
       ...["sh", "-c", "cat /proc/self/cgroup; exec sleep 2147483647 >/dev/null 2>&1"],
     ],
@@ -120,7 +123,10 @@ async function startScope(
   return scope;
 }
 
-/** `groups` is a /proc/PID/cgroup. systemd has its units in a hierarchy of its own, or in that of version 2. */
+/**
+ * Returns the systemd unit's cgroup from the text of /proc/PID/cgroup: the `name=systemd` hierarchy, or else
+ * the v2 one.
+ */
 function unitIn(groups: string): string | undefined {
   return (/^\d+:name=systemd:(\/.+)$/m.exec(groups) ?? /^0::(\/.+)$/m.exec(groups))?.[1];
 }

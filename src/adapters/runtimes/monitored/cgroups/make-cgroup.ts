@@ -1,14 +1,14 @@
-/** Makes control groups with limits, for what no OCI runtime makes them for. */
+/** Creates cgroups with limits, for processes that do not run under an OCI runtime. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readIfThere } from "../../../../linux/files.ts";
 import type { CgroupTree } from "./cgroups.ts";
 
-/** A version 1 group without processors and memory nodes of its own takes no process. */
+/** Skipped in v1, where a new cpuset cgroup accepts no process until its CPUs and memory nodes are set. */
 const needsSetting = "cpuset";
 
 export interface GroupLimits {
-  /** 0 means no limit, here and below. */
+  /** 0 means no limit, in all fields. */
   readonly cpuMillis: number;
   readonly memoryBytes: number;
   readonly pids: number;
@@ -18,7 +18,10 @@ const periodUs = 100_000;
 /** The kernel refuses quotas under one millisecond. */
 const quotaUsMin = 1_000;
 
-/** Makes the group in every hierarchy and sets its limits. Returns the files a process writes its id to. */
+/**
+ * Creates the cgroup in every hierarchy and sets its limits. Returns the `cgroup.procs` files that a process
+ * writes to join it.
+ */
 export function makeCgroup(tree: CgroupTree, group: string, limits: GroupLimits): readonly string[] {
   const { controllers, isV2 } = tree;
   const mounts = isV2 ? tree.mounts : tree.mounts.filter((path) => path !== controllers.get(needsSetting));
@@ -43,7 +46,7 @@ export function makeCgroup(tree: CgroupTree, group: string, limits: GroupLimits)
   return mounts.map((mount) => join(mount, group, "cgroup.procs"));
 }
 
-/** Memory that is pushed out is memory all the same; kernels without swap accounting have no such file. */
+/** Counts swap against the memory limit. Kernels without swap accounting lack the file. */
 function limitSwap({ controllers, isV2 }: CgroupTree, group: string, memoryBytes: number): void {
   const mount = controllers.get("memory");
   if (mount === undefined) return;
@@ -54,18 +57,18 @@ function limitSwap({ controllers, isV2 }: CgroupTree, group: string, memoryBytes
   if (existsSync(path)) writeFileSync(path, value);
 }
 
-/** In version 2 a group has a controller when all those above it hand it down. */
+/** Enables the controllers in all ancestors, as cgroup v2 requires. */
 function openDown(mount: string, group: string): void {
   const parts = group.split("/").filter((part) => part !== "");
   for (let depth = 0; depth < parts.length; depth += 1) {
     const control = join(mount, ...parts.slice(0, depth), "cgroup.subtree_control");
-    // What is handed down already stays unwritten: the upper groups may be systemd's.
+    // Skip controllers that are already enabled, because the ancestors may belong to systemd.
     const given = (readIfThere(control) ?? "").trim().split(" ");
     for (const controller of ["cpu", "memory", "pids", "io"].filter((one) => !given.includes(one)))
       try {
         writeFileSync(control, `+${controller}`);
       } catch {
-        // A controller that is not handed down limits nothing: as with an OCI runtime on such a machine.
+        // An unavailable controller enforces no limit, as it would under an OCI runtime.
       }
   }
 }

@@ -20,7 +20,7 @@ function write(path: string, ...texts: readonly string[]): void {
   writeFileSync(path, recordsOf(...texts));
 }
 
-/** What a reader gets that is held up by `meanwhile` after the first line. */
+/** Reads the log, running `meanwhile` after the first line, and returns the lines' text. */
 async function textsOver(
   meanwhile: () => void,
   range: { readonly tail?: number } = {},
@@ -37,7 +37,7 @@ async function textsOver(
   return texts;
 }
 
-test("a reading has the newest lines, though the files are renamed meanwhile", async () => {
+test("a read includes the newest lines even if the files are rotated during it", async () => {
   write(numberedPath(log, 1), "one", "two");
   write(log, "three");
   const texts = await textsOver(() => {
@@ -48,7 +48,7 @@ test("a reading has the newest lines, though the files are renamed meanwhile", a
   expect(texts).toEqual(["one", "two", "three"]);
 });
 
-test("a reading has no gap, though the files are dropped meanwhile", async () => {
+test("a read has no gap even if the files are deleted during it", async () => {
   write(numberedPath(log, 2), "one");
   write(numberedPath(log, 1), "two");
   write(log, "three");
@@ -59,7 +59,7 @@ test("a reading has no gap, though the files are dropped meanwhile", async () =>
   expect(texts).toEqual(["one", "two", "three"]);
 });
 
-test("a reading ends with what was there when it began, though the program goes on writing", async () => {
+test("a read excludes lines written after it began", async () => {
   const more = (): void => appendFileSync(log, recordsOf("five"));
   for (const [tail, texts] of [
     [undefined, ["one", "two", "three", "four"]],
@@ -73,7 +73,7 @@ test("a reading ends with what was there when it began, though the program goes 
   }
 });
 
-test("a follower misses nothing that is written while it reads what is kept", async () => {
+test("follow misses no line written while it reads the existing log", async () => {
   write(numberedPath(log, 1), "one", "two");
   write(log, "three");
   const texts: string[] = [];
@@ -86,7 +86,7 @@ test("a follower misses nothing that is written while it reads what is kept", as
   expect(texts).toEqual(["two", "three", "four"]);
 });
 
-test("the last line is found by its own time, though its file seems older", async () => {
+test("since finds the last line even if the file's mtime is slightly older", async () => {
   write(log, "one");
   const lineSeconds = Date.UTC(2026, 0, 2, 3, 4, 5) / 1_000;
   utimesSync(log, lineSeconds - 0.004, lineSeconds - 0.004);
@@ -98,7 +98,7 @@ test("the last line is found by its own time, though its file seems older", asyn
   expect(texts).toEqual(["one"]);
 });
 
-test("a follower gets a line that is written right after it has read the one before", async () => {
+test("follow receives a line written right after the previous one was read", async () => {
   write(log, "1");
   const texts: string[] = [];
   for await (const { text } of readContainerLog(log, {

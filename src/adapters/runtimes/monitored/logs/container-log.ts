@@ -1,4 +1,4 @@
-/** Reads a container's output: all that is kept or the last of it, once or for as long as it grows. */
+/** Reads a container's log: all of it or its tail, optionally following new output. */
 import { existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { LogLine } from "../../../../model/container/log-line.ts";
@@ -7,9 +7,9 @@ import { watchDirectory } from "../watch-directory.ts";
 import { keptPath, logFiles, openLog, type LogFile, type OpenLog } from "./log-files.ts";
 import { LogLineReader } from "./log-line.ts";
 
-/** What conmon leaves beside the log once it has written the last of it. */
+/** The file that conmon creates next to the log after its last write. */
 const exitName = "exit";
-/** Files bear the time of the kernel's last tick, lines the time itself: a file may seem older than its last line. */
+/** An mtime has the resolution of a kernel tick, so a file can seem this much older than its last line. */
 const tickMs = 10;
 
 export async function* readContainerLog(path: string, options: LogReadOptions): AsyncIterable<LogLine> {
@@ -47,7 +47,7 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
         });
       hasNews = false;
       if (options.signal.aborted) return;
-      // Asked first: what was written before the end is read below.
+      // Check before reading, so that all output written before the exit is read below.
       const hasEnded = existsSync(join(dirname(path), exitName));
       yield* reader.more();
       if (hasEnded) yield* reader.rest();
@@ -60,12 +60,12 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
   }
 }
 
-/** Goes through the files in their order, and on to those that come. */
+/** Reads the log files in order, and follows rotation. */
 class LogReader {
   readonly #path: string;
   readonly #lines = new LogLineReader();
   #open: OpenLog | undefined;
-  /** Those that are read after the open one. */
+  /** The files to read after the current one. */
   #later: OpenLog[] = [];
 
   constructor(path: string) {
@@ -73,12 +73,12 @@ class LogReader {
   }
 
   /**
-   * What is there, and nothing that is written meanwhile: else a program that writes faster than its reader reads would
-   * keep it for ever. All files are opened before the first is read: by then the later ones may be renamed, or gone.
+   * Yields only the lines that exist now, since a fast writer could otherwise keep the read going forever.
+   * All files are opened up front, because they may be rotated or deleted during the read.
    */
   *kept({ tail, sinceMs = 0 }: Pick<LogReadOptions, "tail" | "sinceMs">): Iterable<LogLine> {
     const files = logFiles(this.#path);
-    // The newest is opened however old it is: it may yet grow.
+    // Always open the newest file, because it may still grow.
     const isWanted = ({ modifiedMs }: LogFile, index: number): boolean =>
       modifiedMs + tickMs >= sinceMs || index === files.length - 1;
     this.#later = files.filter(isWanted).flatMap((file) => this.#find(file) ?? []);
@@ -90,7 +90,7 @@ class LogReader {
     }
   }
 
-  /** Leaves out of what has been opened all but the last lines. */
+  /** Skips ahead to the last `tail` lines of the opened files. */
   #skipTo(tail: number): void {
     let wanted = tail;
     for (const [index, log] of [...this.#later.entries()].toReversed()) {
@@ -101,31 +101,32 @@ class LogReader {
     }
   }
 
-  /** What came since. */
+  /** Yields the lines written since the last read. */
   *more(): Iterable<LogLine> {
     yield* this.#open?.lines() ?? [];
     for (;;) {
       const next = this.#next();
       if (next === undefined) return;
-      // Nothing is added to a file once there is a newer one; what was until then is still to be read.
+      // A file stops growing once a newer one exists. Read its remainder before moving on.
       yield* this.#open?.lines() ?? [];
       if (this.#goTo(next)) yield* this.#open?.lines() ?? [];
     }
   }
 
-  /** What was said last and without a newline. */
+  /** Returns the final output that has no trailing newline. */
   rest(): Iterable<LogLine> {
     return this.#lines.rest();
   }
 
-  /** The file that comes after the open one; undefined when that is the newest. */
+  /** Returns the file after the current one, or undefined if the current one is the newest. */
   #next(): LogFile | undefined {
     const files = logFiles(this.#path);
     const open = this.#open;
     if (open === undefined) return files[0];
     const index = files.findIndex(({ inode }) => inode === open.inode);
     if (index !== -1) return files[index + 1];
-    // It was dropped in the meantime. What is newer has been written to since, and the last is newer in any case.
+    // The current file has been deleted. Continue with the first file modified after it, or else with the
+    // newest.
     return files.find(({ modifiedMs }) => modifiedMs > open.modifiedMs()) ?? files.at(-1);
   }
 
@@ -134,7 +135,7 @@ class LogReader {
     this.#open = undefined;
   }
 
-  /** False when it is gone. */
+  /** Switches to `file`. Returns false if it no longer exists. */
   #goTo(file: LogFile): boolean {
     const found = this.#find(file);
     if (found === undefined) return false;
@@ -143,7 +144,7 @@ class LogReader {
     return true;
   }
 
-  /** conmon may have put a new file in its place since it was listed; it then has its second name. */
+  /** Opens `file` by inode. If conmon has replaced it since it was listed, it is found as `log.kept`. */
   #find(file: LogFile): OpenLog | undefined {
     for (const path of [file.path, keptPath(this.#path)]) {
       const opened = openLog(path, this.#lines);

@@ -1,7 +1,6 @@
 /**
- * The output of a container's earlier runs, put before its own: whoever asks why it was started again finds the answer
- * in its logs.
- * The files are shared by second names, so the old container keeps them until it is removed.
+ * Carries the logs of a container's earlier runs over to its replacement, so that the logs show why it was
+ * restarted. The files are hard-linked, so the old container keeps them until it is removed.
  */
 import { appendFileSync, closeSync, fstatSync, linkSync, openSync, readSync, statSync } from "node:fs";
 import type { LogLimits } from "../../../../model/spec.ts";
@@ -9,22 +8,22 @@ import { logFiles, numberedPath } from "./log-files.ts";
 import { unfinishedStreams } from "./log-line.ts";
 
 export interface InheritedLogLimits extends LogLimits {
-  /** Of the whole container's disk; 0: no limit. */
+  /** The container's ephemeral storage limit; 0 means no limit. */
   readonly ephemeralBytes: number;
 }
 
-/** Of a container's disk, so much may be taken before it has begun. */
+/** Maximum share of a container's storage limit that inherited logs may use. */
 const diskShare = 0.25;
 const tailBytes = 64 * 1024;
 
-/** `from` and `to` are the paths that conmon writes. */
+/** `from` and `to` are the current log files of the old and new container. */
 export function inheritLog(from: string, to: string, limits: InheritedLogLimits): void {
   const files = logFiles(from).toReversed();
   const newest = files[0];
   if (newest === undefined) return;
   const newestBytes = statSync(newest.path).size;
-  // One that is half full is not written on: what conmon is let write there would be little, and the same for all files
-  // after it.
+  // Start a new file if the newest is over half full. conmon's size limit is reduced by the existing content,
+  // and that smaller limit would apply to all later files.
   const isContinued = newestBytes <= limits.fileBytes / 2;
   let leftBytes = limits.ephemeralBytes > 0 ? limits.ephemeralBytes * diskShare : Infinity;
   let number = isContinued ? 0 : 1;
@@ -37,7 +36,7 @@ export function inheritLog(from: string, to: string, limits: InheritedLogLimits)
   }
 }
 
-/** The next run's first words are no part of the last one's last line. */
+/** Terminates any partial lines, so that the next run's output does not continue them. */
 function finishLines(path: string): void {
   const tail = tailOf(path);
   const cut = tail === "" || tail.endsWith("\n") ? "" : "\n";

@@ -1,6 +1,6 @@
 /**
- * Tells that a container's monitor has let go of the log it wrote: it went on to a new file, or ended. Of one log that is
- * told every 20 ms at most, so that a program that fills tiny files does not keep the agent from its work.
+ * Reports when conmon closes a log, either to rotate it or because it has exited. Reports are throttled to
+ * one per 20 ms for each log, so that rapid rotation cannot overload the agent.
  */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { FileNews } from "../file-news.ts";
@@ -16,7 +16,7 @@ export interface LogChangesPorts {
 
 export class LogChanges {
   readonly #ports: LogChangesPorts;
-  /** Logs that changed a moment ago, and whether they have since. */
+  /** The logs being throttled, and whether each has changed again. */
   readonly #resting = new Map<string, boolean>();
 
   constructor(ports: LogChangesPorts) {

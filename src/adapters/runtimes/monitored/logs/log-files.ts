@@ -1,6 +1,7 @@
 /**
- * The files of a container's output. conmon writes `log` and, when that is full, puts a new file in its place; what was
- * there stays alive by a second name, `log.kept`, until it is moved to `log.1` and the older ones up by one.
+ * A container's log files. conmon writes `log`, and replaces it with a new file when it is full. The full
+ * file survives through the hard link `log.kept`, until it is renamed to `log.1` and the older files are
+ * renumbered.
  */
 import { fstatSync, openSync, readSync, closeSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
@@ -10,7 +11,7 @@ import type { LogLineReader } from "./log-line.ts";
 
 const chunkBytes = 64 * 1024;
 const newline = 10;
-/** A record is `<35 characters of time> stdout F text`; F ends a line, P does not. */
+/** A record is `<35-character timestamp> stdout F text`. The tag F ends a line, and P marks a partial one. */
 const tagOffset = 43;
 const fullTag = "F".charCodeAt(0);
 const partTag = "P".charCodeAt(0);
@@ -29,14 +30,14 @@ export interface LogFile {
   readonly modifiedMs: number;
 }
 
-/** Oldest first, each file once whatever its names; `path` is the one being written. */
+/** Lists the log files, oldest first and once per inode. `path` is the current file. */
 export function logFiles(path: string): LogFile[] {
   const files = new Map<number, LogFile>();
   for (const name of [...namesOf(path), path]) {
     const stat = statSync(name, { throwIfNoEntry: false });
     if (stat === undefined) continue;
     const file = { path: name, inode: stat.ino, modifiedMs: stat.mtimeMs };
-    // A file of two names stands where the newer of them is.
+    // A file with two names is listed at the position of the newer name.
     files.delete(file.inode);
     files.set(file.inode, file);
   }
@@ -61,20 +62,23 @@ function namesOf(path: string): string[] {
 
 export interface OpenLog {
   readonly inode: number;
-  /** How much was in it when it was opened. */
+  /** The file's size when it was opened. */
   readonly bytes: number;
-  /** Lines completed since the last call. What is written behind `end` is left for the next one. */
+  /** Yields the lines completed since the last call, reading up to the offset `end`. */
   lines(end?: number): Iterable<LogLine>;
   /**
-   * Goes to where the last `count` lines of `bytes` begin, and tells how many of them are in this file.
-   * `isNewest`: no other file ends its last line.
+   * Seeks to the last `count` lines within the first `bytes` bytes, and returns how many were found. With
+   * `isNewest`, a trailing partial line counts as a line.
    */
   goToLast(count: number, isNewest: boolean): number;
   modifiedMs(): number;
   close(): void;
 }
 
-/** Undefined when the file is gone. `reader` goes on from file to file: a line may begin in one and end in the next. */
+/**
+ * Opens a log file, or returns undefined if it is gone. `reader` is shared between files, because a line may
+ * span two.
+ */
 export function openLog(path: string, reader: LogLineReader): OpenLog | undefined {
   const fd = openIfThere(path);
   if (fd === undefined) return undefined;
@@ -125,7 +129,10 @@ function lastLines(
   }
 }
 
-/** `isSure`: the line before the first one found ends inside `data`, so that the first is whole. */
+/**
+ * Scans backwards for `count` lines. `isSure` is true if the preceding line ends within `data`, so that the
+ * first line found is complete.
+ */
 function scanBack(
   data: Buffer,
   count: number,
@@ -133,7 +140,7 @@ function scanBack(
 ): { readonly start: number; readonly found: number; readonly isSure: boolean } {
   let end = data.lastIndexOf(newline);
   const lastTag = data[data.lastIndexOf(newline, end - 1) + 1 + tagOffset];
-  // Words that no newline has followed yet are a line as well.
+  // Output without a trailing newline also counts as a line.
   let found = isNewest && lastTag === partTag ? 1 : 0;
   while (end > 0) {
     const before = data.lastIndexOf(newline, end - 1);

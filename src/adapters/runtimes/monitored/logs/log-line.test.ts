@@ -4,7 +4,7 @@ import { lineBytesMax, LogLineReader, unfinishedStreams } from "./log-line.ts";
 const at = "2026-01-02T03:04:05.123456789+00:00";
 const atMs = Date.UTC(2026, 0, 2, 3, 4, 5, 123);
 
-/** The records that conmon makes of a line, cut after so many bytes. */
+/** Returns the records that conmon would write for a line, split every `pieceBytes` bytes. */
 function recordsOf(line: Uint8Array, pieceBytes: number): readonly Buffer[] {
   const count = Math.max(1, Math.ceil(line.length / pieceBytes));
   return Array.from({ length: count }, (_, index) =>
@@ -20,7 +20,7 @@ const textsOf = (records: readonly Buffer[]): readonly string[] => {
   return records.flatMap((bytes) => reader.read(bytes)?.text ?? []);
 };
 
-test("a whole line", () => {
+test("a full record is parsed as one line", () => {
   expect(new LogLineReader().read(Buffer.from(`${at} stdout F a  b `))).toEqual({
     stream: "stdout",
     atMs,
@@ -38,7 +38,7 @@ test("a whole line", () => {
   });
 });
 
-test("parts of one stream are joined, whatever the other says in between", () => {
+test("partial records of one stream are joined across records of the other", () => {
   const reader = new LogLineReader();
   expect(reader.read(Buffer.from(`${at} stdout P one `))).toBeUndefined();
   expect(reader.read(Buffer.from(`${at} stderr F oh`))?.text).toBe("oh");
@@ -49,13 +49,13 @@ test("parts of one stream are joined, whatever the other says in between", () =>
   });
 });
 
-test("letters are whole, wherever conmon cuts", () => {
+test("multi-byte characters survive a split at any byte", () => {
   const text = "aé€😀".repeat(50);
   for (const pieceBytes of [1, 2, 3, 5, 7])
     expect(textsOf(recordsOf(Buffer.from(text), pieceBytes))).toEqual([text]);
 });
 
-test("a line over the limit comes in parts, and no letter is cut", () => {
+test("a line over the limit is split at character boundaries", () => {
   for (const first of ["", "a", "ab", "abc"]) {
     const text = first + "😀".repeat(lineBytesMax / 2);
     const texts = textsOf(recordsOf(Buffer.from(text), 8192));
@@ -66,11 +66,11 @@ test("a line over the limit comes in parts, and no letter is cut", () => {
   expect(textsOf([...recordsOf(Buffer.from(`${fitting}y`), lineBytesMax)])).toEqual([fitting, "y"]);
 });
 
-test("bytes that are no UTF-8 become U+FFFD", () => {
+test("invalid UTF-8 becomes U+FFFD", () => {
   expect(textsOf(recordsOf(Buffer.from([0x61, 0xe9, 0x62]), 8192))).toEqual(["a\ufffdb"]);
 });
 
-test("words without a newline are given away on demand, and their late end says nothing more", () => {
+test("rest returns a partial line, and its late terminator adds no empty line", () => {
   const reader = new LogLineReader();
   expect(reader.read(Buffer.from(`${at} stdout P why`))).toBeUndefined();
   expect(reader.rest()).toEqual([{ stream: "stdout", atMs, text: "why" }]);
@@ -79,7 +79,7 @@ test("words without a newline are given away on demand, and their late end says 
   expect(reader.read(Buffer.from(`${at} stdout F `))?.text).toBe("");
 });
 
-test("which lines of which streams are unfinished", () => {
+test("unfinishedStreams lists the streams that end in a partial line", () => {
   const records = [`${at} stdout P a`, `${at} stderr F b`, "2026 stdout P c", `${at} stderr P d`, ""];
   expect(unfinishedStreams(records.join("\n"))).toEqual([
     { stream: "stdout", time: "2026" },
@@ -88,7 +88,7 @@ test("which lines of which streams are unfinished", () => {
   expect(unfinishedStreams([...records, `${at} stdout F`, `${at} stderr F`].join("\n"))).toEqual([]);
 });
 
-test("damage is passed over", () => {
+test("malformed records are skipped", () => {
   for (const record of ["", "nonsense", `${at} stdin F x`, `${at} stdout Q x`])
     expect(new LogLineReader().read(Buffer.from(record))).toBeUndefined();
 });

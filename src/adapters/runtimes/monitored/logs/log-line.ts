@@ -1,33 +1,33 @@
 /** The CRI log format, as conmon writes it: `2026-01-02T03:04:05.123456789+00:00 stdout F text`. */
 import type { LogLine } from "../../../../model/container/log-line.ts";
 
-/** A line longer than this comes in parts (the port's rule). */
+/** Longer lines are split, as the runtime port specifies. */
 export const lineBytesMax = 256 * 1024;
 
 interface Pending {
-  /** conmon cuts after so many bytes, also in the middle of a letter. */
+  /** Raw bytes, because conmon may split a line within a UTF-8 character. */
   readonly pieces: Buffer[];
   bytes: number;
   readonly atMs: number;
 }
 
 const record = /^(\S+) (stdout|stderr) ([FP])(?: |$)/;
-/** What comes before the words is shorter. */
+/** Upper bound on the length of a record's header. */
 const headBytesMax = 64;
 
-/** Puts the parts of long lines together again; one for each reading of a log. */
+/** Reassembles lines from partial records. Use one instance per read of a log. */
 export class LogLineReader {
   readonly #pending = new Map<LogLine["stream"], Pending>();
-  /** Streams whose unfinished line has been given away. */
+  /** Streams whose partial line has already been returned. */
   readonly #given = new Set<LogLine["stream"]>();
 
-  /** The line that a record completes; undefined when more of it follows, or when it is damaged. */
+  /** Returns the line that a record completes, or undefined if the record is partial or malformed. */
   read(bytes: Buffer): LogLine | undefined {
     const [head = "", time, streamName, tag] = record.exec(bytes.toString("latin1", 0, headBytesMax)) ?? [];
     if (time === undefined) return undefined;
     const stream = streamName === "stdout" ? "stdout" : "stderr";
     const words = bytes.subarray(head.length);
-    // The end of a line that has been given away is no line.
+    // Skip the empty terminator of a line that has already been returned.
     if (this.#given.delete(stream) && tag === "F" && words.length === 0) return undefined;
     const line = this.#pending.get(stream) ?? { pieces: [], bytes: 0, atMs: parseTime(time) };
     this.#pending.delete(stream);
@@ -45,7 +45,7 @@ export class LogLineReader {
     return { stream, atMs: line.atMs, text: all.toString("utf8", 0, end) };
   }
 
-  /** The lines that have begun and not ended, for when no more is to come. */
+  /** Returns the pending partial lines. Call at the end of the log. */
   rest(): readonly LogLine[] {
     const lines = [...this.#pending].map(([stream, line]) => ({
       stream,
@@ -58,13 +58,13 @@ export class LogLineReader {
   }
 }
 
-/** What is no UTF-8 becomes U+FFFD. */
+/** Decodes a line. Invalid UTF-8 becomes U+FFFD. */
 function textOf({ pieces }: Pending): string {
   const [first] = pieces;
   return (pieces.length === 1 && first !== undefined ? first : Buffer.concat(pieces)).toString();
 }
 
-/** Where the last letter ends that is whole. */
+/** Returns the offset after the last complete UTF-8 character. */
 function endOfLetters(bytes: Uint8Array): number {
   const isInside = (at: number): boolean => ((bytes[at] ?? 0) & 0xc0) === 0x80;
   let start = bytes.length - 1;
@@ -74,7 +74,7 @@ function endOfLetters(bytes: Uint8Array): number {
   return start + length > bytes.length ? start : bytes.length;
 }
 
-/** Streams whose last line in these records has not ended, with the time of their last record. */
+/** Returns the streams that end in a partial line, each with the time of its last record. */
 export function unfinishedStreams(
   records: string,
 ): readonly { readonly stream: string; readonly time: string }[] {
@@ -87,7 +87,7 @@ export function unfinishedStreams(
   return [...open].map(([stream, time]) => ({ stream, time }));
 }
 
-/** RFC 3339 with nanoseconds; JavaScript's parser takes three digits of them everywhere. */
+/** Parses an RFC 3339 time, truncated to the milliseconds that `Date.parse` reliably accepts. */
 function parseTime(text: string): number {
   return Date.parse(text.replace(/(\.\d{3})\d+/, "$1"));
 }

@@ -1,10 +1,9 @@
 /**
- * Keeps as many files of each container's output as were asked for (log-files.ts says how they are named). conmon
- * bounds each file by itself and throws the full one away, so nothing grows while no agent runs; what this adds is to
- * hold on to the full ones.
+ * Log rotation: keeps the configured number of files per container (named as in log-files.ts). conmon limits
+ * the current file and discards it when full, so logs stay bounded while no agent runs. This class preserves
+ * the full files.
  *
- * A container that fills several files before this is told of the first loses whole files in between, never more than
- * that.
+ * If a container fills several files before the agent is notified, the files in between are lost.
  */
 import { linkSync, renameSync, statSync } from "node:fs";
 import { isErrno } from "../../../../linux/files.ts";
@@ -19,21 +18,21 @@ export interface RotatedLog {
 
 interface Entry {
   readonly log: RotatedLog;
-  /** The file that `log.kept` is; undefined before the first look. */
+  /** The inode of `log.kept`; undefined before the first check. */
   inode: number | undefined;
 }
 
 export class LogRotation {
   readonly #entries = new Map<string, Entry>();
 
-  /** From when conmon has made its file. */
+  /** Starts rotating a log. Call after conmon has created the file. */
   add(id: string, log: RotatedLog): void {
     if (log.limits.files < 2 || log.limits.fileBytes <= 0) return;
     this.#entries.set(id, { log, inode: inodeOf(keptPath(log.path)) });
     this.look(id);
   }
 
-  /** conmon may have begun a new file. */
+  /** Rotates the files if conmon has started a new one. */
   look(id: string): void {
     const entry = this.#entries.get(id);
     if (entry === undefined) return;
@@ -49,7 +48,7 @@ export class LogRotation {
   }
 }
 
-/** Gives the file being written its second name; undefined when it went in the meantime. */
+/** Hard-links the current file as `log.kept`. Returns its inode, or undefined if it has disappeared. */
 function keep(path: string): number | undefined {
   try {
     linkSync(path, keptPath(path));
@@ -59,7 +58,7 @@ function keep(path: string): number | undefined {
   return inodeOf(keptPath(path));
 }
 
-/** The full file becomes number one, the others move up, the oldest goes. */
+/** Renames the full file to `log.1`, renumbers the others and drops the oldest. */
 function shift(path: string, files: number): void {
   for (let number = files - 2; number >= 1; number -= 1)
     moveIfThere(numberedPath(path, number), numberedPath(path, number + 1));

@@ -1,6 +1,6 @@
 /**
- * Joins a container's own program by conmon's attach socket. conmon sends each piece of output as one packet, a
- * byte that names the stream before it, and takes packets of input as they are; the socket keeps packets apart.
+ * Attaches to a container's main process through conmon's SOCK_SEQPACKET attach socket. Each output packet
+ * starts with a byte that identifies the stream. Input packets are raw data.
  */
 import { ptr } from "bun:ffi";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
@@ -15,7 +15,7 @@ import { ChunkQueue } from "./chunk-queue.ts";
 import { InputGuard, killGroupCommand } from "./input-guard.ts";
 
 declare module "bun" {
-  /** Bun takes a descriptor and declares the options for it (FdSocketOptions), but not the function. */
+  /** Bun can connect with a file descriptor and declares `FdSocketOptions`, but lacks this overload. */
   function connect(options: FdSocketOptions): Promise<Socket>;
 }
 
@@ -27,14 +27,16 @@ const shutWrite = 1;
 const duplicateCloseOnExec = 1_030;
 const pathBytesMax = 108;
 const addressBytes = 2 + pathBytesMax;
-/** conmon's own buffer for input. */
+/** The size of conmon's input buffer. */
 const packetBytesMax = 8_192;
 const standardError = 3;
-/** Output that nobody takes is kept up to here; then the session ends, and the program goes on. */
+/** Limit on unread output. Beyond it the session ends, and the program keeps running. */
 const outputBytesMax = 16 * 1024 * 1024;
-/** From here on a reader from the start holds conmon up, whose writes block, and so the program. */
+/**
+ * Backpressure threshold for `isFromStart` sessions. Pausing the socket blocks conmon, and so the program.
+ */
 const pauseBytes = 1024 * 1024;
-/** conmon closes the socket a little before it has written down how the program ended. */
+/** Time to wait for the exit code, which conmon records shortly after closing the socket. */
 const exitWaitMs = 30_000;
 const exitPauseMs = 10;
 const endOfTransmission = Uint8Array.of(4);
@@ -45,11 +47,11 @@ export interface AttachPorts {
 }
 
 export interface AttachPlace {
-  /** The container's directory; conmon's socket and its pipe for sizes are in there. */
+  /** The bundle directory, which holds conmon's attach socket and its FIFO for terminal resizes. */
   readonly directory: string;
-  /** A terminal hears of the input's end by a key. */
+  /** With a terminal, end of input is sent as Ctrl-D. */
   readonly terminal: TerminalSize | undefined;
-  /** The program has not begun: it is held up for a slow reader, and hears of the end of the input. */
+  /** The program has not started yet. A slow reader then blocks it, and closing the input sends it EOF. */
   readonly isFromStart?: true;
   /** The process to kill when the session breaks before its input is complete. */
   readonly guardedPid?: number | undefined;
@@ -91,7 +93,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
         output.end();
         drained.wake();
       },
-      // The close follows.
+      // A close event always follows an error.
       error: () => {},
     },
   });
@@ -102,7 +104,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
     if (isLetGo) throw new Error("the session was closed before the program had exited");
     return exitCodeOf(status, clock);
   });
-  // Who never asks for the code must not end the agent by that.
+  // Avoid an unhandled rejection if the caller ignores the exit code.
   exitCode.catch(() => undefined);
   const write = (data: Uint8Array): Promise<void> =>
     writePackets(socket, data, () => new Promise((resolve) => (drained.wake = resolve)));
@@ -123,7 +125,10 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
   };
 }
 
-/** Bun closes a socket whose other end has gone, also while it is paused or packets wait in it. */
+/**
+ * Reads the remaining packets. Bun closes a socket when its peer exits, even if it is paused or has unread
+ * packets.
+ */
 function* packetsLeft(fd: number): Generator<Uint8Array> {
   for (;;) {
     const packet = new Uint8Array(1 + packetBytesMax);
@@ -132,13 +137,13 @@ function* packetsLeft(fd: number): Generator<Uint8Array> {
       if (length === 0) return;
       yield packet.subarray(0, length);
     } catch (error) {
-      // Told once, before the packets, when conmon has left input unread.
+      // ECONNRESET is returned once, before the packets, if conmon left input unread.
       if (!isErrno(error, "ECONNRESET")) return;
     }
   }
 }
 
-/** conmon takes it for the end of the input, and goes on sending. */
+/** Half-closes the socket. conmon treats that as end of input and keeps sending output. */
 function endWriting(fd: number): void {
   const libc = openLibc({ shutdown: { args: ["i32", "i32"], returns: "i32" } });
   libc.symbols.shutdown(fd, shutWrite);
@@ -150,7 +155,7 @@ async function writePackets(socket: Socket, data: Uint8Array, nextDrain: () => P
     const piece = data.slice(start, start + packetBytesMax);
     while (socket.readyState === 1) {
       const drain = nextDrain();
-      // A packet is taken whole or not at all.
+      // A packet is written completely or not at all.
       if (socket.write(piece) === piece.length) break;
       await drain;
     }
@@ -178,19 +183,22 @@ function tellSize(directory: string, columns: number, rows: number): void {
       closeSync(fd);
     }
   } catch (error) {
-    // Without a monitor there is no terminal to tell.
+    // conmon has exited, so there is no terminal to resize.
     if (!isErrno(error, "ENOENT", "ENXIO", "EPIPE")) throw error;
   }
 }
 
-/** A connected, non-blocking socket of packets, which node:net has no way to make. `spare` is the same socket, and outlasts Bun's close. */
+/**
+ * Connects a non-blocking SOCK_SEQPACKET socket, which node:net cannot create. `spare` is a duplicate
+ * descriptor that stays open after Bun closes `fd`.
+ */
 function connectPackets(directory: string): { readonly fd: number; readonly spare: number } {
   const libc = openLibc({
     socket: { args: ["i32", "i32", "i32"], returns: "i32" },
     fcntl: { args: ["i32", "i32", "i32"], returns: "i32" },
     connect: { args: ["i32", "ptr", "u32"], returns: "i32" },
   });
-  // A path longer than an address has room for is reached by an open directory.
+  // Go through a directory descriptor, because the full path may be too long for a socket address.
   const directoryFd = openSync(directory, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     const path = Buffer.from(`/proc/self/fd/${directoryFd}/attach\0`);

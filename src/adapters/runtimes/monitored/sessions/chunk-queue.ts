@@ -3,7 +3,7 @@ import type { ExecSession } from "../../../../model/container/exec.ts";
 type Output = ExecSession["output"];
 export type OutputChunk = Output extends AsyncIterable<infer Chunk> ? Chunk : never;
 
-/** Hands chunks from a callback to one reader. */
+/** A queue that passes chunks from a callback to a single async reader. */
 export class ChunkQueue implements AsyncIterable<OutputChunk> {
   readonly #chunks: OutputChunk[] = [];
   #bytes = 0;
@@ -13,7 +13,7 @@ export class ChunkQueue implements AsyncIterable<OutputChunk> {
 
   readonly #taken: () => void;
 
-  /** `taken` is called whenever the reader has got a chunk. */
+  /** `taken` is called each time the reader takes a chunk. */
   constructor(taken: () => void = () => {}) {
     this.#taken = taken;
   }
@@ -28,7 +28,7 @@ export class ChunkQueue implements AsyncIterable<OutputChunk> {
     this.#wake();
   }
 
-  /** When nothing more comes. */
+  /** Resolves when the producer has ended the queue. */
   get ended(): Promise<void> {
     return this.#end.promise;
   }

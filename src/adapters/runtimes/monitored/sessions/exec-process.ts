@@ -8,9 +8,9 @@ import { InputGuard } from "./input-guard.ts";
 import { openInputPipe } from "./input-pipe.ts";
 
 export interface LocalProcess extends Pick<ExecSession, "output" | "write" | "closeInput" | "resize"> {
-  /** As the shell counts: 128 + signal for a death by signal. */
+  /** The exit code, or 128 + the signal number, as in a shell. */
   readonly exited: Promise<number>;
-  /** Ends the local command itself, for when the process in the container cannot be reached. */
+  /** Kills the local command. Use it when the process in the container cannot be reached. */
   abandon(): void;
   /** Guards the input until it is closed or the command has exited. Returns undefined where there is no input pipe. */
   guardInput(killCommand: readonly string[]): InputGuard | undefined;
@@ -19,14 +19,13 @@ export interface LocalProcess extends Pick<ExecSession, "output" | "write" | "cl
 
 type PipedChild = Bun.Subprocess<number | "ignore", "pipe", "pipe">;
 
-/** Terminal output that nobody takes is kept up to here; then the session ends rather than the agent's memory. */
+/** Limit on unread terminal output. Beyond it the session ends, to protect the agent's memory. */
 const terminalBytesMax = 16 * 1024 * 1024;
 
 /**
- * What a program leaves behind may keep its output open for good.
- * Once the program has ended, so many looks in a row or apart may find nothing to read; then the session ends without
- * them.
- * All that the program itself said is there by then.
+ * A program's background children may keep its output open forever. After the program exits, the session
+ * therefore ends once this many polls in total have found nothing to read. The program's own output has
+ * arrived by then.
  */
 const emptyLooksMax = 10;
 const lookIntervalMs = 100;
@@ -37,7 +36,7 @@ const outputProcessing = 1;
 export function spawnWithPipes(
   command: readonly string[],
   { hasInput }: Pick<ExecRequest, "hasInput">,
-  /** For a command that may outlive the program it runs. */
+  /** Needed if the command may outlive the program that it runs. */
   hasProgramEnded: () => boolean = () => false,
 ): LocalProcess {
   const input = hasInput === false ? undefined : openInputPipe();
@@ -75,7 +74,7 @@ export function spawnWithPipes(
 export function spawnWithTerminal(
   command: readonly string[],
   size: { readonly columns: number; readonly rows: number },
-  /** The OCI runtime gives the process a terminal of its own, and this one only passes on what it says. */
+  /** True if the OCI runtime gives the process its own terminal, so that this one only relays. */
   isPassedOn = true,
 ): LocalProcess {
   const output = new ChunkQueue();
@@ -92,11 +91,11 @@ export function spawnWithTerminal(
   });
   const terminal = child.terminal;
   assert(terminal !== undefined, "a spawn with a terminal has one");
-  // The inner terminal already turns newlines into carriage return and newline; twice is once too often.
+  // The inner terminal already converts LF to CRLF, which must not happen twice.
   if (isPassedOn) {
     terminal.setRawMode(true);
-    // Raw mode here keeps output processing, which the OCI runtime turns off: whoever comes last must not turn it on
-    // again.
+    // Bun's raw mode leaves OPOST on, while the OCI runtime turns it off. Clear it here too, since either may
+    // run last.
     terminal.outputFlags = terminal.outputFlags & ~outputProcessing;
   }
   const endOutput = (): void => {
@@ -125,7 +124,7 @@ function hasEnded({ exitCode, signalCode }: Bun.Subprocess): boolean {
   return exitCode !== null || signalCode !== null;
 }
 
-/** Whichever stream has something first; reads ahead at most one chunk of each. */
+/** Merges stdout and stderr in arrival order, reading at most one chunk ahead on each. */
 async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIterable<OutputChunk> {
   const readers = { stdout: child.stdout.getReader(), stderr: child.stderr.getReader() };
   const read = (stream: OutputChunk["stream"]) =>
@@ -141,14 +140,14 @@ async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIte
     if (emptyLooks !== emptyLooksMax) return;
     void readers.stdout.cancel();
     void readers.stderr.cancel();
-    // More than once: what is cancelled is closed some time later, and until then it takes what the relay passes on.
+    // Repeat, because a cancelled stream closes only later and until then still accepts the relay's writes.
     const waking = setInterval(() => {
       if (hasEnded(child)) clearInterval(waking);
       else wakeRelay(child.pid);
     }, lookIntervalMs);
   };
   while (pending.size > 0) {
-    // Only while there is nothing to read: who takes it slowly loses nothing.
+    // Poll only while there is nothing to read, so that a slow reader loses no output.
     const looking = setInterval(look, lookIntervalMs);
     const { stream, data } = await Promise.race(pending.values()).finally(() => clearInterval(looking));
     if (data === undefined) {

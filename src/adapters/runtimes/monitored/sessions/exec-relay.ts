@@ -1,6 +1,6 @@
 /**
- * runc passes on what a program in a container says, and stays until nobody can say more: a child that the program
- * left behind keeps runc there, and with it the exit code that only runc knows.
+ * Workaround for `runc exec`, which relays a program's output until all writers have closed it. A background
+ * child of the program therefore keeps runc running, and withholds the exit code.
  */
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, writeSync } from "node:fs";
 
@@ -8,8 +8,8 @@ const standardStreams = 3;
 const ownerMayWrite = 0o200;
 
 /**
- * Makes a relay whose own output nobody reads any more notice that: a byte in each pipe that it reads wakes it, it
- * cannot pass the byte on, and ends. Harmless when it has ended.
+ * Makes a relay exit after its output has been closed. Writes a byte to each pipe that it reads, so that
+ * forwarding the byte fails. Does nothing if the relay has exited.
  */
 export function wakeRelay(pid: number): void {
   const directory = `/proc/${pid}/fd`;
@@ -26,7 +26,8 @@ function namesIn(directory: string): readonly string[] {
 
 function wake(path: string): void {
   try {
-    // The link's mode is that of the descriptor: what it writes to is the program's input, and stays as it is.
+    // The symlink's mode shows the descriptor's access mode. Skip writable pipes, which are the program's
+    // input.
     if ((lstatSync(path).mode & ownerMayWrite) !== 0 || !readlinkSync(path).startsWith("pipe:")) return;
     const fd = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
     try {
@@ -35,6 +36,7 @@ function wake(path: string): void {
       closeSync(fd);
     }
   } catch {
-    // Gone meanwhile, or full, and then what is in it wakes the relay as well. At worst it stays as long as the child.
+    // The pipe is closed, or full and so wakes the relay anyway. At worst the relay lives as long as the
+    // child.
   }
 }

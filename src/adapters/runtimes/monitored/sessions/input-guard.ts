@@ -1,9 +1,9 @@
 /**
- * A watchdog that keeps a program from taking a broken stream for the end of its input.
+ * A watchdog that keeps a program from mistaking a broken stream for the end of its input.
  *
- * The kernel closes the descriptors of an agent that dies, and a program that reads a database dump would see a normal
- * end of file and commit half of it. So a shell holds a copy of the input's descriptor. When the agent dies or the
- * session is given up, the shell kills the program first and closes that copy afterwards.
+ * When the agent dies, the kernel closes its descriptors, so a program restoring a database dump would see a
+ * normal EOF and commit half of it. To prevent this, a shell holds a copy of the input descriptor. If the
+ * agent dies or the session is aborted, the shell kills the program before closing that copy.
  */
 import { existsSync } from "node:fs";
 import type { Subprocess } from "bun";
@@ -33,13 +33,15 @@ export class InputGuard {
     this.#child.unref();
   }
 
-  /** Ends the guard and leaves the program alone: its input is complete, or it has exited. */
+  /**
+   * Stops the guard without killing the program. Call when the input is complete or the program has exited.
+   */
   release(): void {
     this.#child?.kill("SIGKILL");
     this.#child = undefined;
   }
 
-  /** Kills the program, unless the guard was released. Returns whether it does. */
+  /** Kills the program unless the guard was released, and returns whether it did. */
   trigger(): boolean {
     const child = this.#child;
     this.#child = undefined;
