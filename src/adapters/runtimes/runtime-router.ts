@@ -1,6 +1,6 @@
 /**
- * The runtimes of a node as one: a container goes to the one that its spec names, and everything afterwards to
- * the one that has it. What a new agent finds is asked of each of them once.
+ * Combines a node's runtimes. `create` goes to the runtime named in the spec, and later calls go to the
+ * runtime that has the container. Containers from an earlier agent are found by listing both.
  */
 import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
@@ -15,7 +15,7 @@ import type {
 } from "../../ports/container-runtime.ts";
 import type { FileSpec } from "../../model/spec.ts";
 
-/** Beside it, every name is one of an OCI runtime: runc, crun, runsc, a path. */
+/** Any other runtime name refers to an OCI runtime: runc, crun, runsc or a path. */
 export const processRuntimeName = "process";
 
 export interface RuntimeRouterPorts {
@@ -109,7 +109,10 @@ export class RuntimeRouter implements ContainerRuntime {
     await Promise.all([this.#oci.close(), this.#process.close()]);
   }
 
-  /** For an id that nobody has, the OCI runtime: it says so in its own words. */
+  /**
+   * Returns the runtime that has the container. An unknown ID goes to the OCI runtime, which reports the
+   * error.
+   */
   async #holder(id: string): Promise<ContainerRuntime> {
     if (!this.#holders.has(id)) await this.list();
     return this.#holders.get(id) ?? this.#oci;

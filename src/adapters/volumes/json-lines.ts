@@ -1,4 +1,4 @@
-/** What the two ends of a copy, and their children, say to each other beside the data. */
+/** JSON lines, used for control messages between the agents and child processes of a volume copy. */
 import type * as v from "valibot";
 import { parseJson } from "../../wire/json.ts";
 
@@ -19,7 +19,7 @@ export class JsonLines<Schema extends v.GenericSchema> {
     this.#lengthMax = lengthMax;
   }
 
-  /** Rejects at the end, and for a line that does not fit the schema. */
+  /** Returns the next line. Rejects at end of stream, or if the line does not match the schema. */
   async next(): Promise<v.InferOutput<Schema>> {
     while (!this.#text.includes("\n")) {
       if (this.#text.length > this.#lengthMax) throw new Error("a line has no end");

@@ -1,10 +1,11 @@
 /**
- * Copies stand beside the volumes of their owner, under names that no volume can have. The name says all about a copy, so each step
- * is one rename: it happens or not when the power fails, and takes no room on a full disk.
+ * Copies volumes between nodes. A copy is stored next to its owner's volumes, under a name that no volume can
+ * have. The name encodes the copy's whole state, so each step is one rename, which is atomic on power loss
+ * and works on a full disk.
  *
- *     .incoming,VOLUME,MOVE/data    passes go here; the receiving child is jailed in the directory above
- *     .whole,VOLUME,MOVE/data       the same after the last pass
- *     .old,VOLUME,MOVE,AT,TO        set aside
+ *     .incoming,VOLUME,MOVE/data    being received; the receiving child is chrooted to the parent of `data`
+ *     .whole,VOLUME,MOVE/data       complete, after the last pass
+ *     .old,VOLUME,MOVE,AT,TO        an old copy that was set aside
  */
 import { lstat, mkdir, rename, rm, rmdir, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -37,7 +38,7 @@ import { checkPlace, volumeFailure } from "./volume-name.ts";
 
 interface LocalCopierOptions {
   readonly root: string;
-  /** Program and first arguments that lead to `moveMain`. */
+  /** Command line that runs `moveMain`. */
   readonly command: readonly string[];
 }
 
@@ -49,7 +50,7 @@ interface Found {
   readonly copy: OldCopy;
 }
 
-/** Not the store's prefix: a volume that is being filled has a directory of that name at work. */
+/** Differs from the volume store's prefix, which is also used while a volume is being populated. */
 const trashPrefix = ".dropped-";
 const copyName = /^\.(incoming|whole|old),([^,]+),([^,]+)(?:,(-?\d+),([^,]*))?$/;
 
@@ -61,7 +62,7 @@ export function openVolumes(options: LocalCopierOptions): { volumes: LocalVolume
 class LocalCopier implements VolumeCopier {
   readonly #volumes: LocalVolumes;
   readonly #options: LocalCopierOptions;
-  /** By move. */
+  /** Serializes the steps of each move. */
   readonly #steps = new KeyedLock();
   readonly #removals = new KeyedLock();
   readonly #receiving = new Map<Duplex, { readonly move: string; readonly ended: Promise<unknown> }>();
@@ -101,7 +102,7 @@ class LocalCopier implements VolumeCopier {
       throw error;
     } finally {
       this.#receiving.delete(stream);
-      // A sender that is gone needs no answer.
+      // The response is not needed if the sender has disconnected.
       await stream.write(jsonLine(answer)).then(
         () => stream.finish(),
         () => stream.abort(),
@@ -144,7 +145,7 @@ class LocalCopier implements VolumeCopier {
         await told(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
           const place = this.#placeOf(copy);
           const tree = join(path, treeName);
-          // The power failed between the last two steps.
+          // The tree is already in place: power failed between the last two steps.
           if ((await ifThere(lstat(tree))) === undefined) return rmdir(path);
           if (users.length > 0) await this.#volumes.expect(copy.owner, users);
           const there = await ifThere(lstat(place));
@@ -263,7 +264,7 @@ async function sizeAt(path: string): Promise<number | undefined> {
   return (await diskUsage([path], measureTimeoutMs)).get(path);
 }
 
-/** Gone at once; its files take longer. */
+/** Renames a copy to a trash name, so that it disappears immediately. Its files are deleted later. */
 async function discard(path: string): Promise<void> {
   await ifThere(renameDurably(path, join(dirname(path), `${trashPrefix}${Bun.randomUUIDv7()}`)));
 }

@@ -27,27 +27,30 @@ import {
 } from "../../ports/volume-store.ts";
 import { checkPlace, isVolumeName, volumeFailure } from "./volume-name.ts";
 
-/** Nobody but root enters what is above a volume. */
+/** Mode of the directories above a volume, which only root may enter. */
 const closed = 0o700;
-/** Inside containers anybody may write, as whatever user they run. */
+/** Mode of a volume, so that a container can write to it as any user. */
 const open = 0o777;
-/** Beside the volumes of a deployment: its name, which its id does not tell, and who came for them. No volume can be called so. */
+/**
+ * Metadata file next to a deployment's volumes, with the deployment's name and the replicas that used them.
+ * No volume can have this name.
+ */
 const ownerFile = ".deployment";
 const ownerSchema = v.object({
   namespace: v.string(),
   name: v.exactOptional(v.string()),
-  /** The last promise of each replica, and when it first came. */
+  /** Each replica's latest promise, and when that promise first used the volumes. */
   users: v.optional(v.record(v.string(), v.object({ promise: v.string(), atMs: v.number() })), {}),
   /** When a container last stopped using each volume. */
   released: v.exactOptional(v.record(v.string(), v.number())),
 });
 type Account = v.InferOutput<typeof ownerSchema>;
-/** What is on its way out; a start after a crash finds it and goes on. */
+/** Prefix of directories being deleted. Any left by a crash are deleted later. */
 const trashPrefix = ".removed-";
 export const measureTimeoutMs = 10_000;
 const lookTimeoutMs = 200;
 
-/** Directories below one root: `DEPLOYMENT-ID/VOLUME`. */
+/** Stores volumes as directories below one root: `DEPLOYMENT-ID/VOLUME`. */
 export class LocalVolumes implements VolumeStore {
   readonly #root: string;
   readonly #noting = new KeyedLock();
@@ -71,7 +74,7 @@ export class LocalVolumes implements VolumeStore {
       const shared = await sharedPlace(path);
       if (shared !== undefined) return { path: shared, sinceMs };
       await mkdir(path, { mode: open }).then(
-        // Past the process's own mask.
+        // Set the mode explicitly, because mkdir applies the umask.
         () => chmod(path, open),
         (error: unknown) => {
           if (!isErrno(error, "EEXIST")) throw error;
@@ -90,7 +93,8 @@ export class LocalVolumes implements VolumeStore {
       const before = await readAccount(parent);
       if (before === undefined) return;
       const account: Account = { ...before, released: { ...before.released, [volume]: atMs } };
-      // A power cut after a stop must not cost the owner's name. On a full disk the listed time stays older.
+      // Write durably, so that a power loss cannot lose the owner's name. On a full disk, keep the older
+      // time.
       await writeDurably(join(parent, ownerFile), JSON.stringify(account)).catch(() => {});
     });
   }
@@ -130,7 +134,10 @@ export class LocalVolumes implements VolumeStore {
     return found;
   }
 
-  /** One after the other: each writes the whole account. Says since when the promise comes. */
+  /**
+   * Records a replica's use of the volumes, and returns when its promise first used them. Serialized, because
+   * each call rewrites the whole file.
+   */
   #note(parent: string, { namespace, name }: VolumeOwner, user: VolumeUser): Promise<number> {
     return this.#noting.run(parent, async () => {
       const before = await readAccount(parent);
@@ -141,14 +148,17 @@ export class LocalVolumes implements VolumeStore {
         const users = { ...before?.users, [replica]: { promise, atMs } };
         await writeAccount(parent, { ...before, namespace, ...(name === undefined ? {} : { name }), users });
       } catch (error) {
-        // A full disk keeps nobody from the data that is there: only who came for it is not known then.
+        // A full disk must not block access to existing data. Only the record of this use is lost.
         if (before === undefined) throw error;
       }
       return atMs;
     });
   }
 
-  /** Notes durably whose volumes are to come from another machine, and who has used them there. */
+  /**
+   * Durably records the owner of volumes that will arrive from another node, and the replicas that used them
+   * there.
+   */
   async expect({ deployment, namespace, name }: VolumeOwner, comers: readonly VolumeUser[]): Promise<void> {
     const parent = join(this.#root, deployment);
     await mkdir(parent, { recursive: true, mode: closed });
@@ -172,7 +182,7 @@ export class LocalVolumes implements VolumeStore {
       const { users } = (await readAccount(from)) ?? { users: {} };
       await writeFile(join(parent, ownerFile), JSON.stringify({ namespace: owner.namespace, users }));
       await rename(join(from, volume), path);
-      // Replicas that are still to be replaced are started anew with their data, too.
+      // Leave a symlink, so that replicas that have not been replaced yet still find their data on restart.
       await symlink(join("..", owner.deployment, volume), join(from, volume));
       return true;
     } catch (error) {
@@ -185,7 +195,10 @@ export class LocalVolumes implements VolumeStore {
     return paths.find((_, at) => found[at] !== true);
   }
 
-  /** One look at a time for each path: those at a network disk that is gone may never come back. */
+  /**
+   * Returns whether a path exists. Keeps at most one stat pending per path, because one on a dead network
+   * filesystem may never return.
+   */
   async #isThere(path: string): Promise<boolean> {
     const known = this.#looks.get(path);
     const look = known ?? ifThere(stat(path)).finally(() => this.#looks.delete(path));
@@ -200,7 +213,7 @@ export class LocalVolumes implements VolumeStore {
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
     checkPlace(deployment, volume);
     const parent = join(this.#root, deployment);
-    // Gone at once for whoever comes next; its files take longer.
+    // Rename first, so that the volume disappears immediately. Deleting its files takes longer.
     const trash = join(parent, `${trashPrefix}${Bun.randomUUIDv7()}`);
     try {
       const hasMoved = await rename(join(parent, volume), trash).then(
@@ -233,7 +246,7 @@ export async function ownerOf(parent: string, deployment: DeploymentId): Promise
   return { deployment, namespace, ...(name === undefined ? {} : { name }) };
 }
 
-/** Undefined where it is missing, or was cut short by a loss of power. */
+/** Reads the owner file. Returns undefined if it is missing or was truncated by a power loss. */
 async function readAccount(parent: string): Promise<Account | undefined> {
   try {
     const value: unknown = JSON.parse(await readFile(join(parent, ownerFile), "utf8"));
@@ -254,7 +267,7 @@ async function writeAccount(parent: string, account: Account): Promise<void> {
   }
 }
 
-/** Without those that have become shared ones: their names lead there. */
+/** Lists a deployment's volumes, except the symlinks left by volumes that became shared. */
 async function volumesIn(parent: string): Promise<readonly string[]> {
   const names = (await namesIn(parent)).filter(isVolumeName);
   const links = await Promise.all(names.map((name) => isLink(join(parent, name))));
@@ -265,7 +278,10 @@ async function isLink(path: string): Promise<boolean> {
   return (await ifThere(lstat(path)))?.isSymbolicLink() === true;
 }
 
-/** Where a volume is that has become a shared one. When that was removed, it begins anew as the deployment's. */
+/**
+ * Returns the new path of a volume that became shared. If the shared volume has been removed, deletes the
+ * symlink, so that the deployment gets a new empty volume.
+ */
 async function sharedPlace(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;
   const to = await readlink(path);

@@ -23,11 +23,16 @@ const passSchema = v.object({
 });
 const answerSchema = v.object({ failure: v.exactOptional(v.string()) });
 
-/** Each step takes its time, so an agent can die between any two. A character of a file stands for a byte. */
+/**
+ * Each step takes time, so that an agent can die between any two. One character of a file counts as one byte.
+ */
 const stepMs = 2;
 const sentBytesPerMs = 100;
 
-/** Copies between machines that exist only in memory. It belongs to one agent; what is durable is in the volumes. */
+/**
+ * Fake volume copier for simulated machines. It belongs to one agent run; durable state is in
+ * `MemoryVolumes`.
+ */
 export class MemoryCopier implements VolumeCopier {
   readonly #volumes: MemoryVolumes;
   readonly #clock: Clock;

@@ -9,22 +9,22 @@ import type {
 import type { IncomingCopy, OldCopy, OwnedVolume } from "../../ports/volume-copier.ts";
 import { checkPlace } from "./volume-name.ts";
 
-/** Texts by name. */
+/** File contents by name. */
 export type MemoryFiles = Map<string, string>;
 
-/** Volumes of a machine that exists only in memory: paths, and the files that a test puts there. */
+/** Fake volume store for a simulated machine: volume paths, and the files that a test puts there. */
 export class MemoryVolumes implements VolumeStore {
-  /** Paths that the machine does not have; all others are there. */
+  /** Host paths that do not exist. All others do. */
   readonly absent = new Set<string>();
-  /** The copier's, which outlive an agent as volumes do. */
+  /** The copier's state, kept here so that it outlives an agent. */
   readonly incoming = new Map<string, IncomingCopy & { readonly files: MemoryFiles }>();
   readonly old = new Map<string, OldCopy & { readonly files: MemoryFiles }>();
-  /** What the disk has free. */
+  /** Free disk space. */
   roomBytes = 2 ** 40;
   readonly #files = new Map<string, MemoryFiles>();
   readonly #held = new Map<string, StoredVolume>();
   readonly #users = new Map<DeploymentId, Map<number, VolumeUser>>();
-  /** Paths of deployments' own volumes that have become shared ones, and of these. */
+  /** Maps the old path of each volume that became shared to its new path. */
   readonly #shared = new Map<string, string>();
 
   async directory(
@@ -51,7 +51,7 @@ export class MemoryVolumes implements VolumeStore {
     if (held !== undefined) this.#held.set(path, { ...held, usedAtMs: atMs });
   }
 
-  /** To read and to write; undefined where the machine has no such volume. */
+  /** Returns a volume's mutable files, or undefined if the volume does not exist. */
   files(deployment: DeploymentId, volume: string): MemoryFiles | undefined {
     const path = pathOf(deployment, volume);
     if (!this.#held.has(path)) return undefined;
@@ -60,7 +60,7 @@ export class MemoryVolumes implements VolumeStore {
     return files;
   }
 
-  /** A volume that has come from another machine. */
+  /** Adds a volume received from another machine. */
   put({ owner, volume }: OwnedVolume, files: MemoryFiles, users: readonly VolumeUser[], atMs: number): void {
     const path = pathOf(owner.deployment, volume);
     const known = this.#users.get(owner.deployment) ?? [];

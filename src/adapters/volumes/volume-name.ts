@@ -4,12 +4,12 @@ import { VolumeError } from "../../ports/volume-store.ts";
 
 const pattern = /^[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?$/i;
 
-/** What may stand in a path as one directory: no separator, no `..`, nothing hidden. */
+/** Returns whether `text` is a safe directory name: no separator, no `..` and no leading dot. */
 export function isVolumeName(text: string): boolean {
   return pattern.test(text);
 }
 
-/** Throws VolumeError for what would lead elsewhere. */
+/** Throws VolumeError unless the deployment ID and volume name are safe path components. */
 export function checkPlace(deployment: DeploymentId, volume: string): void {
   if (idPattern.test(deployment) && isVolumeName(volume)) return;
   throw new VolumeError(`${JSON.stringify(volume)} cannot be the name of a volume`, {
@@ -18,7 +18,7 @@ export function checkPlace(deployment: DeploymentId, volume: string): void {
   });
 }
 
-/** `what` could not be done. */
+/** Wraps `cause` in a VolumeError. `what` describes the operation that failed. */
 export function volumeFailure(what: string, volume: string, cause: unknown): VolumeError {
   const detail = errorMessage(cause);
   return new VolumeError(`${what}: ${detail}`, { code: "failed", volume, detail }, { cause });

@@ -1,4 +1,4 @@
-/** Runs one more process inside a running container, by the OCI runtime's `exec`. */
+/** Runs an additional process in a running container, with the OCI runtime's `exec` command. */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../linux/run-program.ts";
@@ -24,13 +24,15 @@ export interface ExecOptions {
   /** The OCI runtime's program and its first arguments. */
   readonly command: readonly string[];
   /**
-   * Returns the command that kills a process in a sandbox, whose number means nothing to the machine. Undefined when the
-   * process is one of the machine's.
+   * Returns the command that kills a process inside gVisor, whose pids are not host pids. Undefined if the
+   * process is a host process.
    */
   readonly killInside?: (pid: number) => readonly [string, ...string[]];
 }
 
-/** Resolves once the process runs, or to a session that has ended when its program cannot be executed. */
+/**
+ * Resolves once the process is running. If the program cannot be executed, resolves to a finished session.
+ */
 export async function execInContainer(
   id: string,
   paths: BundlePaths,
@@ -48,7 +50,8 @@ export async function execInContainer(
     writeFileSync(processFile, configText(execProcess(id, paths, request)), { mode: 0o600 });
     const pidOption = options.killInside === undefined ? "--pid-file" : "--internal-pid-file";
     const command = [...options.command, "exec", "--process", processFile, pidOption, pidFile, id];
-    // gVisor has no terminal of its own: its kernel works on this one, keys that mean signals included.
+    // gVisor allocates no inner terminal. Its kernel uses this one directly, including for keys that send
+    // signals.
     const isPassedOn = options.killInside === undefined;
     local =
       request.terminal === undefined
@@ -92,7 +95,7 @@ function session(local: LocalProcess, kill: () => void, cleanUp: () => void): Ex
     write: local.write,
     closeInput: local.closeInput,
     resize: local.resize,
-    // The local command reaps the process, so until it has ended itself the pid is nobody else's.
+    // The local command reaps the process, so the pid cannot be reused before that command exits.
     kill: () => {
       if (!isOver) kill();
     },
@@ -100,7 +103,7 @@ function session(local: LocalProcess, kill: () => void, cleanUp: () => void): Ex
   };
 }
 
-/** The process's pid; undefined when the command ended without having started one. */
+/** Waits for the process's pid. Returns undefined if the command exits without starting one. */
 async function startedPid(
   directory: string,
   pidFile: string,
@@ -122,7 +125,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   const decoder = new TextDecoder();
   let said = "";
   for await (const chunk of local.output) said += decoder.decode(chunk.data);
-  // gVisor shuts the streams of a program that it cannot load, and its own words with them.
+  // When gVisor cannot load a program it closes the streams, and so loses its own error message.
   if (said === "" && (await local.exited) === endedBySigpipe)
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
   const failure = describeFailure(id, "exec", said.trim());
@@ -131,7 +134,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   return describeFailure(id, "exec", `${failure.message}: ${advice}`);
 }
 
-/** The process of the container's own configuration, with what the request says otherwise. */
+/** Returns the `process` section of the container's config, with the request's overrides. */
 function execProcess(id: string, paths: BundlePaths, request: ExecRequest): object {
   const config: unknown = JSON.parse(readFileSync(paths.config, "utf8"));
   const base = processOf(config);
@@ -168,7 +171,7 @@ function imageUser(id: string, root: string, name: string): ImageUser {
 interface ConfiguredProcess {
   readonly whole: object;
   readonly env: readonly string[];
-  /** Those that any of the container's processes may come to hold. */
+  /** The container's capability bounding set. */
   readonly capabilities: readonly string[];
 }
 

@@ -1,13 +1,16 @@
-/** Users and groups of the machine that stand for a container's when it has a user namespace. */
+/** Allocates ranges of host uids and gids for containers with a user namespace. */
 export interface IdRange {
-  /** The machine's id of the container's root. */
+  /** The host ID of the container's root user. */
   readonly base: number;
   readonly size: number;
 }
 
-/** As many ids as images use. */
+/** Enough for the IDs that images use. */
 const rangeSize = 65_536;
-/** Above what people, services and other tools' ranges commonly take, and below where ids become negative numbers. */
+/**
+ * Ranges lie above the IDs commonly used by users, services and other tools, and below 2^31, where signed IDs
+ * turn negative.
+ */
 const firstBase = 0x4000_0000;
 const lastBase = 0x7ffe_0000;
 
@@ -15,7 +18,7 @@ export function idRange(base: number): IdRange {
   return { base, size: rangeSize };
 }
 
-/** The lowest range that none of `taken` is; undefined when all sixteen thousand are. */
+/** Returns the lowest range whose base is not in `taken`, or undefined if all 16,000 or so are in use. */
 export function freeIdRange(taken: ReadonlySet<number>): IdRange | undefined {
   for (let base = firstBase; base <= lastBase; base += rangeSize) if (!taken.has(base)) return idRange(base);
   return undefined;

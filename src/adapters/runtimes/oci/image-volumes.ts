@@ -1,9 +1,11 @@
 /**
- * The directories that an image declares for what its program writes (VOLUME).
- * Each is there, begins as the image has it, and can be written to also when the root is read-only.
- * It stays when another container takes the place of this one: a database that was started again has its rows. So it is no part of the
- * container's own layer, of which nothing is certain to be on disk after a loss of power.
- * With a user namespace it is, and goes with the container: its files belong to that container's users.
+ * Image volumes: the directories that an image declares with VOLUME. Each starts with the image's content and
+ * is writable even if the root is read-only.
+ *
+ * A replacement container inherits them, so that a restarted database keeps its data. They are therefore
+ * stored outside the writable layer, which may be lost on power failure. With a user namespace they stay in
+ * the writable layer and are removed with the container, because their files belong to that container's ID
+ * range.
  */
 import { createHash } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
@@ -17,16 +19,16 @@ import { copyTree } from "./volume-fill.ts";
 const pathBytesMax = 4_096;
 
 export interface ImageVolumesInput {
-  /** The root as the agent writes to it, and as the container's mounts find it. */
+  /** The path at which the agent writes to the root, and the path at which the OCI runtime finds it. */
   readonly merged: string;
   readonly root: string;
-  /** The user of the machine that is root inside. */
+  /** The host uid of the container's root user. */
   readonly owner: number;
-  /** The directory for what is kept; undefined: nothing is. */
+  /** The directory for inherited volumes; undefined if they are not kept. */
   readonly kept?: string;
 }
 
-/** Makes what is missing. Returns what is to be mounted before all that the user mounts. */
+/** Creates the missing image volumes. Returns their mounts, which must precede the user's. */
 export async function makeImageVolumes(
   spec: ContainerSpec,
   { merged, root, owner, kept }: ImageVolumesInput,
@@ -48,7 +50,7 @@ export async function makeImageVolumes(
     const path = posix.join("/", volume);
     if (path.length > pathBytesMax || path.includes("\0") || isLeftOut(path)) continue;
     const found = followInside(merged, path, make);
-    // Links of the image may have led to what is not its own.
+    // Check again, because a symlink in the image may have led to a system path or a mount.
     if (found?.stat.isDirectory() === true && !isLeftOut(found.path)) places.add(found.path);
   }
   const mounts: ContainerMount[] = [];
@@ -60,13 +62,13 @@ export async function makeImageVolumes(
   return mounts;
 }
 
-/** As the image has it when nobody was there before. */
+/** Returns a kept volume's directory, first copying it from the image if it does not exist. */
 async function keptVolume(id: string, kept: string, merged: string, path: string): Promise<string> {
   const volume = join(kept, createHash("sha256").update(path).digest("hex"));
   if (existsSync(volume)) return volume;
   mkdirSync(kept, { recursive: true, mode: 0o700 });
   const copy = `${volume}.new`;
-  // Of a container that was never whole.
+  // Remove a partial copy left by an interrupted create.
   rmSync(copy, { recursive: true, force: true });
   await copyTree(id, join(merged, path), copy);
   renameSync(copy, volume);

@@ -1,20 +1,22 @@
 /**
- * The first process of containers that ask for an init: one of the small programs that other container engines use for
- * it.
- * They are static, so they run whatever the image holds.
+ * Finds the init program for containers with `init: true`. The candidates are those that other container
+ * engines use. They are statically linked, so they run in any image.
  */
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { badSpec } from "../monitored/runtime-failure.ts";
 
-/** Podman's, that of Debian's package tini, and Docker's. */
+/** The init programs of Podman, Debian's tini package, and Docker. */
 const names = ["catatonit", "tini-static", "docker-init"];
 
-/** Where it is inside: what lies in /dev is no part of the image, and goes with the container; unless that is the machine's. */
+/**
+ * Returns the init's path in the container. /dev keeps it out of the image's files, but cannot be used if the
+ * user mounts over /dev.
+ */
 export function initPathOf({ mounts = [] }: Pick<ContainerSpec, "mounts">): string {
   return mounts.some(({ target }) => target === "/dev") ? "/.init" : "/dev/init";
 }
 
-/** Throws RuntimeError where the node has none. */
+/** Returns the host path of an init program. Throws RuntimeError if none is installed. */
 export function findInit(id: string): string {
   const found = names.map((name) => Bun.which(name)).find((path) => path !== null);
   if (found === undefined || found === null)

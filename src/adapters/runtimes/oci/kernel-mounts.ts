@@ -1,6 +1,6 @@
 /**
- * mount(2) and its younger relatives, called in this process: the mount namespace of the agent holds what is mounted,
- * and a spawned `mount` would cost two milliseconds more for each container.
+ * Direct calls to mount(2) and the new mount API, in the agent's mount namespace. Spawning `mount` would add
+ * 2 ms to each container start.
  */
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
@@ -23,7 +23,7 @@ const noDevices = 0x4;
 const noPrograms = 0x8;
 const sealedFlags = noSetUserId | noDevices | noPrograms;
 
-/** System calls without a function in older C libraries; their numbers are the same on every processor. */
+/** System calls that older C libraries do not wrap. Their numbers are the same on all architectures. */
 const openTreeCall = 428;
 const moveMountCall = 429;
 const mountSetattrCall = 442;
@@ -46,7 +46,7 @@ export class KernelMounts {
     syscall: { args: ["i64", "i64", "ptr", "i64", "ptr", "i64"], returns: "i64" },
   });
 
-  /** 0, or the error number. */
+  /** Mounts a filesystem. Returns 0 or the errno. */
   mountFileSystem(type: string, target: string, data: string, flags = 0): number {
     const typeName = cString(type);
     const path = cString(target);
@@ -60,7 +60,7 @@ export class KernelMounts {
     if (errno !== 0) throw new SystemCallError(`mount tmpfs on ${target}`, errno);
   }
 
-  /** As tmpfs, and never written to swap where the kernel knows how to keep it from that: Linux 6.4. */
+  /** Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). */
   memory(target: string, options: string): void {
     if (this.mountFileSystem("tmpfs", target, `${options},noswap`, sealedFlags) !== 0)
       this.tmpfs(target, options);
@@ -70,24 +70,27 @@ export class KernelMounts {
     this.#change(`bind ${source} to ${target}`, source, target, bindFlag);
   }
 
-  /** With all that is mounted below `source`. */
+  /** Bind-mounts `source` recursively, with its submounts. */
   bindTree(source: string, target: string): void {
     this.#change(`bind ${source} to ${target}`, source, target, bindFlag | recursiveFlag);
   }
 
-  /** What is mounted in the directory from here on is not a part of what is around it: whoever binds that does not get it. */
+  /**
+   * Makes the directory an unbindable mount, so that recursive binds of a parent do not copy the mounts in
+   * it.
+   */
   setApart(directory: string): void {
     this.bind(directory, directory);
     this.#change(`set ${directory} apart`, "none", directory, unbindableFlag);
   }
 
-  /** What is mounted inside from here on is seen nowhere else, and the other way round; not so where it is to receive. */
+  /** Sets recursive private propagation, or slave propagation if `isReceiving`. */
   part(target: string, isReceiving = false): void {
     const flag = isReceiving ? slaveFlag : privateFlag;
     this.#change(`part ${target} from its source`, "none", target, flag | recursiveFlag);
   }
 
-  /** A mount, with all below it where the kernel can (Linux 5.12). */
+  /** Makes a mount read-only, recursively if the kernel supports it (Linux 5.12). */
   makeReadOnly(target: string): void {
     const path = cString(target);
     const attributes = new BigUint64Array([readOnlyAttribute, 0n, 0n, 0n]);
@@ -98,15 +101,15 @@ export class KernelMounts {
     this.#change(`make ${target} read-only`, "none", target, remountFlag | bindFlag | readOnlyFlag);
   }
 
-  /** A bound file: nobody gains rights or devices by it. */
+  /** Remounts a bind-mounted file with nosuid and nodev, and optionally read-only. */
   sealFile(target: string, isReadOnly: boolean): void {
     const flags = noSetUserId | noDevices | (isReadOnly ? readOnlyFlag : 0);
     this.#change(`seal ${target}`, "none", target, remountFlag | bindFlag | flags);
   }
 
   /**
-   * Binds `source`, with users and groups shifted as the user namespace behind `namespaceFd` maps them
-   * (mount_setattr(2), "ID-mapped mounts"): Linux 5.12, and a file system that can.
+   * Bind-mounts `source` with the ID mapping of the user namespace `namespaceFd` (mount_setattr(2),
+   * "ID-mapped mounts"). Needs Linux 5.12 and filesystem support.
    */
   bindShifted(source: string, target: string, namespaceFd: number): void {
     const from = cString(source);
@@ -126,15 +129,18 @@ export class KernelMounts {
     }
   }
 
-  /** Whether the kernel has mount_setattr(2): a call without attributes fails for another reason then. */
+  /**
+   * Returns whether the kernel has mount_setattr(2), by checking that an invalid call does not fail with
+   * ENOSYS.
+   */
   canSetAttributes(): boolean {
     const result = this.#call(mountSetattrCall, currentDirectory, cString(""), 0, null, 0);
     return result === 0 || this.#libc.errno() !== constants.errno.ENOSYS;
   }
 
   /**
-   * Makes an IPC namespace, which the file `target` holds.
-   * Only this thread is in it, and only for the length of this call.
+   * Creates an IPC namespace and pins it with a bind mount on the file `target`. Only this thread enters it,
+   * and only during this call.
    */
   ipcNamespace(target: string): void {
     const home = openSync(ownIpcNamespace, "r");
@@ -151,7 +157,7 @@ export class KernelMounts {
     }
   }
 
-  /** All that is mounted there, however often; harmless when nothing is. */
+  /** Unmounts everything stacked at `target`. Does nothing if it is not a mount point. */
   unmount(target: string): void {
     const path = cString(target);
     for (;;) {
@@ -166,7 +172,7 @@ export class KernelMounts {
     this.#libc.close();
   }
 
-  /** mount(2) without a file system of its own. */
+  /** Calls mount(2) without a filesystem type: for binds, remounts and propagation changes. */
   #change(what: string, source: string, target: string, flags: number): void {
     const from = cString(source);
     const path = cString(target);
@@ -174,7 +180,7 @@ export class KernelMounts {
       throw new SystemCallError(what, this.#libc.errno());
   }
 
-  /** All calls of this kind: a directory, a path in it, a number, a pointer, a number. */
+  /** Makes a system call with the arguments (dirfd, path, integer, pointer, integer). */
   #call(
     call: number,
     directory: number,

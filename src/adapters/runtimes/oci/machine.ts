@@ -1,4 +1,4 @@
-/** What the machine offers, asked once: programs, control groups, limits, privileges. */
+/** Detects the host's features once: OCI runtimes, cgroups, limits and capabilities. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import type { RuntimeError } from "../../../ports/container-runtime.ts";
 import { ownCapabilities } from "../monitored/capabilities.ts";
@@ -8,23 +8,26 @@ import { unavailable } from "../monitored/runtime-failure.ts";
 import { KernelMounts } from "./kernel-mounts.ts";
 import { locateRuntime, runtimeProgram, type RuntimeProgram } from "./runtime-program.ts";
 
-/** What the runtime found on this machine, and keeps open. */
+/** The host's detected features, and open handles to it. */
 export interface Machine {
   readonly mounts: KernelMounts;
-  /** Can make read-only what is mounted below a mount: Linux 5.12. */
+  /** Whether the kernel supports recursive read-only mounts (Linux 5.12). */
   readonly hasRecursiveReadOnly: boolean;
   readonly hasSwapLimit: boolean;
-  /** The most that a container may raise its limit of open files to. */
+  /** The hard limit on open files for containers. */
   readonly filesMax: number;
-  /** Directories that tell what other programs do by the heat of the processors, as /proc/interrupts does. */
+  /** The CPUs' thermal_throttle directories, which are a side channel like /proc/interrupts. */
   readonly heatCounters: readonly string[];
-  /** Its own adjustment for the kernel's out-of-memory killer, -1000 to 1000; lowering one takes a privilege. */
+  /** The agent's oom_score_adj, from -1000 to 1000. Lowering it needs a capability. */
   readonly oomScoreAdj: number;
-  /** The agent's own privileges: it cannot give away more. */
+  /** The agent's capabilities, which limit what it can grant. */
   readonly capabilities: ReadonlySet<string>;
-  /** Throws RuntimeError when none of these OCI runtimes is installed, each by name or absolute path. */
+  /** Throws RuntimeError unless one of these OCI runtimes (names or absolute paths) is installed. */
   mustHave(...names: readonly string[]): void;
-  /** The first of them that is, once it was asked what it is: that takes a process. Throws as well. */
+  /**
+   * Returns the first of these runtimes that is installed, spawning it once to identify it. Throws
+   * RuntimeError if there is none.
+   */
   program(...names: readonly string[]): RuntimeProgram;
 }
 
@@ -66,7 +69,7 @@ function findHeatCounters(): readonly string[] {
     .filter((path) => existsSync(path));
 }
 
-/** Raising the hard limit takes a privilege that the agent may not have, so the agent's own is the bound. */
+/** Returns the agent's hard limit on open files. Exceeding it needs a capability that the agent may lack. */
 function ownFilesMax(): number {
   const limits = readFileSync("/proc/self/limits", "utf8");
   const hard = /^Max open files\s+\S+\s+(\d+)/m.exec(limits)?.[1];

@@ -1,4 +1,4 @@
-/** Makes all that the OCI runtime needs for one container: its directory, its root, its files and its configuration. */
+/** Creates a container's OCI bundle: its directory, root filesystem, files and config. */
 import { chmodSync, chownSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { SystemCallError } from "../../../linux/libc.ts";
@@ -36,16 +36,16 @@ export interface BundlePorts {
   readonly machine: Machine;
   readonly sandboxes: Sandboxes;
   readonly metas: BundleMetas;
-  /** By the paths of volumes, while they get what an image has. */
+  /** Locks on volume paths, held while a volume is populated from an image. */
   readonly fills: KeyedLock;
   readonly appArmor: AppArmor;
 }
 
-/** For everybody, as /tmp. */
+/** World-writable and sticky, like /tmp. */
 const memoryMode = 0o1777;
 const settingsTimeoutMs = 5_000;
 
-/** What the specification comes to on this node. */
+/** The spec's settings, resolved for this node. */
 export interface OpenBundle {
   readonly capabilities: readonly string[];
   readonly rlimits: readonly Rlimit[];
@@ -54,9 +54,8 @@ export interface OpenBundle {
 }
 
 /**
- * Makes the directory, with what it is and its log.
- * Throws RuntimeError when the node cannot carry the specification out; what was made by then is left for teardown,
- * here and when it is filled.
+ * Validates the spec and creates the bundle directory, with its metadata and log. Throws RuntimeError if this
+ * node cannot satisfy the spec. After a failure here or in `fillBundle`, teardown removes the partial bundle.
  */
 export function openBundle(
   { spec, open }: Pick<NewContainer, "spec" | "open">,
@@ -98,7 +97,7 @@ function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProg
     : undefined;
 }
 
-/** Makes the rest: the container's root, its files and its configuration. */
+/** Completes the bundle with the container's root filesystem, files and config. */
 export async function fillBundle(
   { spec: given, paths, cgroup, volumes }: Pick<NewContainer, "spec" | "paths" | "cgroup" | "volumes">,
   { machine, sandboxes, fills, appArmor }: BundlePorts,
@@ -166,15 +165,18 @@ export async function fillBundle(
   writeFileSync(paths.config, configText(config), { mode: 0o600 });
 }
 
-/** Roots of other containers lie in such a directory, too: they could not go while this one kept what it once saw. */
+/**
+ * Defaults to slave propagation for a bind mount that contains the containers' roots. A private copy would
+ * keep other containers' mounts busy and prevent their removal.
+ */
 function receiving(mount: ContainerMount, paths: BundlePaths): ContainerMount {
   const isAround = mount.kind === "bind" && isWithin(paths.merged, mount.source);
   return isAround ? { propagation: "slave", ...mount } : mount;
 }
 
 /**
- * runc before 1.1.8 gives a tmpfs the mode of the directory that it covers, whatever its options say.
- * In the container's own layer that directory may have the mode which the tmpfs is to have; nobody sees it.
+ * Works around runc before 1.1.8, which gives a tmpfs the mode of the directory that it covers and ignores
+ * the `mode` option. Changing that directory in the writable layer is harmless, because the tmpfs hides it.
  */
 function openMemoryMounts({ mounts = [] }: ContainerSpec, merged: string): void {
   for (const { kind, target } of mounts) {
@@ -183,7 +185,10 @@ function openMemoryMounts({ mounts = [] }: ContainerSpec, merged: string): void 
   }
 }
 
-/** Containers of one sandbox have one range: what they share belongs to the same users. */
+/**
+ * Chooses the ID range. Containers of one sandbox share a range, so that shared resources have the same
+ * owners.
+ */
 function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMetas): IdRange {
   if (!program.sharesKernel)
     throw badSpec(spec.id, `${program.name} has users of its own and makes no user namespaces`);
@@ -211,7 +216,7 @@ function shiftedTree(
   { mounts }: Machine,
   range: IdRange,
 ): Promise<Tree> {
-  // What is written carries the machine's ids; only what was there before is shown shifted.
+  // The upper directory uses host IDs. Only the lower layers are ID-mapped.
   chownSync(paths.upper, range.base, range.base);
   return withUserNamespace(range, (namespaceFd) => {
     const staging = stagingDirectory(paths.directory);
@@ -233,7 +238,10 @@ function shiftedTree(
   });
 }
 
-/** The kernel lets only the owner of a network namespace set these, which a container of other users is not. */
+/**
+ * Sets network sysctls from the host. A container in a user namespace cannot, because it does not own its
+ * network namespace.
+ */
 async function applyNetworkSettings({ id, sysctls }: ContainerSpec, namespace: string): Promise<void> {
   const all = { ...networkSettings(lastGroup), ...sysctls };
   const settings = Object.entries(all).map(([name, value]) => `${name}=${value}`);

@@ -1,11 +1,11 @@
-/** Whether what a user wants to have mounted can be, said before anything is made. */
+/** Validates a spec's mounts before anything is created. */
 import { readFileSync, realpathSync, statSync } from "node:fs";
 import { isAbsolute, normalize } from "node:path";
 import { isPlaceFor } from "../../../model/container/system-paths.ts";
 import { isWithin } from "../../../model/container/tree-path.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
 
-/** In words for people; undefined when nothing is wrong. */
+/** Returns an error message for the user, or undefined if the mounts are valid. */
 export function mountProblem(spec: ContainerSpec): string | undefined {
   const mounts = spec.mounts ?? [];
   const files = spec.files ?? [];
@@ -40,7 +40,10 @@ function sourceProblem(mount: ContainerMount): string | undefined {
   return undefined;
 }
 
-/** Whether what is mounted there is told to others: the optional fields of proc(5), /proc/PID/mountinfo. */
+/**
+ * Returns whether `path` is on a mount with shared propagation (the optional fields of /proc/PID/mountinfo in
+ * proc(5)).
+ */
 function isShared(path: string): boolean {
   const lines = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
   const around = lines.flatMap((line) => {
@@ -50,7 +53,7 @@ function isShared(path: string): boolean {
     );
     return point !== "" && isWithin(path, point) ? [{ point, rest }] : [];
   });
-  // Of several at one place the last one is seen.
+  // Of several mounts at one point, the last is visible.
   const last = around.reduce<(typeof around)[number] | undefined>(
     (best, one) => (best === undefined || one.point.length >= best.point.length ? one : best),
     undefined,

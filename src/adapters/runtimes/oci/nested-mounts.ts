@@ -1,15 +1,16 @@
 /**
- * Mounts and files inside directories of the machine, put together before the OCI runtime is asked: it gets the outermost
- * directory with all that lies in it, as one mount.
+ * Assembles mounts and files that are nested in a bind-mounted host directory, and passes the result to the
+ * OCI runtime as a single mount.
  *
- * The runtime would find, or make, the place of each inner one by its path in the container's root. In the image's own tree that
- * is safe, because nobody changes it then. A volume may belong to containers that run, and one that changes names in time leads the
- * runtime elsewhere: runc before 1.1.14 then makes files and directories on the machine (CVE-2024-45310), and before 1.2.8
- * mounts over /proc, through which it sets the container up (CVE-2025-52881). Here no step follows a link (place-inside.ts).
+ * The runtime would find or create each inner mount point by path. That is safe in the image's tree, which
+ * nothing else changes at that time. A volume, however, may be shared with running containers, which can race
+ * the runtime with a symlink. runc before 1.1.14 then creates files and directories on the host
+ * (CVE-2024-45310), and before 1.2.8 mounts over the /proc that it uses for setup (CVE-2025-52881). This
+ * module never follows a symlink (place-inside.ts).
  *
- * What lies elsewhere is left to the runtime: in memory (tmpfs), which the container alone has, and in all of the machine's files,
- * such as `/` and `/sys`. Nobody but root of the machine changes names there, and a second `/` among the machine's own mounts would be
- * found by whoever looks through them, as for control groups.
+ * The runtime still handles mounts nested in a tmpfs, which is private to the container, or in system paths
+ * such as `/` and `/sys`. Only the host's root can change those, and a second `/` in the host's mount table
+ * would confuse tools that scan it, for example for cgroups.
  */
 import { mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,13 +26,13 @@ import { makeStaging, stagingDirectory, treesName } from "./staging.ts";
 
 export interface NestedInput {
   readonly id: string;
-  /** The container's. */
+  /** The bundle directory. */
   readonly directory: string;
-  /** What the specification names, and the same with sources that the container's users can get at. */
+  /** The spec's mounts, and the same mounts with sources that the container's users can access. */
   readonly declared: readonly ContainerMount[];
   readonly mounts: readonly ContainerMount[];
   readonly files: readonly ContainerFile[];
-  /** The user of the machine that is root inside. */
+  /** The host uid of the container's root user. */
   readonly owner: number;
 }
 
@@ -49,7 +50,10 @@ type Mounted =
     }
   | { readonly kind: "file"; readonly target: string; readonly file: ContainerFile };
 
-/** What is left for the runtime to mount. Throws RuntimeError where something cannot be put in its place. */
+/**
+ * Assembles the nested mounts, and returns the mounts and files that remain for the runtime. Throws
+ * RuntimeError if a mount point cannot be created.
+ */
 export function nestMounts(input: NestedInput, kernel: KernelMounts): Nested {
   const { declared, mounts, files } = input;
   const parts: readonly Mounted[] = [
@@ -103,11 +107,12 @@ class MountTrees {
     makeStaging(staging);
     this.#directory = join(staging, treesName);
     mkdirSync(this.#directory, { recursive: true, mode: 0o711 });
-    // Who mounts a directory such as /run would hold the trees of all others, and theirs: twice as many with each container.
+    // Otherwise a container that mounts /run would copy all other containers' trees, doubling the number of
+    // mounts each time.
     kernel.setApart(this.#directory);
   }
 
-  /** Where the mount of this target is on the machine, with all that lies in it. */
+  /** Assembles the mount for `target` with everything nested in it, and returns its host path. */
   make(target: string): string {
     const part = this.#parts.find((each) => each.target === target);
     try {
@@ -124,7 +129,8 @@ class MountTrees {
     else writeFileSync(at, "", { mode: 0o600 });
     this.#mount(part, at);
     const inner = this.#parts.filter((each) => this.#outerOf(each) === part);
-    // Made on the machine: by the users of a container nothing could be made where it may not write.
+    // Create the mount points through the original host path, because the container's view may not be
+    // writable.
     if (part.kind === "mount" && part.mount.kind === "bind") {
       for (const each of inner) this.#withPlace(part, each, part.origin, () => {});
       if (part.mount.readOnly) this.#kernel.makeReadOnly(at);
@@ -154,7 +160,7 @@ class MountTrees {
     }
   }
 
-  /** The mount that it lies in: the innermost of several. */
+  /** Returns the innermost mount that contains `part`. */
   #outerOf(part: Mounted): Mounted | undefined {
     return this.#parts
       .filter((each) => each.kind === "mount" && each !== part && isWithin(part.target, each.target))
@@ -167,7 +173,7 @@ class MountTrees {
       withPlaceInside(directory, { path, isDirectory: isFolder(part) }, use);
     } catch (error) {
       if (error instanceof PlaceRefusal) {
-        // The node's own files give way to what a directory of the machine has there.
+        // Skip a file generated by the node if the host directory has a symlink at its path.
         if (part.kind === "file" && part.file.isOwn === true && error.isLink) return;
         throw badSpec(
           this.#input.id,

@@ -43,7 +43,7 @@ function config(changes: Partial<ContainerSpec>, others: Partial<ConfigInput> = 
   });
 }
 
-test("limits: quota and weight, memory with swap where the kernel counts it, processes", () => {
+test("limits set the CPU quota and shares, memory, pids, and swap if the kernel accounts for it", () => {
   const limits = { cpuMillis: 250, memoryBytes: 1_000_000, pids: 7 };
   expect(config(limits)).toMatchObject({
     linux: {
@@ -57,7 +57,7 @@ test("limits: quota and weight, memory with swap where the kernel counts it, pro
   expect(JSON.stringify(config(limits, { hasSwapLimit: false }))).not.toContain('"swap"');
 });
 
-test("cores are shared by what is reserved, and limited by the limit", () => {
+test("CPU shares follow the reservation, and the quota follows the limit", () => {
   const cpuOf = (changes: Partial<ContainerSpec>): unknown =>
     Reflect.get(Object(Reflect.get(Object(Reflect.get(config(changes), "linux")), "resources")), "cpu");
   expect(cpuOf({ cpuMillis: 2_000, reservedCpuMillis: 250 })).toEqual({
@@ -69,14 +69,14 @@ test("cores are shared by what is reserved, and limited by the limit", () => {
   expect(cpuOf({ reservedCpuMillis: 250 })).toEqual({ shares: 256 });
 });
 
-test("nothing limited: the node's bound on processes, and no others", () => {
+test("without limits, only the node's default pids limit is set", () => {
   const { linux } = { linux: undefined, ...config({}) };
   expect(linux).toMatchObject({ resources: { pids: { limit: 4_096 } } });
   expect(JSON.stringify(linux)).not.toContain('"memory":{');
   expect(JSON.stringify(linux)).not.toContain('"quota"');
 });
 
-test("defaults are the safe ones", () => {
+test("the defaults are secure, and the spec can override them", () => {
   expect(config({})).toMatchObject({
     root: { readonly: false },
     process: {
@@ -99,7 +99,7 @@ test("defaults are the safe ones", () => {
   });
 });
 
-test("a sandbox's namespaces and memory are joined, not made", () => {
+test("a container joins its sandbox's namespaces and /dev/shm", () => {
   const sandbox = { ipcNamespace: "/s/ipc", sharedMemory: "/s/shm" };
   const made = config({ networkNamespace: "/run/netns/web-0" }, { sandbox });
   expect(made).toMatchObject({
@@ -115,7 +115,7 @@ test("a sandbox's namespaces and memory are joined, not made", () => {
   });
 });
 
-test("a user namespace: ids shifted, nothing new of a network that is the machine's", () => {
+test("a user namespace maps IDs, sets no sysctls and bind-mounts /sys", () => {
   const range = idRange(1_073_741_824);
   const made = () => config({ networkNamespace: "/run/netns/web-0" }, { idRange: range });
   expect(JSON.stringify(made())).not.toContain('"sysctl":');
@@ -128,7 +128,7 @@ test("a user namespace: ids shifted, nothing new of a network that is the machin
   });
 });
 
-test("a terminal has a type, unless image or user say which", () => {
+test("a terminal gets a default TERM unless the environment sets one", () => {
   const environment = (env: readonly string[], terminal: boolean) =>
     config({ env, ...(terminal ? { terminal } : {}) });
   const withType = (type: string) => ({ process: { env: expect.arrayContaining([`TERM=${type}`]) } });
@@ -138,7 +138,7 @@ test("a terminal has a type, unless image or user say which", () => {
   expect(JSON.stringify(environment([], false))).not.toContain("TERM=");
 });
 
-test("mounts come after the system's, parents before what is in them, and take the place of the system's own", () => {
+test("user mounts follow the system mounts, parents first, and replace a system mount at the same path", () => {
   const mounts = ociMounts({
     mounts: [
       { kind: "tmpfs", target: "/a/b/c", sizeBytes: 0 },
@@ -162,7 +162,7 @@ test("mounts come after the system's, parents before what is in them, and take t
   ]);
 });
 
-test("a read-only directory is so with all below it where runtime and kernel can", () => {
+test("a read-only bind mount is recursively read-only if the runtime and kernel support it", () => {
   const options = (canRecurseReadOnly: boolean) =>
     JSON.stringify(
       config(

@@ -16,36 +16,36 @@ import { seccompFilter } from "./seccomp.ts";
 
 export interface ConfigInput {
   readonly spec: ContainerSpec;
-  /** The specification's, with sources that the container's users can get at. */
+  /** The spec's mounts, with sources that the container's users can access. */
   readonly mounts: readonly ContainerMount[];
   readonly imageVolumes: readonly ContainerMount[];
   /** The mounted root directory. */
   readonly root: string;
   readonly user: ImageUser;
   readonly cgroup: string;
-  /** `CAP_` names that the container's processes may come to hold. */
+  /** The capability bounding set, as `CAP_` names. */
   readonly capabilities: readonly string[];
-  /** Those that the specification names. */
+  /** The rlimits from the spec. */
   readonly rlimits: readonly Rlimit[];
-  /** Beside those that the runtime gives every container. */
+  /** Devices in addition to the runtime's defaults. */
   readonly devices: readonly OciDevice[];
-  /** Most processes and threads where the container does not say. */
+  /** Default limit on processes and threads. */
   readonly pidsMax: number;
-  /** Most open files; above the agent's own limit it would be refused. */
+  /** Hard limit on open files, which cannot exceed the agent's own. */
   readonly filesMax: number;
   readonly oomScoreAdj: number;
   readonly hasSwapLimit: boolean;
   readonly heatCounters: readonly string[];
   readonly files: readonly ContainerFile[];
   readonly sandbox: Sandbox | undefined;
-  /** Users of the machine that the container's are; undefined: the same. */
+  /** The user namespace's range of host IDs; undefined without a user namespace. */
   readonly idRange: IdRange | undefined;
   readonly canRecurseReadOnly: boolean;
   readonly sharesKernel: boolean;
   readonly appArmorProfile: string | undefined;
 }
 
-/** What an OCI process is: part of the configuration, and what `exec` reads. */
+/** The `process` section of the config, which is also the input of `exec`. */
 export interface OciProcess {
   readonly terminal: boolean;
   readonly consoleSize?: { readonly width: number; readonly height: number };
@@ -87,10 +87,10 @@ const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc
 
 const cpuPeriodUs = 100_000;
 
-/** Of another network namespace than the container's: it is the machine's /sys that a foreign namespace gets to see. */
+/** Masked when the host's /sys is bind-mounted, because they would show the host's network interfaces. */
 const maskedForeignPaths = ["/sys/class/net", "/sys/devices/virtual/net"] as const;
 
-/** Of the network namespace, as in Docker's containers: ports below 1024 and pings are for everybody who is inside. */
+/** Returns Docker's default network sysctls, which let all users bind ports below 1024 and send pings. */
 export function networkSettings(lastGroup: number): Readonly<Record<string, string>> {
   return {
     "net.ipv4.ip_unprivileged_port_start": "0",
@@ -98,10 +98,10 @@ export function networkSettings(lastGroup: number): Readonly<Record<string, stri
   };
 }
 
-/** The kernel takes no group above. */
+/** The highest gid that `ping_group_range` accepts. */
 export const lastGroup = 2_147_483_647;
 
-/** What is written to config.json. */
+/** Returns the content of config.json. */
 export function ociConfig(input: ConfigInput): object {
   const { spec, idRange } = input;
   const isPrivileged = spec.privileged === true;
@@ -140,7 +140,7 @@ export function ociConfig(input: ConfigInput): object {
         ? {}
         : {
             sysctl: {
-              // The machine's own network keeps its settings.
+              // Do not change the sysctls of the host network.
               ...(isInMachine("network") ? {} : networkSettings(idRange ? idRange.size - 1 : lastGroup)),
               ...spec.sysctls,
             },
@@ -186,7 +186,7 @@ function ociProcess(input: ConfigInput): OciProcess {
     ],
     noNewPrivileges: !(spec.allowNewPrivileges === true || spec.privileged === true),
     ...(input.appArmorProfile === undefined ? {} : { apparmorProfile: input.appArmorProfile }),
-    // The agent may be guarded from the kernel's out-of-memory killer; what it starts is not.
+    // Do not let containers inherit the agent's protection from the OOM killer.
     oomScoreAdj: input.oomScoreAdj,
   };
 }
@@ -199,7 +199,7 @@ function namespaces({ spec, sandbox, idRange }: ConfigInput): object[] {
     joined("ipc", sandbox?.ipcNamespace),
     joined("network", spec.networkNamespace),
   ];
-  // What is not named is that of whoever makes the container.
+  // A namespace that is not listed is inherited from the runtime, and so is the host's.
   const machines: ReadonlySet<string> = new Set(spec.machineNamespaces);
   return all.filter(({ type }) => !machines.has(type));
 }
@@ -218,10 +218,10 @@ function resources(input: ConfigInput): object {
   };
   const memory = input.hasSwapLimit ? { limit: memoryBytes, swap: memoryBytes } : { limit: memoryBytes };
   return {
-    // The runtime adds the devices every container has (null, zero, full, random, urandom, tty, pts).
+    // The runtime adds the default devices (null, zero, full, random, urandom, tty, pts).
     devices: [
       { allow: false, access: "rwm" },
-      // Those that are plugged in later, too: their nodes can be made inside.
+      // Allow all devices, including hot-plugged ones, whose nodes the container can create.
       ...(input.spec.privileged === true ? [{ allow: true, access: "rwm" }] : []),
       ...input.devices.map(({ type, major, minor, access }) => ({ allow: true, type, major, minor, access })),
     ],

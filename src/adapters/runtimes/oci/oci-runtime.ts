@@ -1,4 +1,4 @@
-/** Containers that an OCI runtime binary makes of an image (runc, crun, ...). */
+/** The container kind that runs images with an OCI runtime such as runc or crun. */
 import { basename } from "node:path";
 import { readIfThere } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
@@ -37,19 +37,17 @@ export interface OciRuntimePorts {
   readonly log: Logger;
 }
 
-/** `root` is on a file system that overlayfs can write to. */
+/** `root` must be on a filesystem that can hold an overlayfs upper directory. */
 export interface OciRuntimeOptions extends MonitoredContainersOptions {
-  /**
-   * Names or paths of OCI runtime binaries: the first that is installed makes the containers that do not ask for one.
-   */
+  /** Names or paths of OCI runtimes. The first that is installed is the default. */
   readonly runtimePaths: readonly string[];
-  /** The words that start the copying child; its request comes after them. */
+  /** Command line that starts the copy process. The request is appended to it. */
   readonly copyCommand: readonly string[];
 }
 
 export const ociRuntimeDefaults = {
   ...monitoredContainersDefaults,
-  // Red Hat's systems have crun alone since their release 10.
+  // RHEL 10 and later ship only crun.
   runtimePaths: ["runc", "crun"],
   copyCommand: [],
 } as const;
@@ -78,7 +76,7 @@ class OciContainers implements ContainerKind {
       { machine: this.#machine, metas, log },
       { stateDirectory: directories.runtime, defaultRuntimes: options.runtimePaths },
     );
-    // A default that is missing is told at once, not at the first container.
+    // Report a missing default runtime now, instead of at the first create.
     this.#machine.mustHave(...options.runtimePaths);
     const ports = { mounts: this.#machine.mounts, metas };
     this.#sandboxes = new Sandboxes(ports, { directory: directories.sandboxes });
@@ -118,7 +116,8 @@ class OciContainers implements ContainerKind {
 
   async begin({ id, paths }: MonitoredContainer, pid: number | undefined): Promise<void> {
     const { exitCode, stderr } = await this.#commands.start(id, paths, pid);
-    // The runtime refuses to start twice: then an earlier start went through and its mark is missing.
+    // The runtime refuses a second start. That means an earlier start succeeded, but its marker file is
+    // missing.
     const isBegun = /already running|already been started/.test(stderr);
     if (exitCode !== 0 && !isBegun) throw describeFailure(id, "start", stderr);
   }
@@ -159,7 +158,7 @@ class OciContainers implements ContainerKind {
       name: basename(path),
       ownerBase: this.#place.metas.read(paths)?.idBase ?? 0,
     };
-    // What runs shows its mounts, too.
+    // /proc/PID/root of a running container includes its mounts.
     if (pid !== undefined && this.#commands.programOf(paths).hasVisibleProcess)
       return { ...target, root: `/proc/${pid}/root` };
     const config = readIfThere(paths.config) ?? '{"mounts":[]}';
@@ -185,7 +184,8 @@ class OciContainers implements ContainerKind {
     mounts.unmount(paths.secrets);
     const sandbox = metas.read(paths)?.sandbox;
     if (sandbox === undefined) return;
-    // Two that go at the same time must not each take the other for one that stays.
+    // Forget the container first, so that two concurrent removals do not each think the other still uses the
+    // sandbox.
     metas.forget(paths);
     await this.#sandboxes.release(sandbox);
   }

@@ -1,6 +1,6 @@
 /**
- * The system calls that every container may make, by subject. They are the ones that Docker's default profile allows without a
- * capability. A runtime skips the names that its libseccomp or the processor does not have.
+ * The system calls allowed in every container, grouped by subject: those that Docker's default seccomp
+ * profile allows without a capability. A runtime skips names that its libseccomp or the architecture lacks.
  */
 
 const files = `

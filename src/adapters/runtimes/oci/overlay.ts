@@ -1,4 +1,4 @@
-/** The root of a container: image layers below, a writable layer of its own on top (overlayfs). */
+/** Mounts a container's root with overlayfs: the image's layers, with a writable layer on top. */
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
 import { SystemCallError } from "../../../linux/libc.ts";
@@ -11,12 +11,15 @@ export interface OverlayLayers {
   readonly work: string;
 }
 
-/** mount(2) takes one page of options (mount(2), NOTES); the rest of the page is left for its terminator. */
+/**
+ * mount(2) accepts one page of options (see NOTES in the man page). The limit leaves space for the
+ * terminator.
+ */
 const optionBytesMax = 4_000;
 
 /**
- * Mounts at `target`. The writable layer never outlives its container, so it is `volatile`: no
- * flush of it is ever waited for, least of all at unmount (overlayfs documentation, "Volatile mount").
+ * Mounts the overlay at `target`. The writable layer never outlives its container, so it is `volatile`, which
+ * skips all syncs including the one at unmount (overlayfs documentation, "Volatile mount").
  */
 export function mountOverlay(mounts: KernelMounts, target: string, overlay: OverlayLayers): void {
   const opened: number[] = [];
@@ -27,7 +30,7 @@ export function mountOverlay(mounts: KernelMounts, target: string, overlay: Over
       return `/proc/self/fd/${fd}`;
     });
     let errno = mounts.mountFileSystem("overlay", target, `${options},volatile`);
-    // Kernels before 5.10 do not know `volatile`.
+    // Kernels before 5.10 do not support `volatile`.
     if (errno === constants.errno.EINVAL) errno = mounts.mountFileSystem("overlay", target, options);
     if (errno !== 0) throw new SystemCallError(`mount overlay on ${target}`, errno);
   } finally {
@@ -35,7 +38,9 @@ export function mountOverlay(mounts: KernelMounts, target: string, overlay: Over
   }
 }
 
-/** Long lists and paths that overlayfs would read as separators go by open directories instead of names. */
+/**
+ * Formats the mount options. Uses /proc/self/fd paths if the list is too long or a path contains a separator.
+ */
 function overlayOptions(overlay: OverlayLayers, byDescriptor: (path: string) => string): string {
   const lower = overlay.layers.toReversed();
   const paths = [...lower, overlay.upper, overlay.work];

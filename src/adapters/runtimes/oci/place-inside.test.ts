@@ -20,7 +20,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(here, { recursive: true }));
 
-test("what is missing is made, once", () => {
+test("missing directories and files are created once and then reused", () => {
   const shared = join(here, "shared");
   for (let round = 0; round < 2; round += 1) {
     withPlaceInside(shared, { path: "a/b", isDirectory: true }, (place) =>
@@ -32,7 +32,7 @@ test("what is missing is made, once", () => {
   expect(readFileSync(join(shared, "a/c/file"), "utf8")).toBe("");
 });
 
-test("who changes names in the meantime leads it nowhere else", () => {
+test("swapping a directory for a symlink does not redirect an open path", () => {
   const shared = join(here, "shared");
   withPlaceInside(shared, { path: "way/made", isDirectory: true }, (place) => {
     renameSync(join(shared, "way"), join(shared, "aside"));
@@ -43,7 +43,7 @@ test("who changes names in the meantime leads it nowhere else", () => {
   expect(readdirSync(join(here, "machine"))).toEqual([]);
 });
 
-test("links, and what is of another kind, are in the way", () => {
+test("symlinks and entries of the wrong type are refused", () => {
   const shared = join(here, "shared");
   symlinkSync("../machine", join(shared, "link"));
   writeFileSync(join(shared, "file"), "");

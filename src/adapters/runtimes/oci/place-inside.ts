@@ -1,6 +1,7 @@
 /**
- * Opens places in a directory that containers write to while this is done. Each step is taken from the directory before it,
- * which is held open, and none follows a link: whoever changes names in the meantime gets a failure, never a place elsewhere.
+ * Safely opens paths in a directory that containers may be changing. Each component is opened relative to its
+ * parent's descriptor without following symlinks, so a concurrent rename can cause a failure but never an
+ * escape.
  */
 import {
   chmodSync,
@@ -15,12 +16,12 @@ import {
 } from "node:fs";
 import { isErrno } from "../../../linux/files.ts";
 
-/** `O_PATH` of open(2): a place to work from, which needs no right to read it. */
+/** `O_PATH` in open(2), which needs no read permission. */
 const pathOnly = 0o10000000;
 const step = pathOnly | constants.O_NOFOLLOW;
 const newFile = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
 
-/** What stands in the way, as a phrase that names it. */
+/** Thrown when a path component is a symlink or has the wrong type. The message names the component. */
 export class PlaceRefusal extends Error {
   override readonly name = "PlaceRefusal";
   readonly isLink: boolean;
@@ -32,17 +33,17 @@ export class PlaceRefusal extends Error {
 }
 
 export interface PlaceWanted {
-  /** Relative to the directory, and normal. */
+  /** A normalized path relative to the directory. */
   readonly path: string;
-  /** Undefined: whatever is there, and else a directory. */
+  /** Undefined accepts either type, and creates a directory if the path is missing. */
   readonly isDirectory: boolean | undefined;
-  /** Directories that are made get owner and mode of the one that they lie in. Otherwise only root writes to them. */
+  /** New directories get their parent's owner and mode. By default only root can write to them. */
   readonly inherits?: true;
 }
 
 /**
- * Hands `use` a path that leads to the place whatever names change, for as long as it runs. What is missing is made, as Docker
- * does: directories, and an empty file.
+ * Calls `use` with a /proc/self/fd path that stays valid despite renames. As in Docker, missing directories
+ * or an empty file are created.
  */
 export function withPlaceInside<T>(directory: string, wanted: PlaceWanted, use: (place: string) => T): T {
   using place = openPlaceInside(directory, wanted);
@@ -50,7 +51,7 @@ export function withPlaceInside<T>(directory: string, wanted: PlaceWanted, use: 
 }
 
 export interface OpenPlace extends Disposable {
-  /** Leads there until it is disposed of. */
+  /** A /proc/self/fd path, valid until this object is disposed. */
   readonly path: string;
 }
 
@@ -91,14 +92,17 @@ function openStep(path: string, isDirectory: boolean): { readonly fd: number; re
     if (isDirectory) mkdirSync(path, { mode: 0o755 });
     else closeSync(openSync(path, newFile, 0o644));
   } catch (error) {
-    // Another container of the same volume was first.
+    // Another container that uses this volume created it first.
     if (!isErrno(error, "EEXIST")) throw error;
     return { fd: openSync(path, step), isMade: false };
   }
   return { fd: openSync(path, step), isMade: true };
 }
 
-/** A container may have put something else under the name since it was made: nothing that holds anything is opened up. */
+/**
+ * Gives a new directory its parent's owner and mode. Only an empty directory is changed, because a container
+ * may have replaced it since it was created.
+ */
 function inherit(fd: number, { uid, gid, mode }: Stats): void {
   const path = heldPath(fd);
   if (!fstatSync(fd).isDirectory() || readdirSync(path).length > 0) return;

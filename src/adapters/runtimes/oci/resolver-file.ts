@@ -1,6 +1,6 @@
 /**
- * Whom a container asks for names (resolv.conf(5)): its node, and where that does not answer the machine's resolvers, as far as
- * they can be reached from another network namespace.
+ * Generates a container's resolv.conf(5). The nameserver is the node or, if the node serves no DNS, those of
+ * the host's nameservers that are reachable from another network namespace.
  */
 import { noDomain, type Resolvers } from "../../../model/spec.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
@@ -9,8 +9,8 @@ import { replicaGateway } from "../../../ports/fabric.ts";
 
 const machineFile = "/etc/resolv.conf";
 /**
- * Where programs that put themselves before the machine's resolvers keep whom they ask: systemd-resolved,
- * NetworkManager, dnsmasq.
+ * Files in which local stub resolvers list their upstream servers: systemd-resolved, NetworkManager and
+ * dnsmasq.
  */
 const upstreamFiles = [
   "/run/systemd/resolve/resolv.conf",
@@ -24,13 +24,17 @@ export function isInMachineNetwork({ machineNamespaces = [] }: Asking): boolean 
   return machineNamespaces.includes("network");
 }
 
-/** The text of a container's /etc/resolv.conf; `read` gives a file of the machine, undefined when there is none. */
+/**
+ * Returns the text of a container's /etc/resolv.conf. `read` returns a host file's text, or undefined if it
+ * is missing.
+ */
 export function resolverFile(read: (path: string) => string | undefined, spec: Asking = {}): string {
   const { names, resolvers = {} } = spec;
   const written = read(machineFile) ?? "";
   const machine = withOwn(names === undefined ? written : withoutPatience(written), resolvers);
   if (names !== undefined) {
-    // Alone: musl asks all at once and takes the first answer, also that there is no such name.
+    // List only the node: musl queries all nameservers in parallel and accepts the first response, even
+    // NXDOMAIN.
     const search = ["search", ...names.domains, ...domainsOf(machine)].join(" ");
     return [search, ...linesOf(machine, ["options", "sortlist"]), `nameserver ${names.server}`, ""].join(
       "\n",
@@ -39,19 +43,19 @@ export function resolverFile(read: (path: string) => string | undefined, spec: A
   if (resolvers.servers !== undefined) return withServers(machine, resolvers.servers);
   if (isInMachineNetwork(spec)) return withServers(machine, nameserversOf(machine));
   if (reachableServers(machine).length > 0) return withServers(machine, reachableServers(machine));
-  // With nothing but a resolver on loopback, whoever feeds that one is asked instead.
+  // The host has only a loopback resolver, so use that resolver's upstream servers.
   for (const path of upstreamFiles) {
     const servers = reachableServers(read(path) ?? "");
     if (servers.length > 0) return withServers(machine, servers);
   }
-  // Without a trace of them the node passes questions on to its own loopback; without any resolver there is nobody to
-  // ask.
+  // If the upstream servers are unknown, the node forwards queries to its loopback resolver. If the host has
+  // no nameserver, neither does the container.
   return withServers(machine, nameserversOf(machine).length > 0 ? [replicaGateway.ipv4] : []);
 }
 
 /**
- * The machine's `timeout` and `attempts` are meant for each of its resolvers. The node stands for all of them, and goes from a
- * dead one to the next within the time that libraries wait by themselves.
+ * Removes the host's `timeout` and `attempts` options, which are meant for a single upstream server. The node
+ * fronts all of them, and fails over within the resolver libraries' default timeout.
  */
 function withoutPatience(machine: string): string {
   return machine.replaceAll(/^\s*options\s.*$/gm, (line) =>
@@ -59,7 +63,7 @@ function withoutPatience(machine: string): string {
   );
 }
 
-/** With the domains and options that are asked for, in place of the machine's. */
+/** Replaces the host's search domains and options with the spec's. */
 function withOwn(machine: string, { domains, options }: Resolvers): string {
   const replaced = [...(domains === undefined ? [] : ["search", "domain"]), ...(options ? ["options"] : [])];
   const searched = domains?.filter((domain) => domain !== noDomain) ?? [];
@@ -70,14 +74,14 @@ function withOwn(machine: string, { domains, options }: Resolvers): string {
   ].join("\n");
 }
 
-/** Neither the node's loopback nor addresses that mean something on one link only are there inside. */
+/** Returns the nameservers except loopback and link-local ones, which a container cannot reach. */
 function reachableServers(text: string): readonly string[] {
   return nameserversOf(text).filter(
     (address) => !/^(127\.|0\.0\.0\.0$|::1?$|::ffff:127\.|fe80:|.*%)/i.test(address),
   );
 }
 
-/** Domains and options stay the machine's. */
+/** Replaces the nameservers, and keeps the domains and options. */
 function withServers(text: string, addresses: readonly string[]): string {
   const others = linesOf(text, ["search", "domain", "options", "sortlist"]);
   return [...others, ...addresses.map((address) => `nameserver ${address}`), ""].join("\n");

@@ -1,6 +1,4 @@
-/**
- * The commands of OCI runtimes (`start`, `kill`, `delete`) for containers that may each have been made by another one.
- */
+/** Runs OCI runtime commands (`start`, `kill`, `delete`), using the runtime that created each container. */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
@@ -22,11 +20,11 @@ export interface RuntimeCommandsPorts {
 export interface RuntimeCommandsOptions {
   /** Where the OCI runtimes keep their state. */
   readonly stateDirectory: string;
-  /** Names or paths of runtimes: the first that is installed makes the containers that do not name one. */
+  /** Names or paths of runtimes. The first that is installed is the default. */
   readonly defaultRuntimes: readonly string[];
 }
 
-/** A runtime that hangs must not hold its container's next step up for ever. */
+/** Keeps a hung runtime from blocking its container forever. */
 const commandTimeoutMs = 60_000;
 
 type CommandResult = Pick<ProgramEnd, "exitCode" | "stderr">;
@@ -34,9 +32,9 @@ type CommandResult = Pick<ProgramEnd, "exitCode" | "stderr">;
 export class RuntimeCommands {
   readonly #ports: RuntimeCommandsPorts;
   readonly #options: RuntimeCommandsOptions;
-  /** Of containers that are being made, or wait for their start. */
+  /** FIFO readers for containers that have not been started yet. */
   readonly #gateReaders = new Map<string, GateReader>();
-  /** Containers whose start, by a runtime's own command, this agent has seen end. */
+  /** Containers for which this agent has seen the runtime's `start` command exit. */
   readonly #started = new Set<string>();
 
   constructor(ports: RuntimeCommandsPorts, options: RuntimeCommandsOptions) {
@@ -44,15 +42,15 @@ export class RuntimeCommands {
     this.#options = options;
   }
 
-  /** By the name that a specification gives; throws RuntimeError when it is not installed. */
+  /** Returns the named runtime, or the default. Throws RuntimeError if it is not installed. */
   program(name: string | undefined): RuntimeProgram {
     return this.#ports.machine.program(...(name === undefined ? this.#options.defaultRuntimes : [name]));
   }
 
   /**
-   * What makes this container.
-   * Until 1.2.2, runc cannot execute a program in a container whose user namespace does not own its network (runc issue
-   * 4390), so crun makes those where it is installed and nothing else was asked for.
+   * Chooses the runtime for a new container. runc before 1.2.2 cannot exec in a container whose user
+   * namespace does not own its network namespace (runc issue 4390), so such containers default to crun if it
+   * is installed.
    */
   programFor({
     runtime,
@@ -66,12 +64,12 @@ export class RuntimeCommands {
     return Bun.which("crun") === null ? program : this.program("crun");
   }
 
-  /** The one that made the container, whatever the default is by now. */
+  /** Returns the runtime that created the container, even if the default has changed. */
   programOf(paths: BundlePaths): RuntimeProgram {
     return this.program(this.#ports.metas.read(paths)?.runtime || undefined);
   }
 
-  /** The program and its arguments up to the command. */
+  /** Returns the runtime's command line up to the subcommand. */
   words(program: RuntimeProgram): readonly [string, ...string[]] {
     return [...program.command, `--root=${this.#options.stateDirectory}`];
   }
@@ -80,13 +78,13 @@ export class RuntimeCommands {
     return runProgram([...this.words(program), ...args], { timeoutMs: commandTimeoutMs });
   }
 
-  /** Of a container that is being made: its start will follow. */
+  /** Spawns the FIFO reader during create, ready for the start. */
   prepareStart(id: string, program: RuntimeProgram): void {
     const reader = program.hasStartGate ? GateReader.for(this.#gateOf(id)) : undefined;
     if (reader !== undefined) this.#gateReaders.set(id, reader);
   }
 
-  /** Lets the program of a created container begin. */
+  /** Starts the program of a created container. */
   async start(id: string, paths: BundlePaths, pid: number | undefined): Promise<CommandResult> {
     const program = this.programOf(paths);
     const reader = this.#gateReaders.get(id);
@@ -98,7 +96,7 @@ export class RuntimeCommands {
     return result;
   }
 
-  /** Takes away what the runtime itself remembers of a container. */
+  /** Deletes the runtime's own state for a container. */
   async deleteState(id: string, paths: BundlePaths): Promise<void> {
     this.#gateReaders.get(id)?.abandon();
     this.#gateReaders.delete(id);
@@ -114,23 +112,23 @@ export class RuntimeCommands {
       const { exitCode, stderr } = await this.run(this.programOf(paths), ["delete", "--force", id]);
       if (exitCode !== 0) this.#warn(id, stderr);
     } catch (error) {
-      // The program may have been uninstalled since.
+      // The runtime may have been uninstalled.
       this.#warn(id, String(error));
     }
-    // Half a state, as a crash leaves it, is something no runtime can read.
+    // A runtime cannot read, and so cannot delete, the partial state left by a crash.
     for (const name of states) rmSync(join(stateDirectory, name), { recursive: true, force: true });
   }
 
   /**
-   * An agent that was killed may have left a `start` behind.
-   * That of crun waits at the container's FIFO, and for ever once that has lost its name; it is looked for when the
-   * name is gone, so that none can come to wait there later.
+   * Kills a `start` command left by an agent that was killed. `crun start` blocks on the container's FIFO,
+   * and does so forever once the FIFO is unlinked. Runs after the unlink, so that no command can start
+   * waiting later.
    */
   #endOldStart(id: string, paths: BundlePaths): void {
     try {
       if (this.programOf(paths).hasStartGate) return;
     } catch {
-      // The program may have been uninstalled since.
+      // The runtime may have been uninstalled.
     }
     for (const pid of processesWithArgument(`--root=${this.#options.stateDirectory}`))
       if (livesWithArgument(pid, "start") && livesWithArgument(pid, id)) sendSignal(pid, SIGKILL);
@@ -145,7 +143,7 @@ export class RuntimeCommands {
   }
 }
 
-/** runc and crun keep a directory of the container's name, runsc files that begin with it. */
+/** runc and crun use a directory named after the container; runsc uses files prefixed with its ID. */
 function isStateOf(name: string, id: string): boolean {
   return name === id || name.startsWith(`${id}_sandbox:`);
 }

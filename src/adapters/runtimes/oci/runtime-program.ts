@@ -1,42 +1,39 @@
 /**
- * OCI runtime binaries and what each of them has to be told beside the standard's commands.
- * Which one a file is, it says itself: distributions and people put one under another's name (a link `runc` to crun).
+ * Identifies OCI runtime binaries and handles their quirks. A binary is identified by its `--version`,
+ * because `runc` is sometimes a symlink to crun.
  *
- * runc   that one processor will do (GOMAXPROCS): it lives for some 50 ms, a sixteenth of which went into threads
- * without work. crun   Where version 1 and version 2 control groups are mounted side by side, crun 1.8 drops the
- * version 2 ones and then
- *        fails. It runs in a mount namespace without the version 2 mount, and takes version 1 alone. It also gives the
- *        streams that a container begins with to the container's user, and conmon's input is the machine's own
- *        /dev/null: a pipe that is at its end stands in for it.
- * runsc  gVisor.
- * Its own network stack would take the interfaces of the namespace over and does not start on all kernels,
- *        so programs use the namespace's own sockets. Signals go to the program by its `kill`: the process that the
- *        machine sees is the sandbox. Each container is a kernel of its own: System V IPC is not shared by a sandbox of
- *        ours, and a limit of processes counts the sandbox's own threads.
+ * - runc runs with GOMAXPROCS=1. It lives for about 50 ms, and idle threads took a sixteenth of that.
+ * - crun 1.8 fails on hybrid cgroups, so there it runs in a mount namespace without the v2 mount and uses
+ *   only v1. It also chowns the container's standard streams to the container's user. conmon's stdin is the
+ *   host's /dev/null, so an empty pipe is passed instead.
+ * - runsc (gVisor) runs with `--network=host`, because its own network stack would take over the namespace's
+ *   interfaces and does not start on all kernels. Signals go through `runsc kill`, since the host sees only
+ *   the gVisor process. Each container has its own kernel, so the containers of a Muster sandbox do not share
+ *   System V IPC, and the pids limit counts gVisor's threads.
  */
 import { basename, isAbsolute } from "node:path";
 import type { CgroupTree } from "../monitored/cgroups/cgroups.ts";
 
 export interface RuntimeProgram {
-  /** As it was asked for: a name or an absolute path. */
+  /** The name or absolute path that was requested. */
   readonly name: string;
-  /** What it calls itself, such as `crun`. */
+  /** The name that the runtime reports, such as `crun`. */
   readonly family: string;
-  /** The program and its first arguments; a command of the OCI runtime follows. */
+  /** The command line up to the runtime's subcommand. */
   readonly command: readonly [string, ...string[]];
-  /** Variables for its `create`. */
+  /** Environment variables for `create`. */
   readonly environment: Readonly<Record<string, string>>;
-  /** The process that the machine sees is the program in the container, so a signal may go straight to it. */
+  /** Whether the container's process is a host process that can be signalled directly. */
   readonly hasVisibleProcess: boolean;
-  /** What it makes waits at a FIFO called `exec.fifo` in its state, as start-gate.ts has it. */
+  /** Whether created containers wait on `exec.fifo` in the runtime's state directory (see start-gate.ts). */
   readonly hasStartGate: boolean;
-  /** Understands read-only that reaches the mounts below a bind mount (`rro`). */
+  /** Whether the runtime supports recursive read-only bind mounts (`rro`). */
   readonly knowsRecursiveReadOnly: boolean;
-  /** What is mounted in its containers can be seen on the machine. */
+  /** Whether mounts can propagate from a container to the host. */
   readonly canShareMounts: boolean;
-  /** Capabilities, without `CAP_`, that it does not know and fails at. */
+  /** Capabilities, without `CAP_`, that the runtime rejects as unknown. */
   readonly unknownCapabilities: readonly string[];
-  /** The kernel's own user namespaces and seccomp filters apply to the programs in the container. */
+  /** Whether containers run on the host kernel, so that user namespaces and seccomp apply. */
   readonly sharesKernel: boolean;
 }
 
@@ -48,7 +45,10 @@ const versionTimeoutMs = 10_000;
 /** Finds a program on the search path. */
 type Locate = (program: string) => string | null;
 
-/** With what may have to begin it; undefined when either is not installed. */
+/**
+ * Returns the paths of the runtime and of `unshare`, which may be needed to launch it. Returns undefined if
+ * either is missing.
+ */
 export function locateRuntime(
   name: string,
   locate: Locate,
@@ -59,7 +59,7 @@ export function locateRuntime(
   return path === null || unshare === null ? undefined : { path, unshare };
 }
 
-/** Undefined when it is not installed. */
+/** Describes the named runtime, or returns undefined if it is not installed. */
 export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): RuntimeProgram | undefined {
   const found = locateRuntime(name, locate);
   if (found === undefined) return undefined;
@@ -70,7 +70,7 @@ export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): 
     name,
     family,
     command: commandOf(family, path, { tree, unshare }),
-    // Not for gVisor, whose kernel is the same program and would run on one processor.
+    // Not for gVisor, whose kernel is the same binary and would be limited to one CPU.
     environment: family === "runc" ? { GOMAXPROCS: "1" } : {},
     hasVisibleProcess: !isSandbox,
     hasStartGate: family === "runc",
@@ -81,7 +81,7 @@ export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): 
   };
 }
 
-/** Of its `--version`, such as "crun version 1.8.1"; of the file's name where that says nothing. */
+/** Returns the name in `--version` output such as "crun version 1.8.1", falling back to the file name. */
 function familyOf(path: string): string {
   const { stdout } = Bun.spawnSync([path, "--version"], {
     stdio: ["ignore", "pipe", "ignore"],
@@ -92,7 +92,7 @@ function familyOf(path: string): string {
   return said ?? basename(path).split(/[-.]/, 1)[0] ?? "";
 }
 
-/** Of control groups, side by side. */
+/** Returns whether cgroup v1 and v2 are both mounted (hybrid mode). */
 function hasBothVersions(tree: CgroupTree): tree is CgroupTree & { readonly unified: string } {
   return !tree.isV2 && tree.unified !== undefined;
 }

@@ -1,12 +1,12 @@
 /**
- * What the containers of one sandbox share beside their network: an IPC namespace, held by a bind mount of its name,
- * and a /dev/shm.
+ * The resources that a sandbox's containers share besides the network: an IPC namespace, pinned by a bind
+ * mount, and /dev/shm.
  *
- *   <root>/sandboxes/<name>/ipc   the namespace
- *                           shm   a tmpfs
+ *     <root>/sandboxes/<name>/ipc   the namespace
+ *     <root>/sandboxes/<name>/shm   a tmpfs
  *
- * It is made with its first container and goes with its last. After a power loss the directory is there and the mounts
- * are not; they are made anew.
+ * A sandbox is created with its first container and removed with its last. After a power loss the directory
+ * remains without its mounts, which are then recreated.
  */
 import { existsSync, mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,24 +17,24 @@ import { listIds } from "../monitored/bundle.ts";
 import type { KernelMounts } from "./kernel-mounts.ts";
 
 export interface Sandbox {
-  /** A path that the OCI runtime joins. */
+  /** Path of the IPC namespace, for the OCI runtime to join. */
   readonly ipcNamespace: string;
   readonly sharedMemory: string;
 }
 
-/** statfs(2): the file system of namespaces. */
+/** NSFS_MAGIC in statfs(2). */
 const namespaceType = 0x6e73_6673;
 
 export interface SandboxesPorts {
   readonly mounts: KernelMounts;
-  /** Of the containers that are left on the machine. */
+  /** Metadata of the containers that still exist. */
   readonly metas: Pick<BundleMetas, "all">;
 }
 
 export class Sandboxes {
   readonly #ports: SandboxesPorts;
   readonly #directory: string;
-  /** By name: the steps of one sandbox come one after another. */
+  /** Serializes the operations on each sandbox. */
   readonly #lock = new KeyedLock();
 
   constructor(ports: SandboxesPorts, options: { readonly directory: string }) {
@@ -42,7 +42,10 @@ export class Sandboxes {
     this.#directory = options.directory;
   }
 
-  /** Makes what is missing of it. Its first container has to be on disk already, or a removal may take it away. */
+  /**
+   * Creates any missing parts of a sandbox. Its first container must already be on disk, or a concurrent
+   * removal could delete it.
+   */
   ensure(name: string, sharedMemoryBytes = sharedMemoryBytesDefault): Promise<Sandbox> {
     return this.#lock.run(name, async () => {
       const directory = join(this.#directory, name);
@@ -50,7 +53,7 @@ export class Sandboxes {
       const sharedMemory = join(directory, "shm");
       mkdirSync(sharedMemory, { recursive: true, mode: 0o711 });
       if (!existsSync(ipcNamespace)) writeFileSync(ipcNamespace, "", { mode: 0o600 });
-      // Its own file system, not merely one of that kind: the whole data directory may be in memory.
+      // Compare devices instead of checking for tmpfs, because the whole data directory may be on tmpfs.
       if (statSync(sharedMemory).dev === statSync(directory).dev)
         this.#ports.mounts.tmpfs(sharedMemory, `mode=1777,size=${sharedMemoryBytes}`);
       if (statfsSync(ipcNamespace).type !== namespaceType) this.#ports.mounts.ipcNamespace(ipcNamespace);
@@ -58,7 +61,7 @@ export class Sandboxes {
     });
   }
 
-  /** Takes it away when its last container has gone. */
+  /** Removes the sandbox if no container uses it. */
   release(name: string): Promise<void> {
     return this.#lock.run(name, async () => {
       const directory = join(this.#directory, name);
@@ -70,7 +73,7 @@ export class Sandboxes {
     });
   }
 
-  /** Takes away what a crash left behind. */
+  /** Removes unused sandboxes left by a crash. */
   async sweep(): Promise<void> {
     for (const name of listIds(this.#directory)) await this.release(name);
   }

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { seccompFilter, type SeccompRule } from "./seccomp.ts";
 
-test("the filter names the processor's own calls and those of its smaller brothers", () => {
+test("the filter covers the native architecture and its 32-bit variant", () => {
   expect(seccompFilter("x64", [])).toMatchObject({
     architectures: expect.arrayContaining(["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"]),
   });
@@ -42,7 +42,7 @@ test("ordinary calls are allowed, known dangerous ones get EPERM, and all others
     expect(verdictOf(name)).toBe(ENOSYS);
 });
 
-test("a capability opens the calls that it is for, and no others", () => {
+test("a capability allows only its own system calls", () => {
   for (const name of ["mount", "unshare", "clone3", "bpf"])
     expect(verdictOf(name, ["CAP_SYS_ADMIN"])).toBe("allowed");
   for (const name of ["reboot", "keyctl", "open_by_handle_at", "chroot"])

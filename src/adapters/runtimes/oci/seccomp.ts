@@ -1,7 +1,7 @@
 /**
- * The seccomp filter of every container: an allow list with the calls of Docker's default profile. A capability adds the calls that
- * it is for. A known call that is not allowed fails with EPERM. Any other fails with ENOSYS, as on a kernel without that call, so that
- * a newer C library falls back to an older call.
+ * The seccomp filter for containers: an allowlist that matches Docker's default profile. Capabilities add
+ * their related calls. Known calls that are not allowed fail with EPERM. All others fail with ENOSYS, as on
+ * an older kernel, so that a newer C library falls back to an older call.
  */
 import { ordinaryCalls } from "./ordinary-calls.ts";
 
@@ -10,14 +10,17 @@ const refuse = "SCMP_ACT_ERRNO";
 const notPermitted = 1;
 const notImplemented = 38;
 
-/** Refused whatever the container may do. Obsolete calls are not named, because each name adds to the time of a start. */
+/**
+ * Denied regardless of capabilities. Obsolete calls are omitted, because each name slows down container
+ * start.
+ */
 const refused = [
   ...["add_key", "keyctl", "request_key", "io_uring_enter", "io_uring_register", "io_uring_setup"],
   ...["kexec_file_load", "kexec_load", "migrate_pages", "move_pages", "pivot_root"],
   ...["swapoff", "swapon", "userfaultfd"],
 ];
 
-/** Calls that one of the capabilities named opens. */
+/** Calls that are allowed if the container has any capability in `openedBy`. */
 const gates: readonly { readonly openedBy: readonly string[]; readonly names: readonly string[] }[] = [
   {
     openedBy: ["CAP_SYS_ADMIN"],
@@ -76,8 +79,9 @@ const processors: Readonly<
 };
 
 /**
- * socket(2) takes every family but AF_ALG (38), the kernel's ciphers, and AF_VSOCK (40), which reaches past every namespace. The
- * families above them are named one by one: "greater than 40" would also match 40 with a high bit, which the kernel ignores.
+ * socket(2) is allowed for all families except AF_ALG (38), the kernel's crypto API, and AF_VSOCK (40), which
+ * bypasses namespaces. Higher families are listed individually, because "greater than 40" would also match 40
+ * with a high bit set, which the kernel ignores.
  */
 const firstRefusedFamily = 38;
 const laterFamilies = [39, 41, 42, 43, 44, 45];
@@ -106,7 +110,7 @@ export interface SeccompFilter {
   readonly syscalls: readonly SeccompRule[];
 }
 
-/** Returns the `linux.seccomp` of a container on this processor; undefined on one that it is not written for. */
+/** Returns a container's `linux.seccomp`, or undefined on an unsupported architecture. */
 export function seccompFilter(
   architecture: string,
   capabilities: readonly string[],
@@ -134,7 +138,8 @@ export function seccompFilter(
 
 function cloneRules(capabilities: readonly string[]): readonly SeccompRule[] {
   if (capabilities.includes("CAP_SYS_ADMIN")) return [{ names: ["clone", "clone3"], action: allow }];
-  // The flags of clone3 are behind a pointer, where no filter sees them. It gets ENOSYS, and C libraries then use clone.
+  // seccomp cannot inspect the flags of clone3, which are behind a pointer. It gets ENOSYS, so that C
+  // libraries fall back to clone.
   const masked = (value: number, valueTwo: number): NonNullable<SeccompRule["args"]> => [
     { index: 0, op: "SCMP_CMP_MASKED_EQ", value, valueTwo },
   ];

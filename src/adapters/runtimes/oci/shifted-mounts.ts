@@ -1,13 +1,14 @@
 /**
- * What a container with a user namespace needs mounted on the machine: its root where an unprivileged user can get at
- * it, and its layers and directories with their owners shifted (mount_setattr(2), "ID-mapped mounts"). Nothing is
- * copied or changed: on disk every file keeps its owner, and layers stay shared with containers of other ranges.
+ * Host mounts for a container with a user namespace: its root, at a path that an unprivileged user can reach,
+ * and ID-mapped mounts of its layers and bind sources (see mount_setattr(2)). Nothing is copied or chowned,
+ * so layers stay shared between ID ranges.
  *
- * One range of ids for the whole node would let containers touch each other's processes and files;
- * a copy of the image for each would cost its size at each start;
- * and the OCI runtime shifts mounts itself only from runc 1.2 on.
- * The network namespace and a sandbox's IPC belong to the machine, not to the container's user namespace:
- * CAP_NET_ADMIN inside gives no power over the network, and the agent makes its two settings from outside.
+ * The alternatives are worse: one range for the whole node would let containers access each other's processes
+ * and files, a chowned copy of the image would be paid at each start, and runc supports ID-mapped mounts only
+ * from 1.2.
+ *
+ * The network namespace and a sandbox's IPC namespace belong to the host's user namespace. CAP_NET_ADMIN in
+ * the container therefore has no effect on the network, and the agent sets the network sysctls from outside.
  */
 import { closeSync, lstatSync, mkdirSync, openSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +29,7 @@ export class ShiftedMounts {
     this.#namespaceFd = namespaceFd;
   }
 
-  /** The layers as `use` may mount them; they are taken away afterwards. */
+  /** Calls `use` with ID-mapped mounts of the layers, and unmounts them afterwards. */
   withLayers(layers: readonly string[], use: (shifted: readonly string[]) => void): void {
     const directory = this.#makeDirectory("layers");
     try {
@@ -38,14 +39,14 @@ export class ShiftedMounts {
     }
   }
 
-  /** Where the container's own root can be reached by its users. */
+  /** Bind-mounts the root at a path that the container's users can reach, and returns that path. */
   root(merged: string): string {
     const target = this.#makeDirectory("root");
     this.#mounts.bind(merged, target);
     return target;
   }
 
-  /** What stands for `source` in the container's mounts. */
+  /** Returns the path of an ID-mapped mount of `source`. */
   source(source: string, index: number): string {
     return this.#bind(source, join(this.#makeDirectory("binds"), String(index)));
   }
@@ -68,14 +69,14 @@ function isDirectory(path: string): boolean {
   return lstatSync(path).isDirectory();
 }
 
-/** Lends a user namespace of this range, for as long as `use` takes. */
+/** Calls `use` with a temporary user namespace that maps this range. */
 export async function withUserNamespace<T>(range: IdRange, use: (namespaceFd: number) => T): Promise<T> {
   const holder = Bun.spawn(["unshare", "--user", "sh", "-c", "echo; read -r end"], {
     stdio: ["pipe", "pipe", "ignore"],
     timeout: holderTimeoutMs,
   });
   try {
-    // The first line says that it is in the new namespace.
+    // The child prints a line once it is in the new namespace.
     await holder.stdout.getReader().read();
     const namespace = `/proc/${holder.pid}/ns/user`;
     if (readlinkSync(namespace) === readlinkSync("/proc/self/ns/user"))

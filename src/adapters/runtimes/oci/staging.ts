@@ -1,13 +1,14 @@
 /**
- * What is mounted on the machine for one container, to be a part of its root:
+ * The staging directory, which holds the host mounts that make up a container's root:
  *
- *   /run/muster-roots/<runtime>/<id>/layers/0 ..   shifted layers, only while the overlay is being made
- *                                    root          the overlay: what is under the data directory is for root alone
- *                                    binds/0 ..    shifted directories and files that the user mounts
- *                                    parts/0 ..    what is mounted of volumes by a subpath
- *                                    trees/0 ..    mounts with others inside them
+ *     /run/muster-roots/<runtime>/<id>/
+ *       layers/0 ..   ID-mapped layers, only while the overlay is being mounted
+ *       root          the overlay, since only root can enter the data directory
+ *       binds/0 ..    ID-mapped sources of the user's bind mounts
+ *       parts/0 ..    subpaths of volumes
+ *       trees/0 ..    mounts with nested mounts
  *
- * All of it is outside the container's own directory, so that no removal of that can ever reach into it.
+ * The mounts are outside the bundle directory, so that deleting the bundle can never descend into them.
  */
 import {
   chmodSync,
@@ -27,20 +28,26 @@ const rootsDirectory = "/run/muster-roots";
 export const treesName = "trees";
 export const partsName = "parts";
 
-/** Of the container whose directory this is; runtimes on one machine do not meet. */
+/**
+ * Returns the staging directory for a bundle directory. Several runtimes on one machine get separate
+ * directories.
+ */
 export function stagingDirectory(container: string): string {
   const runtime = Bun.hash(dirname(container)).toString(16).padStart(16, "0");
   return join(rootsDirectory, runtime, basename(container));
 }
 
-/** Whether a path of the machine is such a mount with others inside it, each read-only or not by itself. */
+/**
+ * Returns whether a host path is an assembled mount tree, whose mounts already have their own read-only
+ * flags.
+ */
 export function isMountTree(path: string): boolean {
   return path.startsWith(`${rootsDirectory}/`) && basename(dirname(path)) === treesName;
 }
 
 /**
- * Makes it for root, or for `owner`, the root of a user namespace. No other account gets in: the mounts lead to volumes, and to the
- * replica's socket.
+ * Creates the staging directory, accessible only to root or to `owner`, the root user of a user namespace.
+ * Other users must stay out, because the mounts expose volumes and the replica's socket.
  */
 export function makeStaging(directory: string, owner?: number): void {
   mkdirSync(directory, { recursive: true });
@@ -49,26 +56,26 @@ export function makeStaging(directory: string, owner?: number): void {
   if (owner !== undefined) chownSync(directory, owner, owner);
 }
 
-/** Unmounts and removes all that a container has here; throws when something cannot be. */
+/** Unmounts and removes a container's staging directory. Throws on failure. */
 export function removeStaged(mounts: Pick<KernelMounts, "unmount">, directory: string): void {
   if (existsSync(directory)) {
-    // These two are mounts themselves.
+    // These two directories are mount points themselves.
     for (const name of [treesName, partsName]) mounts.unmount(join(directory, name));
     for (const name of ["layers", "binds", treesName, partsName]) unmountAll(mounts, join(directory, name));
     unmountAt(mounts, join(directory, "root"));
     removeEmpty(directory);
   }
-  // An agent that was killed may have made this one alone.
+  // An agent that was killed may have created only the parent.
   removeEmpty(dirname(directory));
 }
 
-/** What is in the directory, and the directory. */
+/** Unmounts and removes the directory's entries, then the directory. */
 export function unmountAll(mounts: Pick<KernelMounts, "unmount">, directory: string): void {
   for (const name of namesIn(directory)) unmountAt(mounts, join(directory, name));
   removeEmpty(directory);
 }
 
-/** Never recursive: a mount that is still there must not be walked into. */
+/** Never deletes recursively, so that it cannot descend into a remaining mount. */
 function unmountAt(mounts: Pick<KernelMounts, "unmount">, path: string): void {
   mounts.unmount(path);
   const stat = lstatSync(path, { throwIfNoEntry: false });

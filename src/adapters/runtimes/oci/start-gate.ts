@@ -1,36 +1,32 @@
 /**
- * `runc start` without runc.
- * A container that runc has made waits, in front of its program,
- * until somebody reads from a FIFO that lies in runc's state of it.
- * `runc start` is that reader, and then takes the FIFO away,
- * by which runc tells a created container from a running one.
- * A process that only reads costs a fifth of it, and runc's start was a sixth of all the processor time that a
- * container's start takes.
+ * A cheaper replacement for `runc start`. A container created by runc blocks until a process reads
+ * `exec.fifo` in runc's state directory. `runc start` reads the FIFO and then removes it, which marks the
+ * container as running. A plain reader costs a fifth as much, and `runc start` was a sixth of the CPU time of
+ * a container start.
  *
- * The FIFO is runc's own and no part of the OCI specification, the same since runc 1.0.
- * Where it is not there, or does not come to its end, `runc start` is asked; other runtimes are asked always.
- * Hooks that a configuration wants run at the start would be left out: ours have none.
- * An agent that dies before the removal leaves a program that runs and a state that says "created";
- * the next start sees that the process has let go of the FIFO, and removes it.
- * crun has a FIFO of the same name, whose ends are the other way round.
+ * The FIFO is not part of the OCI spec, but is unchanged since runc 1.0. If it is missing or the read times
+ * out, `runc start` is used. Other runtimes always use their own `start`; crun has a FIFO of the same name
+ * with the ends reversed. This path would skip start hooks, but Muster configures none.
+ *
+ * If the agent dies before removing the FIFO, the program runs while runc's state says "created". The next
+ * start sees that the process has closed the FIFO, and removes it.
  */
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import type { Subprocess } from "bun";
 import { readIfThere } from "../../../linux/files.ts";
 
-/** How runc's own process is called until it becomes the program. */
+/** The process name of runc's init before it execs the program. */
 const waitingName = "(runc:[2:INIT])";
-/** The process waits already, or is about to; past this it is runc that shall say what is wrong. */
+/** The process should already be waiting. After this timeout, `runc start` is left to report the problem. */
 const gateTimeoutMs = 5_000;
 const shell = "/bin/sh";
-/** Waits for a line, and ends without one; then it reads the FIFO named by its argument to its end. */
+/** Waits for a line on stdin, then reads the FIFO in `$1` to its end. Exits if stdin closes first. */
 const readerScript = 'read -r go && exec <"$1" && { read -r byte || :; }';
 
 /**
- * The reader of one container's FIFO, started while runc still makes the container.
- * It has to outlive this agent: one that went between the two ends' opening and the byte would break the pipe,
- * and the container would end before it began.
- * An agent that dies before it says so leaves a reader that ends by itself.
+ * A process that reads one container's FIFO, spawned while runc is still creating the container. The reader
+ * must be able to outlive the agent: dying between opening and reading the FIFO would break the pipe and kill
+ * the container. If the agent dies before triggering the read, the reader exits.
  */
 export class GateReader {
   readonly #child: Subprocess<"pipe", "ignore", "ignore">;
@@ -43,15 +39,12 @@ export class GateReader {
     this.#child.unref();
   }
 
-  /** Undefined on a machine without a shell. */
+  /** Spawns a reader, or returns undefined if the machine has no shell. */
   static for(fifo: string): GateReader | undefined {
     return existsSync(shell) ? new GateReader(fifo) : undefined;
   }
 
-  /**
-   * The end comes when the program takes the place of runc's process.
-   * False: there is no such FIFO, or nobody at its other end.
-   */
+  /** Reads until runc's init execs the program. Returns false if the FIFO is missing or has no writer. */
   async readToEnd(): Promise<boolean> {
     this.#child.ref();
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), gateTimeoutMs);
@@ -60,22 +53,23 @@ export class GateReader {
       await this.#child.stdin.end();
       return (await this.#child.exited) === 0;
     } catch {
-      // Somebody has ended it.
+      // The reader was killed.
       return false;
     } finally {
       clearTimeout(timer);
     }
   }
 
-  /** The container will not start. */
+  /** Kills the reader when it is not needed. */
   abandon(): void {
     this.#child.kill("SIGKILL");
   }
 }
 
 /**
- * Lets the program of the created container `pid` begin. False: it did not, or `fifo` is not what this knows, and the
- * runtime's own `start` has to be asked. True also where an agent that died since had let it begin.
+ * Starts the program of the created container with this `pid`. Returns true also if an earlier agent had
+ * already started it. Returns false if that failed or the FIFO is not runc's; the caller must then run the
+ * runtime's `start`.
  */
 export async function openStartGate(
   fifo: string,
@@ -90,7 +84,10 @@ export async function openStartGate(
   return true;
 }
 
-/** `foreign`: another runtime's process waits there. */
+/**
+ * Returns the container's startup stage. `foreign` means that another runtime's process is waiting on the
+ * FIFO.
+ */
 function stageOf(pid: number, fifo: string): "waiting" | "foreign" | "begun" | "gone" {
   const stat = readIfThere(`/proc/${pid}/stat`);
   const end = stat?.lastIndexOf(")") ?? -1;
@@ -99,7 +96,7 @@ function stageOf(pid: number, fifo: string): "waiting" | "foreign" | "begun" | "
   return hasOpen(pid, fifo) ? "foreign" : "begun";
 }
 
-/** Runtimes hold their end from before the wait until the program takes their place. */
+/** Returns whether the process has `path` open. Runtimes keep the FIFO open until they exec the program. */
 function hasOpen(pid: number, path: string): boolean {
   const file = statSync(path, { throwIfNoEntry: false });
   return readdirSync(`/proc/${pid}/fd`).some((fd) => {

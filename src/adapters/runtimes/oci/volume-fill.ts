@@ -1,6 +1,6 @@
 /**
- * A volume that is empty begins with what the image has at its place: owner, mode and content.
- * Programs without root's rights count on it, and it is what they get from Docker and Podman.
+ * Populates an empty volume with the owner, mode and content that the image has at its mount point, as Docker
+ * and Podman do. Programs that do not run as root rely on this.
  */
 import {
   chmodSync,
@@ -29,15 +29,21 @@ const permissionBits = 0o7777;
 
 type Volume = Extract<ContainerMount, { readonly kind: "bind" }>;
 
-/** A volume, or a directory in one. */
+/** A volume, or a subpath of one. */
 interface Fillable {
   readonly source: string;
   readonly target: string;
-  /** Beside the volume. What is called so is complete, and on its way in: after a crash the next container goes on with it. */
+  /**
+   * Path of the completed copy, next to the volume. If it exists after a crash, the next container finishes
+   * moving it in.
+   */
   readonly whole: string;
 }
 
-/** Before the container's root is mounted: owners are still those that the image names. */
+/**
+ * Populates the spec's empty volumes. Call before mounting the container's root, so that owners are not yet
+ * ID-mapped.
+ */
 export async function fillVolumes(
   spec: ContainerSpec,
   paths: BundlePaths,
@@ -46,7 +52,7 @@ export async function fillVolumes(
   const volumes = (spec.mounts ?? []).filter(
     (mount): mount is Volume => mount.kind === "bind" && mount.isVolume === true,
   );
-  // Who shares a volume waits until it is whole.
+  // Lock the volumes, so that containers that share one wait until it is populated.
   const sources = [...new Set(volumes.map(({ source }) => source))].toSorted();
   const fillAll = sources.reduceRight(
     (next, source) => () => fills.run(source, next),
@@ -58,7 +64,7 @@ export async function fillVolumes(
         paths,
         mounts,
       );
-      // Afterwards: with the place of a part in it, a volume is empty no more.
+      // Subpaths come last, because creating one makes its volume non-empty.
       for (const part of volumes.filter(isPart)) {
         using place = openPart(spec.id, part);
         const fillable = { source: place.path, target: part.target, whole: wholeCopyOf(part) };
@@ -95,8 +101,9 @@ async function fillEmpty(
 }
 
 /**
- * Others may have the empty directory open, so it stays the same one and what the copy holds moves in, piece by piece. Nothing is ever
- * copied into the volume itself: a replica that runs could put a link in the way, to the machine's own files.
+ * Copies the image's directory aside, then moves its entries into the volume. The volume's directory is kept,
+ * because other containers may have it open. Copying directly into it is unsafe: a running replica could
+ * plant a symlink to host files.
  */
 async function fill(
   id: string,
@@ -106,7 +113,7 @@ async function fill(
 ): Promise<void> {
   await copyTree(id, from, copy);
   if (hasMoved(copy, whole)) return moveIn(whole, volume);
-  // Volumes on a disk of their own. By this name the next removal of a volume takes away what a crash leaves.
+  // The volumes are on another filesystem. With this prefix, the next volume removal cleans up after a crash.
   const beside = join(dirname(whole), `.removed-${Bun.randomUUIDv7()}`);
   try {
     await copyTree(id, from, beside);
@@ -124,7 +131,8 @@ function wholeCopyOf({ source, subpath }: Volume): string {
 async function moveIn(whole: string, volume: string): Promise<void> {
   for (const name of readdirSync(whole)) {
     const place = join(volume, name);
-    // Whoever has the volume open may have made it meanwhile. A volume that is a disk itself stays empty.
+    // Skip entries that another container has created meanwhile. A volume that is itself a mount point stays
+    // empty.
     if (lstatSync(place, { throwIfNoEntry: false }) === undefined) hasMoved(join(whole, name), place);
   }
   const { uid, gid, mode } = statSync(whole);
@@ -133,7 +141,7 @@ async function moveIn(whole: string, volume: string): Promise<void> {
   await rm(whole, { recursive: true, force: true });
 }
 
-/** False when they are on different disks. */
+/** Renames `from` to `to`. Returns false if they are on different filesystems. */
 function hasMoved(from: string, to: string): boolean {
   try {
     renameSync(from, to);

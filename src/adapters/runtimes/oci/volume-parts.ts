@@ -1,6 +1,7 @@
 /**
- * Mounts of a `subpath`. Containers that run may change names in the volume at any time, so the OCI runtime gets no path into it:
- * the part is opened step by step, and bound to a place that only root reaches.
+ * Volume mounts with a `subpath`. Running containers may change the volume at any time, so the OCI runtime
+ * never gets a path into it. The subpath is opened one component at a time, and bind-mounted where only root
+ * can reach it.
  */
 import { mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +17,7 @@ export function isPart(mount: ContainerMount): mount is VolumePart {
   return mount.kind === "bind" && mount.subpath !== undefined;
 }
 
-/** Throws RuntimeError, of the container `id`, where something is in the way. */
+/** Opens a volume's subpath. Throws RuntimeError for container `id` if it cannot be opened safely. */
 export function openPart(id: string, { source, subpath, target }: VolumePart): OpenPlace {
   try {
     return openPlaceInside(source, { path: subpath, isDirectory: undefined, inherits: true });
@@ -26,7 +27,9 @@ export function openPart(id: string, { source, subpath, target }: VolumePart): O
   }
 }
 
-/** The same mounts, each part by a source of its own. `directory` is the container's. */
+/**
+ * Returns the mounts with each subpath replaced by a staged bind mount. `directory` is the bundle directory.
+ */
 export function stageParts(
   {
     id,
@@ -40,7 +43,7 @@ export function stageParts(
   const parts = join(staging, partsName);
   makeStaging(staging);
   mkdirSync(parts, { mode: 0o700 });
-  // Who mounts a directory such as /run does not get them.
+  // Keep these mounts out of containers that mount a parent such as /run.
   kernel.setApart(parts);
   return mounts.map((mount, index) => {
     if (!isPart(mount)) return mount;

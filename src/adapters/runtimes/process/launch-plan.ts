@@ -1,4 +1,4 @@
-/** From what a container is to be, to what the launcher is told; refusals are for people. */
+/** Converts a container spec to a launch request, or to an error message for the user. */
 import type { ExecRequest } from "../../../model/container/exec.ts";
 import { treeNeedsOf } from "../../../model/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
@@ -75,7 +75,7 @@ export function execRequestOf(base: LaunchRequest, request: ExecRequest): Launch
     request: {
       ...rest,
       ...(who === undefined ? {} : who.ids),
-      // What is not found is the launcher's to say, by the exit code that shells give.
+      // Let the launcher report a missing program, with a shell's exit code.
       path: found.ok ? found.path : program.includes("/") ? program : "",
       args: [...request.args],
       env,
@@ -93,7 +93,7 @@ type Who =
     }
   | { readonly ok: false; readonly detail: string };
 
-/** Looked up in the machine's own files. */
+/** Resolves a user in the host's passwd and group files. */
 function userOf(name: string): Who {
   const result = resolveImageUser("/", name, "on this machine");
   if (!result.ok) return result;

@@ -1,12 +1,12 @@
-/** What the launcher is told: in a file of the container's directory, so that no secret stands on a command line. */
+/** The launcher's input. It is passed as a file in the bundle, to keep secrets off the command line. */
 import * as v from "valibot";
 
 const id = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(2 ** 32 - 2));
 
 export const launchRequestSchema = v.object({
-  /** A named pipe to wait at before anything else; undefined: begin at once. */
+  /** A FIFO to wait on before starting; undefined to start immediately. */
   gate: v.optional(v.string()),
-  /** The program's file, and the arguments it is given, its name first. */
+  /** The executable's path, and its arguments including argv[0]. */
   path: v.string(),
   args: v.array(v.string()),
   env: v.array(v.string()),
@@ -14,17 +14,17 @@ export const launchRequestSchema = v.object({
   uid: id,
   gid: id,
   additionalGids: v.array(id),
-  /** Numbers of the capabilities that the program and its children may ever hold. */
+  /** The capability bounding set, as kernel numbers. */
   capabilities: v.array(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(63))),
   noNewPrivileges: v.boolean(),
   networkNamespace: v.optional(v.string()),
-  /** By the kernel's numbers: soft and hard, as texts because they have 64 bits. */
+  /** Tuples of RLIMIT number, soft limit and hard limit. The limits are strings because they are 64-bit. */
   rlimits: v.optional(v.array(v.tuple([v.number(), v.string(), v.string()])), []),
-  /** What the agent gives the control group; 0 means no limit. */
+  /** The cgroup limits that the agent sets; 0 means no limit. */
   limits: v.object({ cpuMillis: v.number(), memoryBytes: v.number(), pids: v.number() }),
-  /** `cgroup.procs` of every tree. */
+  /** The `cgroup.procs` file in each hierarchy. */
   groupFiles: v.array(v.string()),
-  /** Of its own, so that no terminal of the agent's is its. */
+  /** Calls setsid(2), to detach from the agent's controlling terminal. */
   hasOwnSession: v.boolean(),
 });
 

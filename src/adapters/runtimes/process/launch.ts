@@ -1,8 +1,7 @@
 /**
- * `muster internal-launch FILE`: makes of itself the program that the file describes. It waits at the gate
- * until the container is started, joins the control groups and the network, gives up what the program is not
- * to have, and replaces itself: the program has the pid that its monitor knows, and nothing of the launcher
- * stays in memory.
+ * `muster internal-launch FILE`: the launcher of the process runtime. It waits on a FIFO until the container
+ * is started, joins the cgroups and network namespace, drops privileges, and execs the program that FILE
+ * describes. The program thus has the pid that conmon knows, and the launcher leaves nothing in memory.
  */
 import { ptr, type Pointer } from "bun:ffi";
 import { closeSync, openSync, readFileSync, readSync, writeFileSync, writeSync } from "node:fs";
@@ -13,7 +12,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { openFiles } from "../monitored/open-files.ts";
 import { launchRequestSchema, type LaunchRequest } from "./launch-request.ts";
 
-/** As shells say it: the program is there and cannot be run. */
+/** The shell's exit code for a program that exists but cannot be executed. */
 const cannotRun = 126;
 const notFound = 127;
 
@@ -31,7 +30,7 @@ const setMask = 2;
 const limitOfOpenFiles = 7;
 const outputMask = 0o022;
 
-/** Returns only when it fails: the exit status. */
+/** Entry point. Returns an exit status only on failure. */
 export function launchMain(args: readonly string[]): number {
   try {
     const text = readFileSync(args[0] ?? "", "utf8");
@@ -48,7 +47,7 @@ function launch(request: LaunchRequest): never {
     if (result === -1) throw new SystemCallError(what, errno());
   };
   if (request.gate !== undefined) {
-    // A pipe that is there already is one of an agent that died: the one that waits now is this one.
+    // Ignore EEXIST: the FIFO may be left from an agent that died, and can be reused.
     libc.mkfifo(ptr(cString(request.gate)), 0o600);
     waitAt(request.gate);
   }
@@ -70,14 +69,14 @@ function launch(request: LaunchRequest): never {
   limitOpenFiles(libc);
   for (const [number, soft, hard] of request.rlimits)
     check("set a limit", libc.setrlimit(number, ptr(BigUint64Array.of(BigInt(soft), BigInt(hard)))));
-  // Last of what root can do, so that as little as can be of this process counts towards the group's limits.
+  // Join the cgroups as the last privileged step, so that little of the launcher counts towards their limits.
   for (const file of request.groupFiles) writeFileSync(file, String(process.pid));
   const gids = Uint32Array.from(request.additionalGids);
   check("set the groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
   check("set the group", libc.setgid(request.gid));
   check("set the user", libc.setuid(request.uid));
   if (request.noNewPrivileges) check("give up privileges", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));
-  // What this process ignores or blocks would stay so for the program.
+  // Reset signals, because the program would inherit ignored and blocked ones.
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
   libc.pthread_sigmask(setMask, ptr(new Uint8Array(128)), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
@@ -98,7 +97,7 @@ function limitOpenFiles(libc: ReturnType<typeof openCalls>["symbols"]): void {
   libc.setrlimit(limitOfOpenFiles, ptr(limits));
 }
 
-/** Opening a pipe to read waits for somebody who writes; the end without a byte is a start that was given up. */
+/** Blocks until the agent writes to the FIFO. EOF without a byte means that the start was cancelled. */
 function waitAt(gate: string): void {
   const fd = openSync(gate, "r");
   const begun = readSync(fd, Buffer.alloc(1), 0, 1, null);

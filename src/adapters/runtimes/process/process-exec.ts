@@ -1,4 +1,7 @@
-/** One more program beside a running one: in its control group and network, as its user. */
+/**
+ * Exec for the process runtime: runs another program with the main process's cgroup, network namespace and
+ * user.
+ */
 import { rmSync, writeFileSync } from "node:fs";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import { spawnWithPipes, spawnWithTerminal } from "../monitored/sessions/exec-process.ts";

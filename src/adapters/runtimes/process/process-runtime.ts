@@ -1,7 +1,7 @@
 /**
- * Programs of the machine itself, without an image: each in its own control group and session, with a conmon
- * that keeps its log and its exit code as for a container. conmon is told that a few words of shell are its
- * OCI runtime; they start the launcher (launch.ts), which waits at a gate and then becomes the program.
+ * The process runtime: runs host programs without an image. Each has its own cgroup and session, and a conmon
+ * that records its log and exit code. A short shell script acts as conmon's OCI runtime and starts the
+ * launcher (launch.ts), which waits on a FIFO and then execs the program.
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -35,7 +35,7 @@ export interface ProcessRuntimePorts {
 }
 
 export interface ProcessRuntimeOptions extends MonitoredContainersOptions {
-  /** The words that start the launcher; the file it reads comes after them. */
+  /** Command line that starts the launcher. The path of its request file is appended. */
   readonly launchCommand: readonly string[];
 }
 
@@ -52,8 +52,9 @@ export function processRuntime(
 }
 
 /**
- * What conmon takes for `runtime create`: starts the rest of the command line behind itself and writes down its
- * pid. A shell gives what it starts so an empty input, hence the detour by descriptor 3.
+ * The script that conmon runs as `runtime create`: starts the remaining arguments in the background and
+ * writes the pid. A shell gives background jobs an empty stdin, so the real one is passed through descriptor
+ * 3.
  */
 const createScript = 'exec 3<&0; "$@" <&3 3<&- & printf %s "$!" >"$0"';
 
@@ -85,9 +86,9 @@ class ProcessContainers implements ContainerKind {
 
   async begin({ id, paths, cgroup }: MonitoredContainer): Promise<void> {
     const pid = defined(readPid(paths.pid), "a created container has a process");
-    // Empty until the program is in it, the group may have been taken away with those above it.
+    // Recreate the cgroup: while it is empty, it may have been removed along with its parents.
     makeCgroup(this.#tree, cgroup, launchRequestIn(paths).limits);
-    // A process in the midst of an exec has no arguments for a moment: what it has joined is what counts.
+    // A process has no arguments during an exec, so also require that it has joined the cgroup.
     const hasLeft = (): boolean =>
       existsSync(paths.exit) ||
       !hasThreads(pid) ||

@@ -1,4 +1,4 @@
-/** Which file a command names, as execvp finds it. */
+/** Resolves a command to an executable, as execvp(3) does. */
 import { accessSync, constants, statSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 
@@ -7,7 +7,7 @@ export type ProgramPath =
 
 const pathDefault = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/** `env` holds `NAME=value` lines; a relative path counts from the working directory. */
+/** `env` holds `NAME=value` entries. A relative path is resolved against the working directory. */
 export function findProgram(program: string, env: readonly string[], workingDirectory: string): ProgramPath {
   if (program.includes("/")) {
     const path = isAbsolute(program) ? program : join(workingDirectory, program);

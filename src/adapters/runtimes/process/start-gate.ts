@@ -1,15 +1,15 @@
-/** The agent's side of the gate at which a launcher waits for its start. */
+/** Releases a launcher that is waiting on its start FIFO. */
 import { closeSync, constants, openSync, writeSync } from "node:fs";
 import { isErrno } from "../../../linux/files.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 
-/** A launcher takes some 20 ms to come to its gate; on a machine with much to do it takes longer. */
+/** A launcher normally reaches the FIFO in about 20 ms, but takes longer on a busy machine. */
 const gateTimeoutMs = 10_000;
 const pauseMs = 2;
 
 /**
- * Resolves once `hasLeft` says that the launcher has become the program or has ended; false when it does neither in
- * time.
+ * Releases the launcher, and waits until `hasLeft` reports that it has exec'd or exited. Returns false on
+ * timeout.
  */
 export async function openGate(path: string, hasLeft: () => boolean, clock: Clock): Promise<boolean> {
   const end = clock.now() + gateTimeoutMs;
@@ -22,7 +22,7 @@ export async function openGate(path: string, hasLeft: () => boolean, clock: Cloc
   return true;
 }
 
-/** False when nobody waits there yet. */
+/** Writes to the FIFO. Returns false if the launcher has not opened it yet. */
 function passed(path: string): boolean {
   let fd: number;
   try {

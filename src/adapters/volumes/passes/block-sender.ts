@@ -1,19 +1,25 @@
-/** Sends the blocks of a file that the receiver lacks. A hash of each block that was sent stands for what the receiver has. */
+/**
+ * Sends the blocks of a file that differ from the receiver's copy, which is tracked as a hash of each block
+ * sent.
+ */
 import { createCipheriv, randomBytes } from "node:crypto";
 import { readSync } from "node:fs";
 import type { FileCalls, Status } from "./file-calls.ts";
 import { dataBytesMax, type RecordWriter } from "./records.ts";
 
 const blockBytesMin = 16 * 1024;
-/** Blocks double each time the data has doubled beyond this many of them: 32 MiB of hashes for 64 GiB, and 16 more for each doubling. */
+/**
+ * The block size doubles whenever the data would exceed this many blocks. Hashes take 32 MiB for 64 GiB, and
+ * 16 MiB more for each doubling.
+ */
 const blocksMax = 4 * 1024 * 1024;
 const pageBlocks = 256;
 
-/** What the receiver has of one file. */
+/** The sender's record of the receiver's copy of one file. */
 export interface SentBlocks {
   readonly blockBytes: number;
   size: number;
-  /** Hashes in pages, so that a hole takes no memory. 0 or none: the receiver has a hole there. */
+  /** Block hashes, paged so that holes take no memory. A zero or missing hash means a hole. */
   readonly pages: Map<number, number[]>;
 }
 
@@ -23,7 +29,7 @@ export class BlockSender {
   readonly #buffer = Buffer.alloc(dataBytesMax);
   readonly #key = randomBytes(16);
   readonly #nonce = randomBytes(12);
-  /** Of all files that have got hashes. */
+  /** Total size of the files that have block hashes. */
   #hashedBytes = 0;
   readBytes = 0;
 
@@ -32,17 +38,20 @@ export class BlockSender {
     this.#out = ports.out;
   }
 
-  /** The receiver has made the file just now. */
+  /** Returns the record for a file that the receiver has just created. */
   ofNewFile({ allocatedBytes }: Status): SentBlocks {
     return { blockBytes: this.#blockBytesFor(allocatedBytes), size: 0, pages: new Map() };
   }
 
-  /** Into the file that the receiver has open. A file of one small block is not worth remembering. */
+  /**
+   * Sends changes to the file that the receiver has open. Returns the updated record, or undefined for a file
+   * too small to track.
+   */
   send(fd: number, status: Status, before: SentBlocks | undefined): SentBlocks | undefined {
     const sent = before ?? this.ofNewFile(status);
     const [{ size }, { blockBytes }] = [status, sent];
     if (before === undefined || size < sent.size) {
-      // Whole blocks go, so that no hash stands for a part of one.
+      // Truncate to a block boundary, so that no hash describes a partly removed block.
       sent.size = Math.floor(Math.min(size, sent.size) / blockBytes) * blockBytes;
       this.#out.put({ op: "resize", size: sent.size });
       takeHashes(sent, sent.size, Infinity);
@@ -73,7 +82,7 @@ export class BlockSender {
       filled += count;
     }
     this.readBytes += filled;
-    // The file has shrunk meanwhile; the next pass sees that.
+    // Pad with zeros if the file has shrunk. The next pass corrects that.
     piece.fill(0, filled);
     if (sent.size <= blockBytesMin) return this.#out.put({ op: "write", at }, piece);
     let from = 0;
@@ -90,8 +99,9 @@ export class BlockSender {
   }
 
   /**
-   * 53 bits of GMAC, never 0. Strangers write what a database holds, and for a plain fast hash they could make two blocks that look
-   * alike; SHA-256 takes three times as long. Key and hashes never leave the process, so one nonce serves all.
+   * Returns 53 bits of GMAC, never 0. A keyed hash is needed because untrusted users control a database's
+   * content and could craft collisions for a plain fast hash; SHA-256 is three times slower. The key and
+   * hashes never leave this process, so reusing the nonce is safe.
    */
   #hashOf(block: Uint8Array): number {
     const mac = createCipheriv("aes-128-gcm", this.#key, this.#nonce).setAAD(block);
@@ -107,7 +117,7 @@ export class BlockSender {
   }
 }
 
-/** Gives the hash that the block had. */
+/** Stores a block's hash and returns the previous one. */
 function exchangeHash({ blockBytes, pages }: SentBlocks, at: number, hash: number): number {
   const [number, place] = [Math.floor(at / blockBytes / pageBlocks), (at / blockBytes) % pageBlocks];
   const page = pages.get(number) ?? [];
@@ -118,7 +128,9 @@ function exchangeHash({ blockBytes, pages }: SentBlocks, at: number, hash: numbe
   return before;
 }
 
-/** Forgets the blocks that begin in this stretch, and says where those began that were known. */
+/**
+ * Clears the hashes of the blocks that start in this range, and returns the offsets of those that had one.
+ */
 function takeHashes({ blockBytes, pages }: SentBlocks, from: number, to: number): readonly number[] {
   const pageBytes = blockBytes * pageBlocks;
   const first = Math.floor(from / pageBytes);

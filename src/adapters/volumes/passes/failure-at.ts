@@ -9,7 +9,10 @@ class PlacedError extends Error {
 
 const pathLengthMax = 300;
 
-/** The failure with the path in the volume at which it first came up. Names are a container's, so they are quoted. */
+/**
+ * Adds the path in the volume to an error, unless it already has one. The path is quoted because a container
+ * chose its names.
+ */
 export function failureAt(way: readonly string[], error: unknown): Error {
   if (error instanceof PlacedError) return error;
   const path = Buffer.from(`/${way.join("/")}`, "latin1")

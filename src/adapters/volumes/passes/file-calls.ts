@@ -1,4 +1,4 @@
-/** The system calls of a pass that TreeCalls lacks. Names are byte strings. */
+/** System calls for volume copies that `TreeCalls` lacks. Names are byte strings. */
 import { fdatasyncSync, openSync, statfsSync } from "node:fs";
 import { constants } from "node:os";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
@@ -15,10 +15,10 @@ const punchHoleKeepSize = 0x03;
 const waitBeforeAndWrite = 0x03;
 const attributeBytesMax = 65_536;
 const tmpfs = 0x01021994;
-/** ext4, XFS, Btrfs: the pages of their files are their own, so sync_file_range(2) reaches them. */
+/** ext4, XFS and Btrfs, whose files own their page cache, so that sync_file_range(2) works on them. */
 const plainSystems = new Set([0xef53, 0x58465342, 0x9123683e]);
 
-/** A label of the machine, which the target gives by its own policy. */
+/** Not copied, because the target labels files by its own SELinux policy. */
 const ownAttribute = "security.selinux";
 
 export interface Status {
@@ -30,12 +30,12 @@ export interface Status {
   readonly links: number;
   readonly size: number;
   readonly allocatedBytes: number;
-  /** With its device. */
+  /** Device and inode number. */
   readonly inode: string;
   readonly modifiedNs: bigint;
   readonly accessedNs: bigint;
   readonly changedNs: bigint;
-  /** Of a device. */
+  /** Device numbers, for a device node. */
   readonly major: number;
   readonly minor: number;
 }
@@ -66,12 +66,15 @@ export class FileCalls {
   readonly #ownFiles = openSync("/proc/self/fd", "r");
   readonly #system: number;
 
-  /** Before the root is changed to `root`. */
+  /** Must be called before the chroot into `root`. */
   constructor(root: string) {
     this.#system = statfsSync(root).type >>> 0;
   }
 
-  /** Of the name itself, or without one of what is open. Undefined when it is gone. */
+  /**
+   * Returns the statx of `name` without following symlinks, or of `fd` if `name` is empty. Returns undefined
+   * if it does not exist.
+   */
   status(fd: number, name = ""): Status | undefined {
     const bytes = this.#statx;
     const flags = atSymlinkNoFollow | atEmptyPath;
@@ -96,13 +99,16 @@ export class FileCalls {
     };
   }
 
-  /** Opens for reading what is held by a handle of `pathOnly`. By its name, a container could have put a device there meanwhile. */
+  /**
+   * Reopens an O_PATH descriptor for reading. Opening by name is unsafe, because a container could have
+   * swapped in a device.
+   */
   reopen(handle: number): number {
     const flags = noAccessTime | openFlags.closeOnExec;
     return this.#check("openat", this.#libc.symbols.openat(this.#ownFiles, text(String(handle)), flags));
   }
 
-  /** The next stretch that is no hole; undefined when there is none. */
+  /** Returns the next data extent from offset `at`, or undefined if only a hole follows. */
   dataFrom(fd: number, at: number): { readonly start: number; readonly end: number } | undefined {
     const seek = (from: number, whence: number): number | undefined =>
       this.#unless("lseek", Number(this.#libc.symbols.lseek(fd, from, whence)), constants.errno.ENXIO);
@@ -111,15 +117,15 @@ export class FileCalls {
     return start === undefined || end === undefined ? undefined : { start, end: Math.max(end, start + 1) };
   }
 
-  /** False where the file system cannot. */
+  /** Returns false if the filesystem cannot punch holes. */
   punchHole(fd: number, at: number, length: number): boolean {
     const result = this.#libc.symbols.fallocate(fd, punchHoleKeepSize, at, length);
     return this.#unless("fallocate", result, constants.errno.EOPNOTSUPP) !== undefined;
   }
 
   /**
-   * A write through mmap(2) sets a file's times only if the page was clean. So the pages are cleaned, and the next write shows.
-   * False where that cannot be done.
+   * Flushes a file's dirty pages, because a write through mmap(2) updates the timestamps only if the page was
+   * clean. Returns false if that is not possible.
    */
   makeWritesShow(fd: number): boolean {
     if (this.#system === tmpfs) return false;
@@ -128,7 +134,7 @@ export class FileCalls {
     return true;
   }
 
-  /** Waits for the pages that are on their way to the disk, and sends the others after them. */
+  /** Waits for writeback in progress, then starts writeback of the remaining dirty pages. */
   startWriting(fd: number): void {
     this.#check("sync_file_range", this.#libc.symbols.sync_file_range(fd, 0, 0, waitBeforeAndWrite));
   }
@@ -137,22 +143,23 @@ export class FileCalls {
     this.#check("syncfs", this.#libc.symbols.syncfs(fd));
   }
 
-  /** Of the name itself. Changes the working directory. */
+  /** Returns the extended attributes of `name`, without following symlinks. Changes the working directory. */
   attributesOf(directory: number, name: string): Attributes {
     this.#check("fchdir", this.#libc.symbols.fchdir(directory));
     return this.#attributes(name, "llistxattr", "lgetxattr");
   }
 
   /**
-   * Of what a handle holds, whatever has its name by now. flistxattr(2) refuses a handle of `pathOnly`, and the handle's link
-   * in /proc leads to the very inode, also of a symbolic link. Changes the working directory.
+   * Returns the extended attributes of an O_PATH descriptor, even if the file was renamed. flistxattr(2)
+   * rejects such descriptors, so this uses the link in /proc, which resolves to the inode itself even for a
+   * symlink. Changes the working directory.
    */
   attributesHeldBy(handle: number): Attributes {
     this.#check("fchdir", this.#libc.symbols.fchdir(this.#ownFiles));
     try {
       return this.#attributes(String(handle), "listxattr", "getxattr");
     } finally {
-      // /proc lies outside of the changed root.
+      // Leave /proc, which is outside the chroot.
       process.chdir("/");
     }
   }
@@ -182,7 +189,7 @@ export class FileCalls {
     this.#check("lremovexattr", this.#libc.symbols.lremovexattr(text(name), text(key)));
   }
 
-  /** Undefined for one of the expected failures. */
+  /** Returns `result`, or undefined for an expected errno. Throws for other errors. */
   #unless(call: string, result: number, ...expected: readonly number[]): number | undefined {
     if (result >= 0) return result;
     const errno = this.#libc.errno();

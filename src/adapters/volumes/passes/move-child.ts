@@ -1,10 +1,11 @@
 /**
- * `muster internal-move send|receive DIRECTORY`: one end of a volume's copy, in a process that has changed its root into that
- * directory before it looks at the first name. A container may change the source while it is read, and a peer names what is
- * written: wherever links lead, they lead into the directory.
+ * `muster internal-move send|receive DIRECTORY`: one end of a volume copy. The process chroots into DIRECTORY
+ * first, so that no symlink can lead outside it, although a container may change the source during the copy
+ * and a peer chooses the names to write.
  *
- * `send` makes a pass for each byte on standard input, 1 for the last and 0 for any other, and writes its records to standard output.
- * `receive` reads records from standard input. Both write a line of JSON to standard error after each pass, and for a failure.
+ * `send` runs one pass for each byte on stdin (1 for the last pass, otherwise 0) and writes records to
+ * stdout. `receive` reads records from stdin. Both write a line of JSON to stderr after each pass and on
+ * failure.
  */
 import { openSync, readSync, writeSync } from "node:fs";
 import { constants } from "node:os";
@@ -22,7 +23,7 @@ interface Calls {
   readonly calls: FileCalls;
 }
 
-/** Entry of the child process. Returns the exit status. */
+/** Entry point of the child process. Returns the exit status. */
 export function moveMain([direction, root]: readonly string[]): number {
   try {
     if (root === undefined || (direction !== "send" && direction !== "receive"))

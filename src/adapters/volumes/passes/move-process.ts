@@ -1,6 +1,6 @@
 /**
- * The agents' side of the two children. Records go from one child to the other as they are, unread.
- * The receiving agent answers each pass with a line of JSON.
+ * The agents' side of the sending and receiving child processes. The agents forward records without parsing
+ * them, and the receiving agent acknowledges each pass with a line of JSON.
  */
 import * as v from "valibot";
 import { TransportError, type Duplex } from "../../../ports/transport.ts";
@@ -31,7 +31,7 @@ export class SendingProcess implements VolumeSender {
     this.#child = Bun.spawn([...options.words], { stdio: ["pipe", "pipe", "pipe"], env: {} });
     this.#reports = new JsonLines(this.#child.stderr, sentSchema);
     this.#answers = new JsonLines(stream.incoming, answerSchema);
-    // The answer that a pass waits for tells that the stream broke.
+    // Aborting the stream fails the pass that is waiting for its response.
     this.#forward().catch(() => stream.abort());
   }
 
@@ -59,7 +59,7 @@ export class SendingProcess implements VolumeSender {
   }
 
   async #report(isLast: boolean): Promise<PassCounts> {
-    // A child that gave up takes no more, and says why.
+    // A write fails if the child has failed. The child then reports the reason.
     await feed(this.#child.stdin, Uint8Array.of(Number(isLast))).catch(() => {});
     const report = await this.#reports.next();
     if ("failure" in report) throw new Error(report.failure);
@@ -72,7 +72,10 @@ export class SendingProcess implements VolumeSender {
   }
 }
 
-/** Resolves when the child has synced and compared the last pass, which the caller answers. The child has ended in any case. */
+/**
+ * Receives passes until the child has synced and verified the last one, which the caller must acknowledge.
+ * The child has always exited when this settles.
+ */
 export async function receivePasses(words: readonly string[], stream: Duplex): Promise<void> {
   const child = Bun.spawn([...words], { stdio: ["pipe", "ignore", "pipe"], env: {} });
   const reports = new JsonLines(child.stderr, receivedSchema);
@@ -98,7 +101,7 @@ export async function receivePasses(words: readonly string[], stream: Duplex): P
   }
 }
 
-/** Resolves when the child has taken the bytes. */
+/** Writes to the child and waits until the bytes are flushed. */
 async function feed(input: Bun.FileSink, bytes: Uint8Array): Promise<void> {
   await input.write(bytes);
   await input.flush();

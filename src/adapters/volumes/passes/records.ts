@@ -1,17 +1,17 @@
 /**
- * A pass as bytes. Each record has two lengths of four bytes, JSON of the first length, and data of the second.
- * Names are byte strings, one character for each byte. They are single names in the directory that was entered last: no record
- * has a path, so a tree may be deeper than the longest path.
+ * The wire format of a copy pass. Each record has two 4-byte lengths, then JSON of the first length and data
+ * of the second. Names are byte strings (one character per byte), relative to the directory entered last.
+ * Records contain no paths, so a tree may be deeper than PATH_MAX allows.
  */
 import { readSync, writeSync } from "node:fs";
 import * as v from "valibot";
 import { nodeTypes } from "../../../linux/tree-calls.ts";
 import { countSchema } from "../../../wire/scalars.ts";
 
-/** The copy, in the receiving child's jail. */
+/** The copy's directory within the receiving child's chroot. */
 export const treeName = "data";
 export const dataBytesMax = 1024 * 1024;
-/** Each level takes an open file at both ends. */
+/** Maximum directory depth. Each level holds a file descriptor open at both ends. */
 export const depthMax = 512;
 
 const headerBytes = 8;
@@ -27,7 +27,7 @@ const traitsSchema = v.object({
   mode: countSchema,
   modifiedNs: timeSchema,
   accessedNs: timeSchema,
-  /** Extended ones, by name. */
+  /** Extended attributes, as name and value. */
   attributes: v.array(v.tuple([v.string(), v.string()])),
 });
 
@@ -35,15 +35,15 @@ const { fifo, socket, characterDevice, blockDevice } = nodeTypes;
 const specialTypes: readonly number[] = [fifo, socket, characterDevice, blockDevice];
 
 const recordSchema = v.variant("op", [
-  /** A regular file; it is made if need be, and stays open for the next four kinds. */
+  /** Opens or creates a regular file, to which `resize`, `write`, `hole` and `close` then apply. */
   v.object({ op: v.literal("open"), name: nameSchema }),
   v.object({ op: v.literal("resize"), size: countSchema }),
   v.object({ op: v.literal("write"), at: countSchema }),
   v.object({ op: v.literal("hole"), at: countSchema, length: v.pipe(countSchema, v.maxValue(dataBytesMax)) }),
   v.object({ op: v.literal("close") }),
-  /** Without a name: of the directory. */
+  /** Sets metadata; on the current directory if there is no name. */
   v.object({ op: v.literal("traits"), name: v.exactOptional(nameSchema), traits: traitsSchema }),
-  /** A directory; it is made if need be. */
+  /** Enters a directory, creating it if needed. */
   v.object({ op: v.literal("enter"), name: nameSchema }),
   v.object({ op: v.literal("leave") }),
   v.object({ op: v.literal("remove"), name: nameSchema }),
@@ -55,7 +55,7 @@ const recordSchema = v.variant("op", [
     major: countSchema,
     minor: countSchema,
   }),
-  /** A file with several names gets a number, by which it gets the others. */
+  /** Assigns a number to a file with several hard links, which `link` uses to create the others. */
   v.object({ op: v.literal("number"), name: nameSchema, number: countSchema }),
   v.object({ op: v.literal("link"), name: nameSchema, number: countSchema }),
   v.object({ op: v.literal("forget"), number: countSchema }),
@@ -65,7 +65,7 @@ const recordSchema = v.variant("op", [
 export type PassRecord = v.InferOutput<typeof recordSchema>;
 export type Traits = v.InferOutput<typeof traitsSchema>;
 
-/** Waits while the reader is behind. */
+/** Buffers and writes records, blocking while the reader is behind. */
 export class RecordWriter {
   readonly #fd: number;
   readonly #buffer = Buffer.alloc(flushBytes + headerBytes + textBytesMax + dataBytesMax);
@@ -107,7 +107,7 @@ export class RecordReader {
     this.#fd = fd;
   }
 
-  /** The data is good until the next call. */
+  /** Returns the next record. Its data is valid only until the next call. */
   next(): { readonly record: PassRecord; readonly data: Uint8Array } {
     const header = this.#take(headerBytes);
     const [textBytes, dataBytes] = [header.readUInt32BE(0), header.readUInt32BE(4)];

@@ -1,4 +1,7 @@
-/** Carries out the records of passes in a tree that nobody else touches. It follows no link, and reads no file. */
+/**
+ * Applies the records of copy passes to a tree that no other process touches. Never follows a symlink or
+ * reads a file.
+ */
 import { ftruncateSync, writeSync } from "node:fs";
 import { removeTree } from "../../../linux/remove-tree.ts";
 import { nodeTypes, openFlags, type TreeCalls } from "../../../linux/tree-calls.ts";
@@ -6,9 +9,9 @@ import { failureAt } from "./failure-at.ts";
 import type { FileCalls } from "./file-calls.ts";
 import { depthMax, treeName, type PassRecord, type Traits } from "./records.ts";
 
-/** Beside the tree: one more name for each file that has a number. */
+/** A directory next to the tree, with an extra hard link to each numbered file. */
 const numberedName = "numbered";
-/** The agent's own syncs wait behind all that is unwritten on their disk. */
+/** Limit on dirty data, because the agent's own syncs wait behind all dirty data on the disk. */
 const unwrittenBytesMax = 8 * 1024 * 1024;
 
 export class TreeReceiver {
@@ -110,12 +113,14 @@ export class TreeReceiver {
     this.#calls.startWriting(this.#fd);
   }
 
-  /** In this order: a new owner takes away capabilities and the set-id bits, and an access list changes the mode. */
+  /**
+   * The order matters: chown clears file capabilities and set-ID bits, and setting an ACL changes the mode.
+   */
   #setTraits(name: string, traits: Traits): void {
     const [tree, directory] = [this.#tree, this.#directory];
     tree.changeOwner(directory, name, traits);
     const wanted = new Map(traits.attributes);
-    // Also the access lists that a new file has got from its directory.
+    // This also removes ACLs that a new file inherited from its directory.
     for (const [key] of this.#calls.attributesOf(directory, name))
       if (!wanted.has(key)) this.#calls.removeAttribute(directory, name, key);
     for (const [key, value] of wanted)
@@ -136,7 +141,7 @@ export class TreeReceiver {
     this.#directory = above.directory;
   }
 
-  /** Each pass is synced, so that the last one has only its own changes to wait for. */
+  /** Syncs after every pass, so that the last pass waits only for its own changes. */
   #end(end: Extract<PassRecord, { op: "end" }>): void {
     if (this.#above.length > 0 || this.#file !== undefined) throw new Error("the pass ends halfway");
     if (end.isLast) {

@@ -1,6 +1,7 @@
 /**
- * Walks a tree that may change meanwhile, and sends what differs from its memory of the receiver's tree. That memory is always
- * what was sent, never what was seen: so a pass over a tree at rest makes the two equal, whatever happened during earlier passes.
+ * Walks a tree that may be changing, and sends the differences from its model of the receiver's tree. The
+ * model records what was sent, not what was observed, so a pass over a quiesced tree makes both trees equal
+ * regardless of earlier passes.
  */
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
@@ -12,21 +13,21 @@ import type { FileCalls, Status } from "./file-calls.ts";
 import { failureAt } from "./failure-at.ts";
 import { depthMax, type PassRecord, type RecordWriter } from "./records.ts";
 
-/** Times are coarse: what changed so shortly before it was read may change again and look the same. */
+/** Timestamps are coarse, so a file changed this recently could change again without a new timestamp. */
 const settledNs = 1_000_000_000n;
 
-/** What the receiver has under a name. The names of one inode share it. */
+/** The model of one entry at the receiver. Hard links to one inode share it. */
 interface Sent {
   readonly type: number;
-  /** Of inode, size and times as they were; undefined when these do not tell whether it has changed since. */
+  /** Hash of the inode, size and times when sent; undefined if these cannot be trusted to reveal a change. */
   stamp: number | undefined;
-  /** Of a regular file. */
+  /** Set for a regular file. */
   blocks?: SentBlocks | undefined;
-  /** Of a directory. */
+  /** Set for a directory. */
   names?: Map<string, Sent>;
-  /** Of what has had several names. */
+  /** Set for a file that has had several hard links. */
   number?: number;
-  /** The last pass that came by. */
+  /** The last pass that visited this entry. */
   pass: number;
 }
 
@@ -46,10 +47,10 @@ export class TreeSender {
   readonly #ports: SenderPorts;
   readonly #blocks: BlockSender;
   readonly #root: Sent = { type: nodeTypes.directory, stamp: undefined, pass: 0 };
-  /** By inode. */
+  /** Hard-linked files by inode. */
   readonly #numbered = new Map<string, Sent>();
   #numbers = 0;
-  /** The way to where the walk is. The receiver follows it only where there is something to do. */
+  /** The walk's current path. The receiver is told to enter a directory only if something in it changed. */
   readonly #way: string[] = [];
   #entered = 0;
   #pass = 0;
@@ -83,7 +84,7 @@ export class TreeSender {
     const names = (sent.names ??= new Map<string, Sent>());
     const sentBefore = out.records;
     const listed = new Set(this.#namesIn(directory));
-    // First, so that the receiver has the room.
+    // Send removals first, to free space at the receiver.
     for (const name of names.keys()) if (!listed.has(name)) this.#remove({ directory, names, name });
     for (const name of listed)
       try {
@@ -91,7 +92,7 @@ export class TreeSender {
       } catch (error) {
         throw failureAt([...this.#way, name], error);
       }
-    // The receiver's own work in a directory changes its times.
+    // Any change at the receiver updates the directory's times, so they must be set again.
     if (status !== undefined && (stamp === undefined || stamp !== sent.stamp || out.records !== sentBefore))
       this.#sendTraits(directory, undefined, status);
     sent.stamp = stamp;
@@ -135,10 +136,10 @@ export class TreeSender {
     this.#ports.out.put({ op: "leave" });
   }
 
-  /** Anything but a directory. */
+  /** Sends any entry that is not a directory. */
   #sendInode(place: Place, handle: number, status: Status): void {
     const { names, name } = place;
-    // Only a regular file is changed in its place.
+    // Only a regular file can be updated in place.
     const fits = (sent: Sent): boolean =>
       sent.type === status.type &&
       (sent.type === nodeTypes.file || sent.pass === this.#pass || sent.stamp === stampOf(status));
@@ -171,7 +172,7 @@ export class TreeSender {
       try {
         if (sent.stamp !== undefined && !this.#isLast && !calls.makeWritesShow(fd)) sent.stamp = undefined;
         this.#put({ op: "open", name });
-        // A new file is not emptied first: ext4 would write it to the disk as soon as it is closed.
+        // Do not truncate a new file, or ext4 would flush it to disk when it is closed.
         const before = sent.pass === 0 ? this.#blocks.ofNewFile(status) : sent.blocks;
         sent.blocks = this.#blocks.send(fd, status, before);
         this.#put({ op: "close" });
@@ -221,7 +222,7 @@ export class TreeSender {
     out.put(record);
   }
 
-  /** A handle that reads nothing and follows no link; undefined when the name is gone. */
+  /** Opens `name` with O_PATH, without following symlinks. Returns undefined if it does not exist. */
   #open(directory: number, name: string): number | undefined {
     try {
       return this.#ports.tree.openAt(directory, name, openFlags.pathOnly, 0);
@@ -241,7 +242,9 @@ export class TreeSender {
   }
 }
 
-/** A number takes less memory than its parts. A program can set all times but the one of the last change. */
+/**
+ * Hashes a file's identity, size and times, to save memory. Includes the ctime, which a program cannot set.
+ */
 function stampOf({ inode, size, links, modifiedNs, changedNs }: Status): number {
   return Number(Bun.hash.xxHash3(`${inode} ${size} ${links} ${modifiedNs} ${changedNs}`) >> 11n);
 }
