@@ -104,7 +104,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
     test("a whole copy stays until its own move drops it", async () => {
       await copyWhole(data);
       const again = connect(source.copier, target.copier, data);
-      await expect(again.sender.pass({ isLast: true })).rejects.toThrow("has brought a copy before");
+      await expect(again.sender.pass({ isLast: true })).rejects.toThrow("already has a copy");
       await target.copier.drop("another");
       expect(await target.copier.incoming()).toEqual([{ ...data, isWhole: true }]);
       await target.restarted().drop(data.move);

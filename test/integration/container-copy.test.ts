@@ -265,13 +265,13 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       const several = await packed("one", "two");
       for (const path of ["/place/old", "/place/new"])
         expect((await rejection(runtime.copyIn("kept", path, pieces(several)))).message).toContain(
-          "several things cannot become one",
+          "cannot copy several entries to one name",
         );
       await rejection(runtime.copyIn("kept", "/place/new", pieces(await packed("tree", "one"))));
       const cut = (await packed("one")).subarray(0, 512);
       await rejection(runtime.copyIn("kept", "/place/old", pieces(cut)));
       const directory = await rejection(runtime.copyIn("kept", "/place/old", pieces(await packed("tree"))));
-      expect(directory.message).toContain("/place/old is there and is not a directory");
+      expect(directory.message).toContain("/place/old exists and is not a directory");
       async function* torn(): AsyncGenerator<Uint8Array> {
         yield several.subarray(0, 1024);
         await waitFor(

@@ -467,7 +467,9 @@ for (const program of ociPrograms()) {
     });
 
     test.if(isSandbox)("a user namespace is refused: the sandbox has users of its own", async () => {
-      expect((await createError({ userNamespace: true })).message).toContain("users of its own");
+      expect((await createError({ userNamespace: true })).message).toContain(
+        "does not support user namespaces",
+      );
     });
 
     describe.if(!isSandbox)("a user namespace", () => {
@@ -618,7 +620,7 @@ for (const program of ociPrograms()) {
           env: [],
         });
         await more.exitCode;
-        expect((await ended("modest")).message).toContain("may use");
+        expect((await ended("modest")).message).toContain("over its limit");
       });
 
       test("one that ends at once, again and again, leaves nothing behind", async () => {

@@ -180,7 +180,7 @@ describe.skipIf(isSkipped)("archives", () => {
   test("an archive that is not there is told as that", async () => {
     const path = join(directory, "nowhere.tar");
     expect((await refusal(load(path, name))).message).toBe(
-      `${path} is no image archive: there is no such file`,
+      `${path} is not a valid image archive: there is no such file`,
     );
   });
 
@@ -190,7 +190,7 @@ describe.skipIf(isSkipped)("archives", () => {
     const cut = join(directory, "cut.tar");
     await writeFile(cut, (await Bun.file(whole).bytes()).subarray(0, 50_000));
     expect((await refusal(load(cut, name))).message).toMatch(
-      / at "blobs.*": it ends in the middle of this file$/,
+      / at "blobs.*": the archive ends in the middle of this file$/,
     );
   });
 

@@ -81,7 +81,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     const reference = serve(imageOf(3 * megabyte));
     const error = await expectFull(reference);
     expect(error.message).toMatch(
-      /is \d+ % full and at least \d MB more are wanted; images may fill it to 50 %/,
+      /is \d+ % full and at least \d MB more are needed; images may fill it to 50 %/,
     );
     expect(servers.at(-1)?.asked).toHaveLength(1);
     expect(await harness.store.find(kept.reference)).toEqual(kept);

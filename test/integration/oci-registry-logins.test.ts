@@ -113,11 +113,11 @@ test.skipIf(isSkipped)("an identity token buys tokens, whoever keeps it", async 
 test.skipIf(isSkipped)("a login that does not help is told, without what is secret in it", async () => {
   const auths = { [server.host]: { auth: btoa("joe:wrong") } };
   const refused = await pull({ auths });
-  expect(refused).toContain("the login that is stored for it is refused");
+  expect(refused).toContain("the stored login was refused");
   expect(refused).not.toContain("wrong");
   expect(await pull({})).toContain(`docker login ${server.host}`);
   expect(await pull({ credsStore: "absent" })).toContain("docker-credential-absent");
-  expect(await pull({ credsStore: "../bin/sh" })).toContain("no name of a credential helper");
+  expect(await pull({ credsStore: "../bin/sh" })).toContain("not a valid credential helper name");
   await writeHelper("locked", "the keyring is locked", 1);
   expect(await pull({ credsStore: "locked" })).toContain("the keyring is locked");
   await writeHelper("odd", "no JSON, but a secret");

@@ -96,7 +96,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     const pulling = pull("app");
     await layerIsAsked();
     process.kill(await firstSpeaker(), "SIGKILL");
-    const words = "the process that speaks to registries ended with SIGKILL";
+    const words = "the registry client process exited with SIGKILL";
     expect(await pulling.catch((error: unknown) => String(error))).toContain(words);
     expect(await readdir(join(harness.root, "staging"))).toEqual([]);
     isSilent = false;
@@ -122,7 +122,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
   test("one that is of another version, or cannot be started, is told as that and holds nobody up", async () => {
     const other = "process.send({ kind: 'news' }); setInterval(() => {}, 1000)";
     const faults = {
-      "is of another version": [process.execPath, "-e", other],
+      "is from another version": [process.execPath, "-e", other],
       "cannot be started": [join(directory, "nowhere")],
     };
     for (const [words, command] of Object.entries(faults)) {

@@ -296,7 +296,7 @@ describe.skipIf(isSkipped)("registries", () => {
     const reference = await serve((path) => (isLayer(path) ? stall() : undefined), options);
     const error = await refusal(ensure(reference));
     expect(error.info.code).toBe("registry-unreachable");
-    expect(error.message).toContain("silent for 0.1 s");
+    expect(error.message).toContain("no response for 0.1 s");
     await expectNothingKept();
   });
 

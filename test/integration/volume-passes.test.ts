@@ -289,9 +289,9 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     const link = { op: "symlink", name: "up", target: "../.." };
     const refusals: readonly (readonly [string, ...object[]])[] = [
       ["Invalid format", { op: "open", name: "../outside" }],
-      ["nothing above", { op: "leave" }],
+      ["cannot leave the volume's root", { op: "leave" }],
       ["ENOTDIR", link, { op: "enter", name: "up" }],
-      ["no regular file", link, { op: "open", name: "up" }],
+      ["not a regular file", link, { op: "open", name: "up" }],
       ["the copy has 1 files", link, { op: "end", isLast: true, files: 2, bytes: 0 }],
     ];
     for (const [reason, ...records] of refusals) {

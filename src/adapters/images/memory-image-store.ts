@@ -107,7 +107,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   ): Promise<Image> {
     if (reference === ownImage) return imageOf(own, reference);
     if (!referencePattern.test(reference))
-      throw new ImageError(`${JSON.stringify(reference)} names no image`, {
+      throw new ImageError(`${JSON.stringify(reference)} is not a valid image reference`, {
         code: "bad-reference",
         reference,
         detail: "not of the form name[:tag][@sha256:digest]",
@@ -118,7 +118,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     if (known !== undefined && (pull !== "always" || wanted.includes("@"))) return imageOf(known, reference);
     if (pull === "never") throw notHere(reference);
     if (options.signal.aborted)
-      throw new ImageError(`pull of ${reference} was given up`, {
+      throw new ImageError(`pull of ${reference} was cancelled`, {
         code: "failed",
         detail: "aborted",
       });
@@ -206,7 +206,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     options: { readonly signal: AbortSignal; readonly name?: string },
   ): Promise<readonly Image[]> {
     const bad = (detail: string): ImageError =>
-      new ImageError(`${path} is no image archive: ${detail}`, {
+      new ImageError(`${path} is not a valid image archive: ${detail}`, {
         code: "bad-archive",
         layer: path,
         entry: "",

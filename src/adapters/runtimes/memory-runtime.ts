@@ -162,7 +162,7 @@ async function* once(archive: Uint8Array): AsyncGenerator<Uint8Array> {
 }
 
 function notRunning(id: string): RuntimeError {
-  return new RuntimeError(`container ${id} does not run`, { code: "not-running", id });
+  return new RuntimeError(`container ${id} is not running`, { code: "not-running", id });
 }
 
 function badCommand(id: string, args: readonly string[]): RuntimeError {

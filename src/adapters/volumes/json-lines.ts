@@ -22,16 +22,17 @@ export class JsonLines<Schema extends v.GenericSchema> {
   /** Returns the next line. Rejects at end of stream, or if the line does not match the schema. */
   async next(): Promise<v.InferOutput<Schema>> {
     while (!this.#text.includes("\n")) {
-      if (this.#text.length > this.#lengthMax) throw new Error("a line has no end");
+      if (this.#text.length > this.#lengthMax) throw new Error("a control message of the copy is too long");
       const chunk = await this.#chunks.next();
-      if (chunk.done === true) throw new Error("the copying ended without a word");
+      if (chunk.done === true) throw new Error("the copy ended unexpectedly, without a status message");
       this.#text += this.#decoder.decode(chunk.value, { stream: true });
     }
     const end = this.#text.indexOf("\n");
     const line = this.#text.slice(0, end);
     this.#text = this.#text.slice(end + 1);
     const value = parseJson(this.#schema, line);
-    if (value === undefined) throw new Error(`the copying said ${JSON.stringify(line.slice(0, 200))}`);
+    if (value === undefined)
+      throw new Error(`unexpected message during the copy: ${JSON.stringify(line.slice(0, 200))}`);
     return value;
   }
 }

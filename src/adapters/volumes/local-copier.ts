@@ -78,7 +78,7 @@ class LocalCopier implements VolumeCopier {
 
   async room(): Promise<number> {
     const { root } = this.#options;
-    return told("the free room cannot be measured", "", async () => {
+    return told("the free disk space cannot be measured", "", async () => {
       const { bavail, bsize } = (await ifThere(statfs(root))) ?? (await statfs(dirname(root)));
       return bavail * bsize;
     });
@@ -94,7 +94,7 @@ class LocalCopier implements VolumeCopier {
     this.#receiving.set(stream, { move: copy.move, ended: received.catch(() => {}) });
     let answer = {};
     try {
-      await told(`volume ${copy.volume} cannot be taken`, copy.volume, () => received);
+      await told(`volume ${copy.volume} cannot be received`, copy.volume, () => received);
     } catch (error) {
       answer = {
         failure: error instanceof VolumeError && "detail" in error.info ? error.info.detail : String(error),
@@ -115,7 +115,7 @@ class LocalCopier implements VolumeCopier {
     const [path, whole] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
     await this.#volumes.expect(copy.owner, []);
     if ((await ifThere(lstat(path))) !== undefined || (await ifThere(lstat(whole))) !== undefined)
-      throw new Error("this move has brought a copy before");
+      throw new Error("this move already has a copy on this node");
     await mkdir(path, { mode: 0o700 });
     try {
       await receivePasses([...this.#options.command, "receive", path], stream);
@@ -140,7 +140,7 @@ class LocalCopier implements VolumeCopier {
       const copies = (await this.#found("incoming", "whole")).filter(({ copy }) => copy.move === move);
       const part = copies.find(({ stage }) => stage !== "whole")?.copy.volume;
       if (part !== undefined)
-        throw volumeFailure(`volume ${part} cannot be used`, part, "its copy is not whole");
+        throw volumeFailure(`volume ${part} cannot be used`, part, "its copy is incomplete");
       for (const { path, copy } of copies)
         await told(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
           const place = this.#placeOf(copy);
@@ -202,7 +202,7 @@ class LocalCopier implements VolumeCopier {
 
   removeLeftovers(): Promise<void> {
     return this.#removals.run("", () =>
-      told("what is left of a volume cannot be removed", "", async () => {
+      told("leftover volume files cannot be removed", "", async () => {
         for (const parent of await this.#parents())
           for (const name of await namesIn(parent.path))
             if (name.startsWith(trashPrefix) || (await isAbandonedOwnerFile(parent.path, name)))

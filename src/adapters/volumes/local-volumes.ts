@@ -83,7 +83,7 @@ export class LocalVolumes implements VolumeStore {
       if (!(await lstat(path)).isDirectory()) throw new Error("it is not a directory");
       return { path, sinceMs };
     } catch (error) {
-      throw volumeFailure(`volume ${volume} cannot be made at ${path}`, volume, error);
+      throw volumeFailure(`volume ${volume} cannot be created at ${path}`, volume, error);
     }
   }
 

@@ -87,7 +87,7 @@ export class MemoryCopier implements VolumeCopier {
     this.#receiving.set(stream, copy.move);
     try {
       checkPlace(copy.owner.deployment, copy.volume);
-      if (incoming.has(keyOf(copy))) throw new Error("this move has brought a copy before");
+      if (incoming.has(keyOf(copy))) throw new Error("this move already has a copy on this node");
       incoming.set(keyOf(copy), entry);
       while (!entry.isWhole) {
         const { written, removed, isLast } = await passes.next();
@@ -102,7 +102,7 @@ export class MemoryCopier implements VolumeCopier {
     } catch (error) {
       await this.#step();
       if (incoming.get(keyOf(copy)) === entry) incoming.delete(keyOf(copy));
-      const failure = volumeFailure(`volume ${copy.volume} cannot be taken`, copy.volume, error);
+      const failure = volumeFailure(`volume ${copy.volume} cannot be received`, copy.volume, error);
       await stream.write(jsonLine({ failure: failure.message })).catch(() => {});
       throw failure;
     } finally {
@@ -120,7 +120,7 @@ export class MemoryCopier implements VolumeCopier {
     const copies = [...incoming.values()].filter((copy) => copy.move === move);
     const part = copies.find(({ isWhole }) => !isWhole);
     if (part !== undefined)
-      throw volumeFailure(`volume ${part.volume} cannot be used`, part.volume, "its copy is not whole");
+      throw volumeFailure(`volume ${part.volume} cannot be used`, part.volume, "its copy is incomplete");
     for (const copy of copies) {
       const { owner, volume, files } = copy;
       await this.#step();

@@ -8,7 +8,7 @@ import { formatPlatform } from "./platform.ts";
 
 /** Rejects with ImageError `bad-manifest` if the manifest is missing from the store. */
 export async function readManifest(blobs: BlobStore, record: ImageRecord): Promise<Manifest> {
-  const lost = () => badManifest(record.written, "its manifest is lost on this node; pull it again");
+  const lost = () => badManifest(record.written, "its manifest is missing on this node; pull it again");
   const bytes = await blobs.read(record.digest).catch(() => {
     throw lost();
   });
@@ -31,7 +31,7 @@ export async function readDetails(
 ): Promise<Omit<ImageDetails, keyof StoredImage>> {
   const manifest = await readManifest(blobs, record);
   const bytes = await blobs.read(manifest.config.digest).catch(() => {
-    throw badManifest(record.written, "its configuration is lost on this node; pull it again");
+    throw badManifest(record.written, "its configuration is missing on this node; pull it again");
   });
   const { platform, about, diffIds } = parseConfig(bytes, manifest, record.written);
   return {

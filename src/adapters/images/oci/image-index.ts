@@ -137,7 +137,7 @@ export class ImageIndex {
       return v.parse(fileSchema, JSON.parse(text)).images;
     } catch (error) {
       // Images can be pulled again, so a corrupt index must not stop the agent from starting.
-      this.#log.error("the image index cannot be read and starts over", {
+      this.#log.error("cannot read the image index; starting with an empty one", {
         path: this.#path,
         error: String(error),
       });

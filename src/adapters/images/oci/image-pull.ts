@@ -221,7 +221,7 @@ export class ImagePull {
       await this.#keep({ mediaType: "", digest, size: bytes.length }, bytes);
       return { manifest: parsed.manifest, digest, sourceDigest: digest, isChosen: false };
     }
-    if (depth === indexDepthMax) throw badManifest(reference.written, "its index names indexes without end");
+    if (depth === indexDepthMax) throw badManifest(reference.written, "its indexes are nested too deeply");
     const follow = (entry: Descriptor) => this.#resolve(request, entry.digest, depth + 1, signal, hold);
     const chosen = choosePlatform(parsed.index, await this.#ownPlatform());
     if (chosen !== undefined) return { ...(await follow(chosen)), sourceDigest: digest, isChosen: true };

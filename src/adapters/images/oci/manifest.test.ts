@@ -22,7 +22,7 @@ test.each([
 test.each(["application/vnd.cncf.helm.config.v1+json", "application/vnd.oci.empty.v1+json"])(
   "a config of media type %s is rejected as not an image",
   (type) => {
-    expect(() => kindWith(type)).toThrow("no container image");
+    expect(() => kindWith(type)).toThrow("not a container image");
   },
 );
 

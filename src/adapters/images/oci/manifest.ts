@@ -115,7 +115,8 @@ export function parseManifest(
   | { readonly kind: "index"; readonly index: Index } {
   const json = parseJson(bytes, "the manifest", reference);
   if (isRecord(json)) {
-    if (json["schemaVersion"] === 1) throw badManifest(reference, "it has Docker's schema 1; push it again");
+    if (json["schemaVersion"] === 1)
+      throw badManifest(reference, "it uses Docker's deprecated schema 1; push it again");
     if ("manifests" in json)
       return {
         kind: "index",
@@ -128,7 +129,7 @@ export function parseManifest(
   // are rejected here.
   const isOther = /^application\/vnd\./.test(type) && !/\b(oci|docker)\b.*image.*json$/.test(type);
   if (isOther)
-    throw badManifest(reference, `it is no container image: its configuration is of type "${type}"`);
+    throw badManifest(reference, `it is not a container image: its configuration is of type "${type}"`);
   if (manifest.layers.length > layersMax)
     throw badManifest(reference, `it has more than ${layersMax} layers`);
   if (manifest.config.size > configBytesMax) throw badManifest(reference, "its configuration is too large");

@@ -326,7 +326,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
 
   async #record(reference: string): Promise<ImageRecord> {
     if (reference === ownImage) {
-      const detail = "each node makes it of its executable, and it is neither removed nor sent elsewhere";
+      const detail =
+        "each node builds this image from its own executable, so it cannot be removed, saved or pushed";
       throw new ImageError(`${reference}: ${detail}`, { code: "bad-reference", reference, detail });
     }
     const parsed = parseReference(reference);
@@ -448,7 +449,7 @@ function unlessNotFound(error: unknown): undefined {
 }
 
 function abandoned(reference: string): ImageError {
-  return new ImageError(`the pull of ${reference} was given up`, {
+  return new ImageError(`the pull of ${reference} was cancelled`, {
     code: "failed",
     detail: "aborted",
   });

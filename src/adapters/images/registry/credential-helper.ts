@@ -25,7 +25,7 @@ const complaintLengthMax = 200;
 /** Runs the helper with the agent's user and environment. "Credentials not found" is not an error. */
 export async function askHelper(name: string, registry: string, signal: AbortSignal): Promise<FoundLogin> {
   const program = `docker-credential-${name}`;
-  if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is no name of a credential helper` };
+  if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is not a valid credential helper name` };
   try {
     const { exitCode, stdout, stderr } = await runProgram([program, "get"], {
       // Most helpers keep their store under HOME, which is unset in a system service.
@@ -41,8 +41,8 @@ export async function askHelper(name: string, registry: string, signal: AbortSig
     return { trouble: `the helper ${program} failed: ${complaint || `status ${exitCode}`}` };
   } catch (error) {
     const isAbsent = isErrno(error, "ENOENT");
-    const detail = isAbsent ? "it is not on the agent's PATH" : "its answer cannot be read";
-    return { trouble: `the helper ${program} keeps its login, and ${detail}` };
+    const detail = isAbsent ? "it is not on the agent's PATH" : "its output cannot be parsed";
+    return { trouble: `the login is stored in the helper ${program}, but ${detail}` };
   }
 }
 

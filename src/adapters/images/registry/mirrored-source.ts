@@ -64,7 +64,11 @@ export class MirroredSource implements ImageSource {
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ImageError)) throw error;
-        this.#log.info("a mirror does not help", { mirror, image: reference.written, error: error.message });
+        this.#log.info("a mirror failed; trying the next source", {
+          mirror,
+          image: reference.written,
+          error: error.message,
+        });
       }
     }
     return ask(reference);

@@ -29,7 +29,7 @@ export async function requireSuccess(exchange: Exchange, reference: string): Pro
       code: "unauthorized",
       reference,
     });
-  throw new ImageError(`asked for ${reference}, the registry answered ${status}${said(words)}`, {
+  throw new ImageError(`the request for ${reference} failed: the registry answered ${status}${said(words)}`, {
     code: "failed",
     detail: `unexpected status ${status}`,
   });
@@ -41,7 +41,7 @@ export async function requireNoPassing(exchange: Exchange): Promise<void> {
   if (status !== 429 && status !== 408 && status < 500) return;
   const what = status === 429 ? "too many requests (429)" : `it answered ${status}`;
   const waitMs = retryAfterMs(headers);
-  const when = waitMs === 0 ? "" : `, to be asked again in ${Math.ceil(waitMs / 1000)} s`;
+  const when = waitMs === 0 ? "" : `, retry after ${Math.ceil(waitMs / 1000)} s`;
   throw new TransientFailure(`${what}${when}${said(await wordsOf(exchange))}`, {
     retryAfterMs: waitMs,
     isRateLimit: status === 429,

@@ -52,7 +52,7 @@ export async function registryMain(args: readonly string[]): Promise<number> {
   process.on("message", (message) => {
     const order = v.safeParse(orderSchema, message);
     if (order.success) return server.take(order.output);
-    writeSync(2, "it is of another version than the agent: start the agent anew\n");
+    writeSync(2, "its version differs from the agent's: restart the agent\n");
     end(1);
   });
   tell({ kind: "ready" });

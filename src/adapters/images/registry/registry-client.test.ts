@@ -91,7 +91,7 @@ test("a very long Retry-After fails immediately without a retry", async () => {
     return new Response(null, { status: 429, headers: { "retry-after": "21600" } });
   });
   expect((await refusal(askFor(host))).message).toEndWith(
-    "refuses for now: too many requests (429), to be asked again in 21600 s (tried once)",
+    "is rate limiting requests: too many requests (429), retry after 21600 s (tried once)",
   );
   expect(count).toBe(1);
 });
@@ -135,7 +135,7 @@ test("an identity token does not follow a redirect to another server", async () 
   const credentialsPath = join(directory, "config.json");
   await writeFile(credentialsPath, JSON.stringify({ auths: { [host]: { identitytoken: "secret" } } }));
   try {
-    expect((await refusal(askFor(host, { credentialsPath }))).message).toContain("sends a login on to");
+    expect((await refusal(askFor(host, { credentialsPath }))).message).toContain("redirects a login to");
     expect(isReached).toBe(false);
   } finally {
     await rm(directory, { recursive: true });

@@ -78,7 +78,7 @@ export class RegistryClient implements ImageSource {
       await this.#session.once(reference, { path, headers, signal }, async (exchange) => {
         if (exchange.response.status === 416) {
           await sink.restart();
-          throw new TransientFailure("it cannot go on where it broke off");
+          throw new TransientFailure("the download cannot be resumed");
         }
         await requireSuccess(exchange, reference.written);
         const range = exchange.response.headers.get("content-range") ?? "";

@@ -112,7 +112,7 @@ export class RegistryHttp {
         signal.throwIfAborted();
         if (!(error instanceof TransientFailure)) throw error;
         if (count >= this.#options.attemptsMax || error.retryAfterMs > retryAfterMsMax) {
-          const trouble = error.isRateLimit ? "refuses for now" : "cannot be reached";
+          const trouble = error.isRateLimit ? "is rate limiting requests" : "cannot be reached";
           throw new ImageError(
             `the registry ${registry} ${trouble}: ${error.message} (tried ${count === 1 ? "once" : `${count} times`})`,
             {
@@ -153,12 +153,12 @@ export class RegistryHttp {
       await response.body?.cancel();
       target = this.#redirectTarget(target, location);
       if (request.isLogin === true && target.origin !== origin)
-        throw new ImageError(`${origin} sends a login on to ${target.origin}, which is not allowed`, {
+        throw new ImageError(`${origin} redirects a login to ${target.origin}, which is not allowed`, {
           code: "failed",
-          detail: `a login sent on to ${target.origin}`,
+          detail: `a login redirected to ${target.origin}`,
         });
     }
-    throw new ImageError(`${target.host} redirects without end`, {
+    throw new ImageError(`${target.host} redirects too many times`, {
       code: "failed",
       detail: `more than ${redirectsMax} redirects`,
     });
@@ -187,7 +187,7 @@ export class RegistryHttp {
         detail: `a redirect to ${detail}`,
       });
     };
-    if (!URL.canParse(location, from.href)) return refuse("what is no address");
+    if (!URL.canParse(location, from.href)) return refuse("an invalid URL");
     const target = new URL(location, from.href);
     if (target.protocol !== "https:" && target.protocol !== "http:")
       return refuse(`a "${target.protocol}" address, which is not allowed`);
@@ -258,7 +258,7 @@ class StallGuard {
   }
 
   stallFailure(): TransientFailure | undefined {
-    return this.#isStalled ? new TransientFailure(`silent for ${this.#timeoutMs / 1000} s`) : undefined;
+    return this.#isStalled ? new TransientFailure(`no response for ${this.#timeoutMs / 1000} s`) : undefined;
   }
 
   close(): void {
@@ -333,7 +333,7 @@ function asTransient(error: unknown, url: string): unknown {
   if (code === "EPROTO" && protocol === "https:") return plainHttpError(host);
   if (isCertificateFailure(error) || code.startsWith("ERR_TLS"))
     return new ImageError(
-      `the certificate of ${host} is not to be trusted (${code}); its authority's belongs into /etc/docker/certs.d/${host}/ca.crt`,
+      `the certificate of ${host} is not trusted (${code}); put its CA certificate in /etc/docker/certs.d/${host}/ca.crt`,
       { code: "registry-unreachable", registry: host, detail: code },
     );
   return new TransientFailure(`${host}: ${describeFetchCode(code)}`);
@@ -342,16 +342,16 @@ function asTransient(error: unknown, url: string): unknown {
 function describeFetchCode(code: string): string {
   const known: Readonly<Record<string, string>> = {
     ECONNREFUSED: "connection refused",
-    ECONNRESET: "the connection was closed in the middle",
+    ECONNRESET: "connection reset",
     ENOTFOUND: "no such host",
-    ETIMEDOUT: "no answer",
+    ETIMEDOUT: "connection timed out",
   };
   return known[code] ?? code;
 }
 
 function plainHttpError(registry: string): ImageError {
   return new ImageError(
-    `the registry ${registry} does not speak TLS; if that is meant, name it in plainHttpRegistries`,
+    `the registry ${registry} does not speak TLS; to allow plain HTTP, add it to plainHttpRegistries`,
     { code: "plain-http", registry },
   );
 }

@@ -69,7 +69,7 @@ export class RegistryProcess {
     try {
       return new RegistryChild(this.#log, this.#command);
     } catch (error) {
-      throw failed(`the process that speaks to registries cannot be started: ${String(error)}`);
+      throw failed(`the registry client process cannot be started: ${String(error)}`);
     }
   }
 }
@@ -213,7 +213,7 @@ class RegistryChild implements Registries {
     const parsed = v.safeParse(reportSchema, message);
     if (!parsed.success) {
       // The executable was replaced while this agent was running.
-      this.#fail(failed("the process that speaks to registries is of another version: start the agent anew"));
+      this.#fail(failed("the registry client process is from another version: restart the agent"));
       this.#process.kill("SIGKILL");
       return;
     }
@@ -240,9 +240,7 @@ class RegistryChild implements Registries {
     const complaint = (await this.#process.stderr.text()).slice(0, complaintLengthMax).trim();
     const code = await this.#process.exited;
     const status = this.#process.signalCode ?? code;
-    this.#fail(
-      failed(`the process that speaks to registries ended with ${status}${complaint && `: ${complaint}`}`),
-    );
+    this.#fail(failed(`the registry client process exited with ${status}${complaint && `: ${complaint}`}`));
   }
 
   /** Rejects all pending calls with the first error that occurred. */

@@ -173,7 +173,7 @@ function closing(location: string, { digest }: Descriptor, body: Blob, signal: A
 function locationOf(response: Response, { registry }: ImageReference): string {
   const location = response.headers.get("location");
   if (location !== null && location !== "") return location;
-  throw new ImageError(`the registry ${registry} does not say where to upload`, {
+  throw new ImageError(`the registry ${registry} did not return an upload location`, {
     code: "failed",
     detail: `status ${response.status} without a Location`,
   });

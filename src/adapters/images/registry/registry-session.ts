@@ -106,7 +106,7 @@ export class RegistrySession {
   #urlOf(reference: ImageReference, path: string): string {
     const { registry, repository } = reference;
     const base = `${this.#originOf(reference)}/v2/${repository}/`;
-    if (!URL.canParse(path, base)) throw new TypeError(`no address: ${path}`);
+    if (!URL.canParse(path, base)) throw new TypeError(`invalid URL: ${path}`);
     const url = new URL(path, base);
     if (this.#http.isAllowed(url)) return url.href;
     throw new ImageError(
@@ -136,7 +136,7 @@ export class RegistrySession {
     if (!this.#http.mayLogIn(url, registryUrl)) {
       const message = `${reference.registry} wants a login at ${url.origin}, which is not encrypted`;
       throw registryUrl.protocol === "https:"
-        ? new ImageError(`${message}, though the registry is`, { code: "failed", detail: message })
+        ? new ImageError(`${message}, although the registry uses TLS`, { code: "failed", detail: message })
         : new ImageError(message, { code: "plain-http", registry: url.host });
     }
     const { signal, actions = "pull", alsoFrom } = attempt.request;
@@ -211,8 +211,8 @@ function unauthorized(
   const hint =
     trouble ??
     (login === undefined
-      ? `"docker login ${registry}" stores a password that is used`
-      : "the login that is stored for it is refused, or does not reach so far");
+      ? `log in with "docker login ${registry}"`
+      : "the stored login was refused, or lacks access to it");
   return new ImageError(
     `the registry ${registry} ${refusesImageWords(written)}${said(words)}; it may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },

@@ -78,7 +78,7 @@ function changeRoot(root: string, owner: number): (path: Buffer) => void {
   const check = (result: number, what: string): void => {
     if (result !== 0) throw new SystemCallError(what, errno());
   };
-  check(symbols.chroot(Buffer.from(`${root}\0`)), "the container's file tree cannot be entered");
+  check(symbols.chroot(Buffer.from(`${root}\0`)), "cannot chroot into the container's filesystem");
   process.chdir("/");
   if (owner !== 0) {
     check(symbols.prctl(setSecureBits, keepPrivileges), "privileges cannot be kept");
@@ -86,5 +86,8 @@ function changeRoot(root: string, owner: number): (path: Buffer) => void {
     symbols.setfsuid(owner);
   }
   return (path) =>
-    check(symbols.mkfifo(Buffer.concat([path, Buffer.alloc(1)]), 0o600), `no pipe at ${path.toString()}`);
+    check(
+      symbols.mkfifo(Buffer.concat([path, Buffer.alloc(1)]), 0o600),
+      `cannot create the FIFO ${path.toString()}`,
+    );
 }

@@ -81,7 +81,7 @@ function wordsOf(
 function failureOf({ id, path }: CopyTarget, said: string): RuntimeError {
   const { isBadPath, detail } = parseJson(copyFailureSchema, said) ?? {
     isBadPath: false,
-    detail: said.trim() || "the copying child ended without a word",
+    detail: said.trim() || "the copy process exited without an error message",
   };
   const message = `copy ${path} of ${id}: ${detail}`;
   return isBadPath

@@ -178,7 +178,7 @@ export class TreeWriter implements TarSink {
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) return;
     const place = this.#renamed?.aside.equals(path) === true ? this.#renamed.target : path;
     if (lstatSync(place, { throwIfNoEntry: false }) !== undefined)
-      throw new ArchiveError(entry.path, `${place.toString()} is there and is not a directory`);
+      throw new ArchiveError(entry.path, `${place.toString()} exists and is not a directory`);
     mkdirSync(path, { mode: 0o700 });
     this.#made.push({ path, entry });
   }
@@ -187,12 +187,13 @@ export class TreeWriter implements TarSink {
   #place(name: string): Buffer {
     const parts = name.split("/").filter((part) => part !== "" && part !== ".");
     const shown = displayName(name);
-    if (parts.includes("..") || name.includes("\0")) throw new ArchiveError(name, `${shown} leads elsewhere`);
+    if (parts.includes("..") || name.includes("\0"))
+      throw new ArchiveError(name, `${shown} points outside the destination`);
     const [first, ...rest] = parts;
     if (first === undefined) return Buffer.from(this.#directory, "latin1");
     this.#firstName ??= first;
     if (this.#renamed !== undefined && first !== this.#firstName)
-      throw new ArchiveError(name, "several things cannot become one: give a directory that exists");
+      throw new ArchiveError(name, "cannot copy several entries to one name: give a directory that exists");
     return Buffer.from([this.#directory, this.#renamed?.name ?? first, ...rest].join("/"), "latin1");
   }
 }
@@ -222,7 +223,7 @@ function temporaryName(): string {
 }
 
 function isDirectoryRefusal(path: Buffer): PathRefusal {
-  return new PathRefusal(`${path.toString()} is a directory, and what is copied is not`);
+  return new PathRefusal(`${path.toString()} is a directory, but the source is not`);
 }
 
 /** Removes a file, unless it is a mount point. */

@@ -83,7 +83,7 @@ export class ProcessGuard implements Guard {
     const reader = child.stdout.getReader();
     const { done } = await reader.read();
     await reader.cancel();
-    if (done) throw new Error("the guard of leases does not start");
+    if (done) throw new Error("the lease guard failed to start");
     void child.exited.then(() => {
       this.#guard = undefined;
       if (this.#isNeeded) this.#renew(child.signalCode ?? child.exitCode);
@@ -95,9 +95,11 @@ export class ProcessGuard implements Guard {
   }
 
   #renew(how: unknown): void {
-    this.#log.warn("the guard of leases ended; another one begins", { how: String(how) });
+    this.#log.warn("the lease guard exited; restarting it", { how: String(how) });
     this.#ensure().catch((error: unknown) => {
-      this.#log.error("no guard of leases: what needs one ends here", { error: String(error) });
+      this.#log.error("cannot restart the lease guard; instances that need it will stop on this node", {
+        error: String(error),
+      });
       setTimeout(() => this.#isNeeded && this.#renew(error), retryMs).unref();
     });
   }

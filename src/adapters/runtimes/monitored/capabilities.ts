@@ -39,7 +39,7 @@ export function grantCapabilities(
   if (unknown !== undefined) return { ok: false, detail: `there is no capability ${unknown}` };
   const lacking = [...added].find((name) => name !== everything && !own.has(name));
   if (lacking !== undefined)
-    return { ok: false, detail: `neither the agent nor the runtime has the capability ${lacking} to give` };
+    return { ok: false, detail: `the capability ${lacking} is not available to the agent or the runtime` };
   const isGranted = (name: string): boolean => {
     if (!own.has(name)) return false;
     if (added.has(everything)) return !dropped.has(name);

@@ -101,7 +101,7 @@ async function answerOf(
       const said = await new Response(child.stderr).text();
       return {
         ok: false,
-        detail: said.trim() || `conmon ended with ${await child.exited}`,
+        detail: said.trim() || `conmon exited with ${await child.exited}`,
       };
     }
     // The initial process writes the daemon's pid file before it exits. With a fast runtime, that happens
@@ -134,7 +134,7 @@ async function readLine(fd: number): Promise<string | undefined> {
 function parseAnswer(line: string): ConmonAnswer {
   const unclear: ConmonAnswer = {
     ok: false,
-    detail: `conmon answered ${line}`,
+    detail: `unexpected response from conmon: ${line}`,
   };
   try {
     const answer: unknown = JSON.parse(line);

@@ -84,7 +84,7 @@ export class DiskWatch {
         if (bytes > bytesMax) await onExcess(id, bytes, bytesMax);
       }
     } catch (error) {
-      log.warn("disk use of containers is not known", { error: String(error) });
+      log.warn("cannot measure the disk usage of containers", { error: String(error) });
     }
     this.#isLooking = false;
     const tookMs = clock.now() - begunMs;

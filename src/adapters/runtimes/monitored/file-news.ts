@@ -140,7 +140,7 @@ export class FileNews {
   #lookInstead(error: unknown): void {
     if (this.#cancelLook !== undefined) return;
     const { clock, log } = this.#ports;
-    log.warn("the kernel does not tell of all containers; they are looked at", { error: String(error) });
+    log.warn("inotify cannot watch all containers; falling back to polling", { error: String(error) });
     const isUntold = ({ watch }: Watched): boolean => watch === undefined;
     const lookLater = (): void => {
       this.#cancelLook = clock.at(clock.now() + lookIntervalMs, () => {

@@ -180,7 +180,7 @@ export class MonitoredContainers implements ContainerRuntime {
     if (existsSync(started)) return;
     const status = this.#status(id);
     if (status?.phase === "exited") return;
-    if (status?.phase !== "created") throw failed(id, "start", "it is not whole; remove it");
+    if (status?.phase !== "created") throw failed(id, "start", "it was not fully created; remove it");
     try {
       await this.#open().kind.begin(container, status.pid);
     } catch (error) {
@@ -383,8 +383,12 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async #endForDisk(id: string, usedBytes: number, limitBytes: number): Promise<void> {
     if (this.#status(id)?.phase !== "running") return;
-    const message = `it used ${mebibytes(usedBytes)} MiB of the node's disk, and may use ${mebibytes(limitBytes)} MiB`;
-    this.#ports.log.warn("container ended for its use of disk", { container: id, usedBytes, limitBytes });
+    const message = `it used ${mebibytes(usedBytes)} MiB of the node's disk, over its limit of ${mebibytes(limitBytes)} MiB`;
+    this.#ports.log.warn("killing a container that exceeded its disk limit", {
+      container: id,
+      usedBytes,
+      limitBytes,
+    });
     writeFileSync(this.#container(id).paths.ended, message);
     await this.signal(id, SIGKILL);
   }

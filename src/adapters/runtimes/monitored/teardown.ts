@@ -44,12 +44,12 @@ export async function tearDown(
   else await endProcess(pid, container, clock);
   if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
-  if (!(await waitUntil(clock, isEmpty))) throw new Error(`processes of ${id} do not end`);
+  if (!(await waitUntil(clock, isEmpty))) throw new Error(`processes of ${id} did not exit after SIGKILL`);
   // Wait for conmon, which records the exit in directories that are removed below.
   await endMonitor(id, paths, clock);
   await release();
   if (!(await waitUntil(clock, () => removeCgroup(tree, cgroup))))
-    throw new Error(`the control group of ${id} stays in use`);
+    throw new Error(`the cgroup of ${id} is still in use`);
   await rm(paths.exit, { force: true });
   await rm(paths.directory, { recursive: true, force: true });
 }

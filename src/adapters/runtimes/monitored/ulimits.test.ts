@@ -15,14 +15,14 @@ test("a limit is capped by the agent's hard limit, or with CAP_SYS_RESOURCE by t
   const asked = { nofile: "100:5000" };
   expect(rlimitsOf(asked, new Set(), read)).toEqual({
     ok: false,
-    detail: "the limit nofile can be 4096 on this node, not 5000",
+    detail: "the limit nofile can be at most 4096 on this node, not 5000",
   });
   expect(rlimitsOf(asked, new Set(["SYS_RESOURCE"]), read)).toEqual({
     ok: true,
     limits: [{ name: "nofile", number: 7, soft: 100n, hard: 5000n }],
   });
   expect(rlimitsOf({ nofile: "unlimited:unlimited" }, new Set(["SYS_RESOURCE"]), read)).toMatchObject({
-    detail: "the limit nofile can be 1048576 on this node, not unlimited",
+    detail: "the limit nofile can be at most 1048576 on this node, not unlimited",
   });
 });
 

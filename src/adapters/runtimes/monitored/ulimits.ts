@@ -55,7 +55,10 @@ export function rlimitsOf(
         : infinity
       : ownHardLimit(name, read("/proc/self/limits"));
     if (hard > max)
-      return { ok: false, detail: `the limit ${name} can be ${max} on this node, not ${wordsOf(hard)}` };
+      return {
+        ok: false,
+        detail: `the limit ${name} can be at most ${max} on this node, not ${wordsOf(hard)}`,
+      };
     limits.push({ name, number, soft, hard });
   }
   return { ok: true, limits };

@@ -76,7 +76,7 @@ export class AppArmor {
   async #load(): Promise<boolean> {
     const complaint = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
     if (complaint === undefined) return true;
-    this.#log.warn("containers run without a profile of AppArmor", { error: complaint });
+    this.#log.warn("containers run without an AppArmor profile", { error: complaint });
     return false;
   }
 }

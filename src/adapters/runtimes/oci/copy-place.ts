@@ -42,7 +42,7 @@ export function copyPlace({ merged, config, path, isWriting, isSandboxed }: Copy
   const isIn = (directory: string): boolean => `${clean}/`.startsWith(`${directory}/`);
   const memory = (directory: string): CopyPlace => ({
     ok: false,
-    detail: `${directory} is memory that only the program sees; ${commandName("exec")} with tar reaches it while it runs`,
+    detail: `${directory} is a tmpfs that only the container can see; while it runs, use ${commandName("exec")} with tar`,
     helps: [{ kind: "exec" }],
   });
   const mount = v.parse(mountsSchema, JSON.parse(config)).mounts.findLast((one) => isIn(one.destination));

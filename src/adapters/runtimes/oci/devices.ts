@@ -28,7 +28,7 @@ export function devicesOf(asked: readonly Device[] = []): DevicesResult {
     const parts = devicePartsOf(device);
     const found = nodesAt(parts);
     if (found === undefined) return { ok: false, detail: `there is no device ${parts.source} on this node` };
-    if (found.length === 0) return { ok: false, detail: `${parts.source} of this node is no device` };
+    if (found.length === 0) return { ok: false, detail: `${parts.source} on this node is not a device` };
     devices.push(...found);
   }
   return { ok: true, devices: [...new Map(devices.map((one) => [one.path, one])).values()] };

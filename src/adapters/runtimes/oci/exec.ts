@@ -130,7 +130,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
   const failure = describeFailure(id, "exec", said.trim());
   if (!failure.message.includes("setns process")) return failure;
-  const advice = "to execute in a container with a user namespace takes crun, or runc 1.2.2";
+  const advice = "exec in a container with a user namespace requires crun, or runc 1.2.2 or later";
   return describeFailure(id, "exec", `${failure.message}: ${advice}`);
 }
 

@@ -20,6 +20,6 @@ export function initPathOf({ mounts = [] }: Pick<ContainerSpec, "mounts">): stri
 export function findInit(id: string): string {
   const found = names.map((name) => Bun.which(name)).find((path) => path !== null);
   if (found === undefined || found === null)
-    throw badSpec(id, "no program for init: true is on this node: install catatonit or tini");
+    throw badSpec(id, "init: true needs an init program on this node: install catatonit or tini");
   return found;
 }

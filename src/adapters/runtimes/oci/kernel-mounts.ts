@@ -81,13 +81,13 @@ export class KernelMounts {
    */
   setApart(directory: string): void {
     this.bind(directory, directory);
-    this.#change(`set ${directory} apart`, "none", directory, unbindableFlag);
+    this.#change(`make ${directory} unbindable`, "none", directory, unbindableFlag);
   }
 
   /** Sets recursive private propagation, or slave propagation if `isReceiving`. */
   part(target: string, isReceiving = false): void {
     const flag = isReceiving ? slaveFlag : privateFlag;
-    this.#change(`part ${target} from its source`, "none", target, flag | recursiveFlag);
+    this.#change(`set the mount propagation of ${target}`, "none", target, flag | recursiveFlag);
   }
 
   /** Makes a mount read-only, recursively if the kernel supports it (Linux 5.12). */
@@ -104,7 +104,7 @@ export class KernelMounts {
   /** Remounts a bind-mounted file with nosuid and nodev, and optionally read-only. */
   sealFile(target: string, isReadOnly: boolean): void {
     const flags = noSetUserId | noDevices | (isReadOnly ? readOnlyFlag : 0);
-    this.#change(`seal ${target}`, "none", target, remountFlag | bindFlag | flags);
+    this.#change(`remount ${target} with nosuid and nodev`, "none", target, remountFlag | bindFlag | flags);
   }
 
   /**
@@ -150,7 +150,10 @@ export class KernelMounts {
       try {
         this.bind(ownIpcNamespace, target);
       } finally {
-        assert(this.#libc.symbols.setns(home, newIpcNamespace) === 0, "return to the own IPC namespace");
+        assert(
+          this.#libc.symbols.setns(home, newIpcNamespace) === 0,
+          "the thread returns to its original IPC namespace",
+        );
       }
     } finally {
       closeSync(home);

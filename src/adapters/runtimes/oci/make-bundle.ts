@@ -71,16 +71,19 @@ export function openBundle(
   );
   if (!capabilities.ok) throw badSpec(spec.id, capabilities.detail);
   if (spec.sysctls !== undefined && !program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has a kernel of its own, which takes no sysctls`);
+    throw badSpec(spec.id, `${program.name} has its own kernel, which does not support sysctls`);
   if (spec.machineNamespaces !== undefined && !program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has a kernel of its own, which shares nothing with the machine`);
+    throw badSpec(
+      spec.id,
+      `${program.name} has its own kernel, which cannot share namespaces with the machine`,
+    );
   const propagation = propagationProblem(spec, program);
   if (propagation !== undefined) throw badSpec(spec.id, propagation);
   const ulimits = rlimitsOf(spec.ulimits, machine.capabilities);
   if (!ulimits.ok) throw badSpec(spec.id, ulimits.detail);
   const isPrivileged = spec.privileged === true;
   if ((spec.devices !== undefined || isPrivileged) && !program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has a kernel of its own, which knows no devices of the machine`);
+    throw badSpec(spec.id, `${program.name} has its own kernel, which cannot access the machine's devices`);
   const devices = devicesOf([...(isPrivileged ? everyDevice() : []), ...(spec.devices ?? [])]);
   if (!devices.ok) throw badSpec(spec.id, devices.detail);
   const range = spec.userNamespace === true ? rangeFor(spec, program, metas) : undefined;
@@ -91,9 +94,9 @@ export function openBundle(
 function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProgram): string | undefined {
   const asked = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
   if (asked.has("shared") && !program.canShareMounts)
-    return `${program.name} cannot share mounts with this node: ask for slave, or for the runtime runc`;
+    return `${program.name} cannot share mounts with this node: use slave propagation, or the runtime runc`;
   return asked.has("slave") && !program.sharesKernel
-    ? `${program.name} has a kernel of its own, which sees no mounts that are made later`
+    ? `${program.name} has its own kernel, which does not support slave mount propagation`
     : undefined;
 }
 
@@ -191,7 +194,7 @@ function openMemoryMounts({ mounts = [] }: ContainerSpec, merged: string): void 
  */
 function rangeFor(spec: ContainerSpec, program: RuntimeProgram, metas: BundleMetas): IdRange {
   if (!program.sharesKernel)
-    throw badSpec(spec.id, `${program.name} has users of its own and makes no user namespaces`);
+    throw badSpec(spec.id, `${program.name} isolates users itself and does not support user namespaces`);
   const shifted = metas.all().filter(({ idBase }) => idBase !== undefined);
   const mate = shifted.find(({ sandbox }) => sandbox !== undefined && sandbox === spec.sandbox);
   const used = new Set(shifted.flatMap(({ idBase }) => idBase ?? []));
@@ -232,7 +235,7 @@ function shiftedTree(
       return { root: shifted.root(paths.merged), mounts: own };
     } catch (error) {
       if (!(error instanceof SystemCallError)) throw error;
-      const detail = `no user namespace here (Linux 5.19 and a file system with ID-mapped mounts are needed): ${error.message}`;
+      const detail = `user namespaces are not available on this node (Linux 5.19 and a file system with ID-mapped mounts are needed): ${error.message}`;
       throw badSpec(spec.id, detail);
     }
   });
@@ -247,5 +250,5 @@ async function applyNetworkSettings({ id, sysctls }: ContainerSpec, namespace: s
   const settings = Object.entries(all).map(([name, value]) => `${name}=${value}`);
   const words = ["nsenter", `--net=${namespace}`, "sysctl", "-q", "-w", ...settings];
   const { exitCode, stderr } = await runProgram(words, { timeoutMs: settingsTimeoutMs });
-  if (exitCode !== 0) throw badSpec(id, `settings of the network were refused: ${stderr.trim()}`);
+  if (exitCode !== 0) throw badSpec(id, `the network sysctls were refused: ${stderr.trim()}`);
 }

@@ -11,7 +11,7 @@ export function mountProblem(spec: ContainerSpec): string | undefined {
   const files = spec.files ?? [];
   const targets = [...mounts.map(({ target }) => target), ...files.map(({ path }) => path)];
   const twice = targets.find((target, index) => targets.indexOf(target) !== index);
-  if (twice !== undefined) return `two things are to be mounted at ${twice}`;
+  if (twice !== undefined) return `two mounts or files have the same target ${twice}`;
   for (const target of targets) {
     const mount = mounts.find((one) => one.target === target);
     const problem = targetProblem(target, mount?.kind === "bind" ? mount.source : "");
@@ -22,8 +22,8 @@ export function mountProblem(spec: ContainerSpec): string | undefined {
 
 function targetProblem(target: string, source: string): string | undefined {
   if (!isAbsolute(target) || normalize(target) !== target || target.includes("\0"))
-    return `${JSON.stringify(target)} is not an absolute and normal path`;
-  if (!isPlaceFor(source, target)) return `${target} is the system's own`;
+    return `${JSON.stringify(target)} is not a normalized absolute path`;
+  if (!isPlaceFor(source, target)) return `${target} is reserved for the system`;
   return undefined;
 }
 
@@ -32,11 +32,11 @@ function sourceProblem(mount: ContainerMount): string | undefined {
   if (!isAbsolute(mount.source) || mount.source.includes("\0"))
     return `${JSON.stringify(mount.source)} is not an absolute path`;
   if (mount.subpath?.split("/").some((name) => /^\.{0,2}$/.test(name) || name.includes("\0")) === true)
-    return `${JSON.stringify(mount.subpath)} is not a relative and normal path`;
+    return `${JSON.stringify(mount.subpath)} is not a normalized relative path`;
   const stat = statSync(mount.source, { throwIfNoEntry: false });
   if (stat === undefined) return `there is no ${mount.source} on this node to mount at ${mount.target}`;
   if (mount.propagation === "shared" && !isShared(realpathSync(mount.source)))
-    return `${mount.source} is in no shared mount of this node, which propagation takes: mount --make-shared makes one`;
+    return `${mount.source} is not on a shared mount, which shared propagation requires: run mount --make-shared on this node`;
   return undefined;
 }
 

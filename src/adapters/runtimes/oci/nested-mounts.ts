@@ -177,13 +177,13 @@ class MountTrees {
         if (part.kind === "file" && part.file.isOwn === true && error.isLink) return;
         throw badSpec(
           this.#input.id,
-          `${part.target} cannot be mounted: in what is at ${outer.target}, ${error.message}`,
+          `${part.target} cannot be mounted: in the mount at ${outer.target}, ${error.message}`,
         );
       }
       if (!(error instanceof Error && "syscall" in error)) throw error;
       throw badSpec(
         this.#input.id,
-        `${part.target} cannot be mounted: there is no place for it in what is at ${outer.target} (${error.message})`,
+        `${part.target} cannot be mounted: its mount point cannot be created in the mount at ${outer.target} (${error.message})`,
       );
     }
   }

@@ -81,7 +81,7 @@ class OciContainers implements ContainerKind {
     const ports = { mounts: this.#machine.mounts, metas };
     this.#sandboxes = new Sandboxes(ports, { directory: directories.sandboxes });
     this.#sandboxes.sweep().catch((error: unknown) => {
-      log.warn("left-over sandboxes were not taken away", { error: String(error) });
+      log.warn("cannot remove leftover sandboxes", { error: String(error) });
     });
   }
 
@@ -90,7 +90,7 @@ class OciContainers implements ContainerKind {
     if (spec.layers.length === 0) throw failed(id, "create", "an image without layers has no root");
     if (spec.args.length === 0) throw badCommand(id, "no command is given");
     if (spec.sandbox !== undefined && !isContainerId(spec.sandbox))
-      throw badSpec(id, `${JSON.stringify(spec.sandbox)} is not the name of a sandbox`);
+      throw badSpec(id, `${JSON.stringify(spec.sandbox)} is not a valid sandbox name`);
     const program = this.#commands.programFor(spec);
     const { metas } = this.#place;
     const ports = {

@@ -50,7 +50,7 @@ test("symlinks and entries of the wrong type are refused", () => {
   const tryAt = (path: string, isDirectory: boolean) => () =>
     withPlaceInside(shared, { path, isDirectory }, () => {});
   for (const path of ["link", "link/deeper"]) expect(tryAt(path, true)).toThrow("link is a link");
-  expect(tryAt("file/deeper", true)).toThrow("file is no directory");
-  expect(tryAt("file", true)).toThrow("file is no directory");
+  expect(tryAt("file/deeper", true)).toThrow("file is not a directory");
+  expect(tryAt("file", true)).toThrow("file is not a directory");
   expect(readdirSync(join(here, "machine"))).toEqual([]);
 });

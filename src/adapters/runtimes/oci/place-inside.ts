@@ -114,7 +114,8 @@ function problemOf(
   stat: Stats,
   isDirectory: boolean | undefined,
 ): { readonly words: string; readonly isLink: boolean } | undefined {
-  if (stat.isSymbolicLink()) return { words: "a link, and nothing is mounted where one leads", isLink: true };
+  if (stat.isSymbolicLink())
+    return { words: "a link, and mount points cannot be symbolic links", isLink: true };
   if (isDirectory === undefined || stat.isDirectory() === isDirectory) return undefined;
-  return { words: isDirectory ? "no directory" : "a directory", isLink: false };
+  return { words: isDirectory ? "not a directory" : "a directory", isLink: false };
 }

@@ -80,7 +80,7 @@ export async function withUserNamespace<T>(range: IdRange, use: (namespaceFd: nu
     await holder.stdout.getReader().read();
     const namespace = `/proc/${holder.pid}/ns/user`;
     if (readlinkSync(namespace) === readlinkSync("/proc/self/ns/user"))
-      throw new Error("this machine makes no user namespaces");
+      throw new Error("this machine does not allow user namespaces");
     for (const map of ["uid_map", "gid_map"])
       writeFileSync(`/proc/${holder.pid}/${map}`, `0 ${range.base} ${range.size}\n`);
     const fd = openSync(namespace, "r");

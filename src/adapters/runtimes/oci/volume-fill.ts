@@ -155,5 +155,5 @@ function hasMoved(from: string, to: string): boolean {
 export async function copyTree(id: string, from: string, to: string): Promise<void> {
   const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
   if (exitCode !== 0)
-    throw badSpec(id, `what the image has could not be copied to a volume: ${stderr.trim()}`);
+    throw badSpec(id, `the image's files could not be copied to a volume: ${stderr.trim()}`);
 }

@@ -75,7 +75,7 @@ function launch(request: LaunchRequest): never {
   check("set the groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
   check("set the group", libc.setgid(request.gid));
   check("set the user", libc.setuid(request.uid));
-  if (request.noNewPrivileges) check("give up privileges", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));
+  if (request.noNewPrivileges) check("set no_new_privs", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));
   // Reset signals, because the program would inherit ignored and blocked ones.
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
   libc.pthread_sigmask(setMask, ptr(new Uint8Array(128)), null);
@@ -85,7 +85,7 @@ function launch(request: LaunchRequest): never {
     `exec: "${request.args[0] ?? request.path}"`,
     libc.execve(ptr(path), ptr(pointers(argumentWords)), ptr(pointers(lines))),
   );
-  throw new Error("execve returned without a word");
+  throw new Error("execve returned without an error");
 }
 
 /** Bun has raised its own soft limit to the hard one, which the program would inherit. */
@@ -102,7 +102,7 @@ function waitAt(gate: string): void {
   const fd = openSync(gate, "r");
   const begun = readSync(fd, Buffer.alloc(1), 0, 1, null);
   closeSync(fd);
-  if (begun === 0) throw new Error("the start was given up");
+  if (begun === 0) throw new Error("the start was cancelled");
 }
 
 function openCalls() {

@@ -94,7 +94,7 @@ class ProcessContainers implements ContainerKind {
       !hasThreads(pid) ||
       (livesInCgroup(pid, cgroup) && !livesWithArgument(pid, paths.config));
     if (!(await openGate(gatePath(paths), hasLeft, this.#clock)))
-      throw failed(id, "start", "its launcher does not answer");
+      throw failed(id, "start", "its launcher did not respond");
   }
 
   async signal(_container: MonitoredContainer, pid: number, signal: number): Promise<void> {
@@ -110,7 +110,7 @@ class ProcessContainers implements ContainerKind {
   }
 
   copyTarget({ id }: MonitoredContainer, path: string): never {
-    const detail = "a program of the machine has no file tree of its own";
+    const detail = "a program in the process runtime has no file system of its own";
     throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, { code: "bad-path", id, path, detail });
   }
 

@@ -25,5 +25,5 @@ function reasonOf(error: unknown): string {
   const { ENOSPC, EDQUOT, EOPNOTSUPP } = constants.errno;
   if (hasErrno(error, ENOSPC, EDQUOT) || isErrno(error, "ENOSPC", "EDQUOT")) return "the disk is full";
   const message = errorMessage(error);
-  return hasErrno(error, EOPNOTSUPP) ? `the file system cannot hold this (${message})` : message;
+  return hasErrno(error, EOPNOTSUPP) ? `the file system does not support this (${message})` : message;
 }

@@ -91,7 +91,7 @@ export async function receivePasses(words: readonly string[], stream: Duplex): P
     let isTaking = true;
     for await (const chunk of stream.incoming)
       if (isTaking) await feed(child.stdin, chunk).catch(() => (isTaking = false));
-    throw new Error("the sender gave up");
+    throw new Error("the sender aborted the copy");
   };
   try {
     await Promise.race([answer(), forward()]);

@@ -124,7 +124,7 @@ export class RecordReader {
     }
     while (this.#end - this.#start < length) {
       const count = readSync(this.#fd, this.#buffer, this.#end, this.#buffer.length - this.#end, null);
-      if (count === 0) throw new Error("the sender gave up");
+      if (count === 0) throw new Error("the sender aborted the copy");
       this.#end += count;
     }
     this.#start += length;

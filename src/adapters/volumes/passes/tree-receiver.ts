@@ -97,7 +97,8 @@ export class TreeReceiver {
 
   #open(name: string): void {
     if (this.#file !== undefined) throw new Error("another file is open");
-    if ((this.#typeOf(name) ?? nodeTypes.file) !== nodeTypes.file) throw new Error("it is no regular file");
+    if ((this.#typeOf(name) ?? nodeTypes.file) !== nodeTypes.file)
+      throw new Error("it is not a regular file");
     this.#file = {
       name,
       fd: this.#tree.openAt(this.#directory, name, openFlags.writeOnly | openFlags.create, 0o600),
@@ -136,20 +137,21 @@ export class TreeReceiver {
 
   #leave(): void {
     const above = this.#above.pop();
-    if (above === undefined) throw new Error("there is nothing above");
+    if (above === undefined) throw new Error("cannot leave the volume's root directory");
     this.#tree.close(this.#directory);
     this.#directory = above.directory;
   }
 
   /** Syncs after every pass, so that the last pass waits only for its own changes. */
   #end(end: Extract<PassRecord, { op: "end" }>): void {
-    if (this.#above.length > 0 || this.#file !== undefined) throw new Error("the pass ends halfway");
+    if (this.#above.length > 0 || this.#file !== undefined)
+      throw new Error("the pass ended with a file or directory still open");
     if (end.isLast) {
       removeTree(this.#tree, this.#jail, numberedName);
       const { files, bytes } = this.#count(this.#directory, { files: 0, bytes: 0 });
       if (files !== end.files || bytes !== end.bytes)
         throw new Error(
-          `the copy has ${files} files and ${bytes} bytes, the volume ${end.files} and ${end.bytes}`,
+          `the copy has ${files} files and ${bytes} bytes, but the volume has ${end.files} and ${end.bytes}`,
         );
     }
     this.#calls.syncFileSystem(this.#jail);

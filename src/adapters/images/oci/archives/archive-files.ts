@@ -64,7 +64,7 @@ export class DirectoryFiles implements ArchiveFiles {
       const [root, path] = await Promise.all([realpath(this.#root), readlink(`/proc/self/fd/${file.fd}`)]);
       const isInside = path.startsWith(root.endsWith(sep) ? root : root + sep);
       if (isInside && (await file.stat()).isFile()) return file;
-      throw new Error(`${name} leads out of ${this.#root}, or is no file`);
+      throw new Error(`${name} is outside ${this.#root}, or is not a regular file`);
     } catch (error) {
       await file.close();
       throw error;
@@ -97,7 +97,7 @@ export class TarFiles implements ArchiveFiles {
       const entry = displayName(error.entry);
       const where = entry === "" ? "" : ` at "${entry}"`;
       throw new ImageError(
-        `${path} is no image archive${where}: ${error.message}`,
+        `${path} is not a valid image archive${where}: ${error.message}`,
         { code: "bad-archive", layer: path, entry, detail: error.message },
         { cause: error },
       );
@@ -132,7 +132,8 @@ async function placesIn(file: FileHandle): Promise<ReadonlyMap<string, Place>> {
     at += block.length;
     const entry = scan.take();
     if (entry === undefined) continue;
-    if (at + entry.sizeBytes > size) throw new ArchiveError(entry.path, "it ends in the middle of this file");
+    if (at + entry.sizeBytes > size)
+      throw new ArchiveError(entry.path, "the archive ends in the middle of this file");
     scan.keep(entry, at);
     at += reader.skip();
   }

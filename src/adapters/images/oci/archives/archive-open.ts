@@ -51,7 +51,7 @@ export async function openArchive(
     await rm(plain, { force: true });
     if (isDiskFull(error)) throw diskFull(staging);
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
-    if (/^(Z_|ERR_ZSTD|ZSTD)/.test(code)) throw notAnArchive(path, `broken compression: ${code}`);
+    if (/^(Z_|ERR_ZSTD|ZSTD)/.test(code)) throw notAnArchive(path, `decompression failed: ${code}`);
     throw error;
   }
 }
@@ -75,14 +75,17 @@ function decoderOf(packing: Packing): Transform | undefined {
 /** Decompresses with the external `xz` or `bzip2` program, as Docker does for xz. */
 async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8Array> {
   if (packing !== "xz" && packing !== "bzip2")
-    throw notAnArchive(path, `it is packed by ${packing}, which is not supported: unpack it first`);
+    throw notAnArchive(path, `it is compressed with ${packing}, which is not supported: decompress it first`);
   if (Bun.which(packing) === null)
-    throw notAnArchive(path, `it is packed by ${packing}, which this machine does not have: unpack it first`);
+    throw notAnArchive(
+      path,
+      `it is compressed with ${packing}, which is not installed on this machine: decompress it first`,
+    );
   const child = Bun.spawn([packing, "-dc"], { stdin: Bun.file(path), stdout: "pipe", stderr: "pipe" });
   try {
     yield* child.stdout;
     const complaint = await child.stderr.text();
-    if ((await child.exited) !== 0) throw notAnArchive(path, `broken compression: ${complaint.trim()}`);
+    if ((await child.exited) !== 0) throw notAnArchive(path, `decompression failed: ${complaint.trim()}`);
   } finally {
     child.kill("SIGKILL");
     await child.exited;
@@ -102,13 +105,13 @@ class Bound extends Transform {
 
   override _transform(chunk: Uint8Array, _encoding: string, done: TransformCallback): void {
     this.#left -= chunk.length;
-    if (this.#left < 0) done(notAnArchive(this.#path, "it unpacks to more than an archive may have"));
+    if (this.#left < 0) done(notAnArchive(this.#path, "its decompressed size exceeds the limit"));
     else done(null, chunk);
   }
 }
 
 function notAnArchive(path: string, detail: string): ImageError {
-  return new ImageError(`${path} is no image archive: ${detail}`, {
+  return new ImageError(`${path} is not a valid image archive: ${detail}`, {
     code: "bad-archive",
     layer: path,
     entry: "",

@@ -33,7 +33,7 @@ function namesOf(
   if (name === undefined) {
     if (first === undefined) return images.map((image) => ({ image, names: wholeNamesOf(image) }));
     throw new ImageError(
-      `${path} does not say what its image ${first.names[0] ?? first.digest} is called: give it a name, as in --name registry.example/app:1`,
+      `${path} has no name for its image ${first.names[0] ?? first.digest}: give it a name, as in --name registry.example/app:1`,
       { code: "bad-reference", reference: "", detail: "the archive has no name for it" },
     );
   }
@@ -41,11 +41,14 @@ function namesOf(
     return images.map((image) => ({ image, names: tagsOf(image).map((tag) => `${name}:${tag}`) }));
   const [meant, ...others] = images.length === 1 ? images : nameless;
   if (meant === undefined || others.length > 0)
-    throw new ImageError(`${path} has ${images.length} images: a name for all of them has no tag`, {
-      code: "bad-reference",
-      reference: name,
-      detail: "a tag for several images",
-    });
+    throw new ImageError(
+      `${path} has ${images.length} images: give a name without a tag, so that each keeps its own tag`,
+      {
+        code: "bad-reference",
+        reference: name,
+        detail: "a tag for several images",
+      },
+    );
   return images.map((image) => ({ image, names: image === meant ? [name] : wholeNamesOf(image) }));
 }
 

@@ -123,13 +123,13 @@ test("a compressed archive is decompressed, or the error names its compression f
     const packed = await pack(program, tar);
     expect(await load(packed)).toEqual(["reg.example/packed:1"]);
     await writeFile(packed, (await Bun.file(packed).bytes()).subarray(0, 200));
-    expect(await refusal(load(packed))).toMatch(/broken compression|ends in/);
+    expect(await refusal(load(packed))).toMatch(/decompression failed|ends in/);
   }
   await writeFile(tar, Buffer.from("04224d18aaaaaaaa", "hex"));
-  expect(await refusal(load(tar))).toContain("packed by lz4");
+  expect(await refusal(load(tar))).toContain("compressed with lz4");
   const rng = createRng(runSeed);
   await writeFile(tar, Buffer.from(Array.from({ length: 2000 }, () => rng.int(256))).fill(1, 0, 6));
-  expect(await refusal(load(tar))).toBe(`${tar} is no image archive: not a tar archive`);
+  expect(await refusal(load(tar))).toBe(`${tar} is not a valid image archive: not a tar archive`);
   expect((await readdir(directory)).filter((name) => /^[0-9a-f-]{36}/.test(name))).toEqual([]);
 });
 

@@ -163,14 +163,14 @@ export class ImageArchive implements ImageSource {
       (layer, at) => layer.digest === diffIds[at] || !diffIds.includes(layer.digest),
     );
     if (layers.length !== diffIds.length || sizes.includes(undefined) || !isInOrder)
-      throw badManifest(this.#path, "its manifest does not name the layers that the archive has for it");
+      throw badManifest(this.#path, "its manifest does not match the layers in the archive");
   }
 
   /**
    * Visits a manifest or index recursively. Rejects with ImageError `bad-manifest` if the blob is neither.
    */
   async #look(digest: string, seen: Set<string>): Promise<void> {
-    if (!isDigest(digest)) throw badManifest(this.#path, `"${digest}" is no sha256 digest`);
+    if (!isDigest(digest)) throw badManifest(this.#path, `"${digest}" is not a sha256 digest`);
     if (seen.has(digest)) return;
     seen.add(digest);
     const { bytes } = await this.#manifest(digest);
@@ -196,7 +196,7 @@ export class ImageArchive implements ImageSource {
       if (diffIds.length !== image.Layers.length)
         throw this.#bad(
           "manifest.json",
-          `${image.Layers.length} layers, and ${diffIds.length} in ${image.Config}`,
+          `it lists ${image.Layers.length} layers, but ${image.Config} lists ${diffIds.length}`,
         );
       const layers: object[] = [];
       for (const [at, name] of image.Layers.entries())
@@ -256,7 +256,7 @@ export class ImageArchive implements ImageSource {
 
   #bad(entry: string, detail: string): ImageError {
     const where = entry === "" ? "" : ` at "${entry}"`;
-    return new ImageError(`${this.#path} is no image archive${where}: ${detail}`, {
+    return new ImageError(`${this.#path} is not a valid image archive${where}: ${detail}`, {
       code: "bad-archive",
       layer: this.#path,
       entry,

@@ -80,7 +80,7 @@ export class OciImageExchange {
     const { blobs, holds, registries } = this.#ports;
     if (destination.isDigest && destination.version !== record.digest)
       throw new ImageError(
-        `${destination.written} names another digest than that of ${record.written}: ${record.digest}`,
+        `the digest in ${destination.written} does not match that of ${record.written}: ${record.digest}`,
         { code: "bad-reference", reference: destination.written, detail: "another image's digest" },
       );
     const manifest = await readManifest(blobs, record);

@@ -13,6 +13,6 @@ export function blameArchive(error: unknown, entry: string): unknown {
     return new ArchiveError(entry, "its parent is not a directory");
   if (hasErrno(error, ELOOP)) return new ArchiveError(entry, "its path has a loop of symbolic links");
   if (hasErrno(error, ENAMETOOLONG, EINVAL))
-    return new ArchiveError(entry, "a name or value that Linux cannot hold");
+    return new ArchiveError(entry, "a name or value is too long or invalid on Linux");
   return error;
 }

@@ -16,12 +16,13 @@ export interface LayerPath {
  * rejected, because no legitimate layer needs it.
  */
 export function parseLayerPath(raw: string, entry: string): LayerPath {
-  if (raw.includes("\0")) throw new ArchiveError(entry, "a NUL in a name");
-  if (raw.length > pathBytesMax) throw new ArchiveError(entry, `a path of ${raw.length} bytes`);
+  if (raw.includes("\0")) throw new ArchiveError(entry, "a name contains a NUL byte");
+  if (raw.length > pathBytesMax) throw new ArchiveError(entry, `a path of ${raw.length} bytes is too long`);
   const components = raw.split("/").filter((part) => part !== "" && part !== ".");
   for (const part of components) {
-    if (part === "..") throw new ArchiveError(entry, '".." in a path leads out of the layer');
-    if (part.length > nameBytesMax) throw new ArchiveError(entry, `a name of ${part.length} bytes`);
+    if (part === "..") throw new ArchiveError(entry, 'a path must not contain ".."');
+    if (part.length > nameBytesMax)
+      throw new ArchiveError(entry, `a name of ${part.length} bytes is too long`);
   }
   return {
     full: components.join("/"),
@@ -46,6 +47,6 @@ export function parseWhiteout(name: string, entry: string): Whiteout | undefined
   if (name.startsWith(reservedPrefix)) return { kind: "reserved" };
   const hidden = name.slice(whiteoutPrefix.length);
   if (hidden === "" || hidden === "." || hidden === "..")
-    throw new ArchiveError(entry, "a whiteout of no name");
+    throw new ArchiveError(entry, "a whiteout has no valid target name");
   return { kind: "hide", name: hidden };
 }

@@ -199,7 +199,7 @@ export class LayerStore {
     const words = [...this.#options.unpackCommand, JSON.stringify(request)];
     const { exitCode, stdout, stderr } = await runProgram(words, { env: {}, signal });
     signal.throwIfAborted();
-    const detail = `the unpacking process ended with ${exitCode}: ${stderr.slice(0, stderrBytesMax).trim()}`;
+    const detail = `the unpack process exited with ${exitCode}: ${stderr.slice(0, stderrBytesMax).trim()}`;
     return parseJson(unpackReportSchema, stdout) ?? { outcome: "failed", detail };
   }
 }

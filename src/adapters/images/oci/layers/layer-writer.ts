@@ -212,7 +212,7 @@ export class LayerWriter implements TarSink {
         return;
       }
       case "symlink":
-        if (entry.linkPath.includes("\0")) throw new ArchiveError(shown, "a NUL in a link target");
+        if (entry.linkPath.includes("\0")) throw new ArchiveError(shown, "a link target contains a NUL byte");
         return this.#libc.symlink(entry.linkPath, parent, name);
       case "hard-link":
         return this.#link(entry, place, shown);
@@ -232,7 +232,7 @@ export class LayerWriter implements TarSink {
         );
       }
       case "directory":
-        throw new ArchiveError(shown, "directories are made elsewhere");
+        throw new ArchiveError(shown, "directories are created elsewhere");
     }
   }
 
@@ -244,7 +244,7 @@ export class LayerWriter implements TarSink {
     const target = parseLayerPath(entry.linkPath, shown);
     const shownTarget = displayName(entry.linkPath);
     if (target.full === "" || target.full === place.full)
-      throw new ArchiveError(shown, `a hard link to "${shownTarget}"`);
+      throw new ArchiveError(shown, `invalid hard link to "${shownTarget}"`);
     if (this.#tryLink(target, place, shown)) return;
     if (!this.#fetch(target, shown) || !this.#tryLink(target, place, shown))
       throw new ArchiveError(shown, `its hard link target "${shownTarget}" is in no layer`);
@@ -313,7 +313,7 @@ export class LayerWriter implements TarSink {
     const name = isRoot ? "." : place.name;
     const { uid, gid } = entry;
     if (!(uid >= 0 && uid <= idMax && gid >= 0 && gid <= idMax))
-      throw new ArchiveError(shown, `an impossible owner: ${uid}:${gid}`);
+      throw new ArchiveError(shown, `invalid owner ${uid}:${gid}`);
     // Change the owner first, because chown clears setuid bits and file capabilities.
     this.#libc.changeOwner(parent, name, { uid, gid });
     if (entry.kind !== "symlink") this.#libc.changeMode(parent, name, entry.mode);
@@ -330,7 +330,7 @@ export class LayerWriter implements TarSink {
     shown: string,
   ): void {
     if (refusedAttributes.some((prefix) => attribute.name.startsWith(prefix)))
-      throw new ArchiveError(shown, `the attribute ${displayName(attribute.name)} is not an image's to set`);
+      throw new ArchiveError(shown, `an image must not set the attribute ${displayName(attribute.name)}`);
     if (skippedAttributes.has(attribute.name) || attribute.name.includes("\0")) return;
     try {
       this.#libc.setAttribute(parent, name, attribute);

@@ -114,7 +114,7 @@ async function* decompress(blob: number): AsyncGenerator<Uint8Array> {
   readSync(blob, first, 0, first.length, 0);
   const packing = packingOf(first);
   if (packing !== undefined && packing !== "gzip" && packing !== "zstd")
-    throw new ArchiveError("", `it is packed by ${packing}, and not by gzip or zstd as layers are`);
+    throw new ArchiveError("", `it is compressed with ${packing}, but layers must use gzip or zstd`);
   const source = createReadStream("", {
     fd: blob,
     start: 0,
@@ -136,6 +136,6 @@ async function* decompress(blob: number): AsyncGenerator<Uint8Array> {
   } catch (error) {
     // The blob's digest has been verified, so a decompression error means that the image itself is corrupt.
     if (readError !== undefined || decoder?.errored !== error) throw error;
-    throw new ArchiveError("", `broken compression: ${String(error)}`);
+    throw new ArchiveError("", `decompression failed: ${String(error)}`);
   }
 }

@@ -65,7 +65,7 @@ export class OwnImage {
     this.#turn = got.catch(() => undefined);
     return got.catch((cause: unknown) => {
       const detail = errorMessage(cause);
-      throw new ImageError(`${ownImage} cannot be made: ${detail}`, { code: "failed", detail }, { cause });
+      throw new ImageError(`${ownImage} cannot be built: ${detail}`, { code: "failed", detail }, { cause });
     });
   }
 

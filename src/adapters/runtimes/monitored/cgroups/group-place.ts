@@ -48,7 +48,10 @@ export async function openGroupPlace(
     return await openScope(options);
   } catch (error) {
     const reason = errorMessage(error);
-    log.warn("systemd gives no scope for control groups; they are beside its own", { group, reason });
+    log.warn("cannot create a systemd scope for containers; using a cgroup that systemd does not manage", {
+      group,
+      reason,
+    });
     return place;
   }
 }
@@ -115,7 +118,7 @@ async function startScope(
     new Response(child.stderr).text(),
   ]);
   const scope = unitIn(groups);
-  if (scope === undefined) throw new Error(`${runProgram}: ${detail.trim() || "it made no scope"}`);
+  if (scope === undefined) throw new Error(`${runProgram}: ${detail.trim() || "no scope was created"}`);
   for (const mount of tree.mounts.filter((path) => existsSync(`${path}${scope}`))) {
     mkdirSync(`${mount}${keeperOf(scope)}`, { recursive: true });
     writeFileSync(`${mount}${keeperOf(scope)}/cgroup.procs`, String(child.pid));

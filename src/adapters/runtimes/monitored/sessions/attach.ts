@@ -100,7 +100,10 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
   const resize = (columns: number, rows: number): void => tellSize(place.directory, columns, rows);
   if (place.terminal !== undefined) resize(place.terminal.columns, place.terminal.rows);
   const exitCode = output.ended.then(async () => {
-    if (isOverrun) throw new Error("its output was not read in time; the session ended, the program goes on");
+    if (isOverrun)
+      throw new Error(
+        "the output was not read in time; the session was closed and the program keeps running",
+      );
     if (isLetGo) throw new Error("the session was closed before the program had exited");
     return exitCodeOf(status, clock);
   });
@@ -212,7 +215,7 @@ function connectPackets(directory: string): { readonly fd: number; readonly spar
     if (spare !== -1) return { fd, spare };
     const errno = libc.errno();
     closeSync(fd);
-    throw new SystemCallError("the container's monitor does not take the connection", errno);
+    throw new SystemCallError("cannot connect to the container's monitor", errno);
   } finally {
     closeSync(directoryFd);
     libc.close();

@@ -90,7 +90,7 @@ export function spawnWithTerminal(
     },
   });
   const terminal = child.terminal;
-  assert(terminal !== undefined, "a spawn with a terminal has one");
+  assert(terminal !== undefined, "a process spawned with a terminal has one");
   // The inner terminal already converts LF to CRLF, which must not happen twice.
   if (isPassedOn) {
     terminal.setRawMode(true);
