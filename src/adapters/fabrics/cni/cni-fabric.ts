@@ -1,15 +1,14 @@
 /**
- * Another fabric, and beside what it makes, one more interface in each replica by CNI plugins. Addresses that name
- * replicas and published ports stay the other fabric's.
+ * A `Fabric` decorator that uses CNI plugins to add a second interface to each replica. The wrapped fabric
+ * still provides replica addresses and published ports.
  *
- * Beside and not instead: a replica's address is computed and known before it runs,
- * and published ports are refused by who has them.
- * A plugin that makes the whole network does neither.
- * One list serves all replicas of a node.
+ * CNI cannot replace the wrapped fabric: Muster computes a replica's address before the replica runs, and
+ * reports which process holds a conflicting port. CNI plugins do neither. One plugin list applies to all
+ * replicas of a node.
  *
- * A record is written before the first plugin runs and removed after the last one has undone its part:
- * plugins keep addresses and rules outside of the namespace, which neither the agent's death nor the machine's ends.
- * It holds the list of then, so an agent with another list, or none, still cleans up.
+ * A record is written before the first ADD and removed after the last DEL, because plugins keep addresses and
+ * rules outside the namespace, where they survive an agent crash or a reboot. The record contains the plugin
+ * list that was used, so an agent with a different list, or none, can still clean up.
  */
 import {
   existsSync,
@@ -44,19 +43,21 @@ export interface CniFabricPorts {
 }
 
 export interface CniFabricOptions {
-  /** A directory of this fabric alone. */
+  /** State directory, used by this fabric only. */
   readonly statePath: string;
-  /** Undefined: no more interfaces are made; those that there are go as they came. */
+  /**
+   * If undefined, no interfaces are added. Existing ones are still removed by the plugins that created them.
+   */
   readonly network: CniNetwork | undefined;
 }
 
 /**
- * `namespace` tells one network namespace from the next one at the same path;
- * without a result not all plugins have answered.
+ * `namespace` distinguishes a network namespace from a later one at the same path. `result` is missing until
+ * ADD has succeeded for all plugins.
  */
 const recordSchema = v.object({
   namespace: v.string(),
-  /** As it was then: what is undone is what was done, whatever the file says by now. */
+  /** The plugin list at the time of ADD. DEL uses this copy, because the file may have changed since. */
   network: networkSchema,
   result: v.exactOptional(v.record(v.string(), v.unknown())),
 });
@@ -67,7 +68,7 @@ const suffix = ".json";
 export class CniFabric implements Fabric {
   readonly #ports: CniFabricPorts;
   readonly #options: CniFabricOptions;
-  /** By endpoint: plugins run for one command at a time. */
+  /** The pending operation of each endpoint. Plugin commands for one endpoint run one at a time. */
   readonly #busy = new Map<string, Promise<unknown>>();
   #isSwept = false;
 
@@ -79,7 +80,7 @@ export class CniFabric implements Fabric {
   async attach(spec: EndpointSpec): Promise<Endpoint> {
     const endpoint = await this.#ports.fabric.attach(spec);
     try {
-      // With a network of another kind it has no use for more, or must not have any.
+      // In a special network mode, a replica either does not need another interface or must not have one.
       if (spec.networkMode === undefined) await this.#oneByOne(spec.id, () => this.#add(endpoint));
       return endpoint;
     } catch (error) {
@@ -151,7 +152,7 @@ export class CniFabric implements Fabric {
     rmSync(this.#path(id), { force: true });
   }
 
-  /** The endpoint went with the machine's power. */
+  /** Runs DEL for an endpoint that was lost in a reboot or power failure. */
   async #sweep(id: string): Promise<void> {
     await this.#oneByOne(id, () => this.#remove(id, undefined)).catch((error: unknown) => {
       this.#ports.log.warn("what CNI plugins keep for a lost endpoint is not released", {
@@ -180,7 +181,10 @@ export class CniFabric implements Fabric {
       .map((name) => name.slice(0, -suffix.length));
   }
 
-  /** Undefined too for one that a power cut damaged: the namespace went with the same cut. */
+  /**
+   * Returns undefined if the record is missing or was corrupted by a power failure, which also destroyed the
+   * namespace.
+   */
   #read(id: string): CniRecord | undefined {
     try {
       return v.parse(recordSchema, JSON.parse(readFileSync(this.#path(id), "utf8")));
@@ -201,7 +205,10 @@ export class CniFabric implements Fabric {
   }
 }
 
-/** Numbers of namespaces are used again after a start of the machine, but not together with the time. */
+/**
+ * Returns a unique key for a namespace. Inode numbers are reused after a reboot, so the key includes the
+ * ctime.
+ */
 function namespaceKey(path: string): string {
   const { ino, ctimeMs } = statSync(path);
   return `${ino} ${ctimeMs}`;

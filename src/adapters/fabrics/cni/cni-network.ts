@@ -1,11 +1,14 @@
-/** A list of plugins as container programs share them below /etc/cni/net.d (CNI 1.1.0, section 1). */
+/** A CNI network configuration list, in the format of the files in /etc/cni/net.d (CNI 1.1.0, section 1). */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { errorMessage } from "../../../model/error-message.ts";
 import { FabricError } from "../../../ports/fabric.ts";
 
-/** Everything but the type is the plugin's own. A path would lead out of the directories of plugins. */
+/**
+ * All fields except `type` are plugin-specific. `type` must not be a path, which could escape the plugin
+ * directories.
+ */
 const pluginSchema = v.looseObject({ type: v.pipe(v.string(), v.regex(/^[\w.-]+$/)) });
 const versionSchema = v.pipe(v.string(), v.regex(/^\d+\.\d+\.\d+$/));
 export const networkSchema = v.object({
@@ -14,12 +17,12 @@ export const networkSchema = v.object({
   plugins: v.pipe(v.array(pluginSchema), v.minLength(1)),
 });
 
-/** Since 1.1 a file may name more versions, for programs that know newer ones. */
+/** Since CNI 1.1, a file may list additional versions for runtimes that support newer ones. */
 const fileSchema = v.object({
   ...networkSchema.entries,
   cniVersions: v.optional(v.array(versionSchema), []),
 });
-/** The newest whose ADD and DEL are known here. */
+/** The newest CNI version whose ADD and DEL are implemented here. */
 const versionKnown = "1.1.0";
 const versionAnswerSchema = v.object({ supportedVersions: v.array(v.string()) });
 const versionTimeoutMs = 5_000;
@@ -28,10 +31,15 @@ const versionBytesMax = 64 * 1024;
 export type CniPlugin = v.InferOutput<typeof pluginSchema>;
 export type CniNetwork = v.InferOutput<typeof networkSchema>;
 
-/** Where distributions and other container programs keep plugins; `$CNI_PATH` comes in its place. */
+/**
+ * Directories where distributions and other container runtimes install plugins. `$CNI_PATH` overrides them.
+ */
 export const pluginDirectories = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
 
-/** Throws FabricError `unavailable` when it cannot be used: the file, or a plugin that it names. */
+/**
+ * Reads a configuration list. Throws FabricError `unavailable` if the file is invalid or a plugin in it is
+ * not installed.
+ */
 export function readCniNetwork(path: string, directories: readonly string[]): CniNetwork {
   let file: v.InferOutput<typeof fileSchema>;
   try {
@@ -49,17 +57,20 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
   const common = [network.cniVersion, ...known].filter((one) =>
     supported.every((all) => all?.includes(one) ?? true),
   );
-  // Without a common one, the plugin that refuses says which it knows.
+  // If no version is common to all plugins, the plugin that rejects ours reports which versions it supports.
   return { ...network, cniVersion: common.toSorted(Bun.semver.order).at(-1) ?? network.cniVersion };
 }
 
-/** Those that hand out addresses are given the same version by the plugins that call them. */
+/**
+ * Returns the plugin types, including IPAM plugins, which get the same version from the plugins that call
+ * them.
+ */
 function typesOf({ plugins }: CniNetwork): ReadonlySet<string> {
   const delegates = plugins.flatMap(({ ipam }) => (v.is(pluginSchema, ipam) ? [ipam] : []));
   return new Set([...plugins, ...delegates].map(({ type }) => type));
 }
 
-/** By the command VERSION; undefined when the plugin does not tell. */
+/** Runs the VERSION command. Returns undefined if the plugin gives no valid response. */
 function versionsOf(type: string, directories: readonly string[]): readonly string[] | undefined {
   try {
     const { stdout } = Bun.spawnSync([findPlugin(type, directories)], {

@@ -1,4 +1,4 @@
-/** Runs the plugins of a network for one replica, as the specification has it (CNI 1.0.0, sections 2 to 5). */
+/** Runner for the CNI plugins of a network, for one replica at a time (CNI 1.0.0, sections 2 to 5). */
 import * as v from "valibot";
 import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
 import { parseJson } from "../../../wire/json.ts";
@@ -6,14 +6,17 @@ import { findPlugin, type CniNetwork, type CniPlugin } from "./cni-network.ts";
 
 export interface CniTarget {
   readonly id: string;
-  /** Undefined when it is gone: plugins then release what they keep elsewhere, such as addresses. */
+  /**
+   * Undefined if the namespace is gone. Plugins then release only the resources outside it, such as
+   * addresses.
+   */
   readonly networkNamespace: string | undefined;
 }
 
-/** What the last plugin of a list answered; the next command is given it. */
+/** The result of the last plugin in a list. The next command receives it as `prevResult`. */
 export type CniResult = Readonly<Record<string, unknown>>;
 
-/** What replicas see; `eth0` is the node's own link to them. */
+/** Name of the interface inside the replica. `eth0` is the veth pair to the node. */
 export const cniInterface = "net1";
 
 const timeoutMs = 60_000;
@@ -29,7 +32,10 @@ export class CniPlugins {
     this.#directories = directories;
   }
 
-  /** In the order of the list, each with the result of the one before. What a failure leaves is for `remove`. */
+  /**
+   * Runs ADD in list order, passing each plugin the previous result. After a failure, call `remove` to clean
+   * up.
+   */
   async add(network: CniNetwork, target: CniTarget): Promise<CniResult> {
     let result: CniResult | undefined;
     for (const plugin of network.plugins)
@@ -37,7 +43,7 @@ export class CniPlugins {
     return result ?? {};
   }
 
-  /** In the opposite order. Harmless when nothing is there. */
+  /** Runs DEL in reverse order. Idempotent. */
   async remove(network: CniNetwork, target: CniTarget, result: CniResult | undefined): Promise<void> {
     for (const plugin of network.plugins.toReversed())
       await this.#run("DEL", plugin, { network, target, result });
@@ -56,7 +62,7 @@ export class CniPlugins {
       readonly result: CniResult | undefined;
     },
   ): Promise<string> {
-    // What a plugin says it can be given at run time is a note for whoever starts it.
+    // `capabilities` is addressed to the runtime and is not passed to the plugin.
     const { capabilities: _, ...own } = plugin;
     const { name, cniVersion } = network;
     const request = { ...own, name, cniVersion, ...(result === undefined ? {} : { prevResult: result }) };

@@ -1,4 +1,7 @@
-/** Finds out whether the machine's card damages what is in the tunnel, and has the kernel compute the sums then. */
+/**
+ * Workaround for NICs whose checksum offload corrupts tunnelled packets. Detects the corruption, then makes
+ * the kernel compute the checksums.
+ */
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { CardChecksums } from "./services/card-checksums.ts";
@@ -11,9 +14,9 @@ export interface CardCurePorts {
   readonly within: <T>(open: () => T) => T;
 }
 
-/** Another peer is asked as long as none answers. */
+/** Delay before probing the next peer if the last one did not respond. */
 const askAgainMs = 30_000;
-/** A virtual machine may get another card while it runs. */
+/** How long a probe result is valid. A virtual machine may get a different NIC while it runs. */
 const holdsMs = 600_000;
 
 export class CardCure {
@@ -29,9 +32,9 @@ export class CardCure {
     this.#checksums = new CardChecksums(ports);
   }
 
-  /** To be called every few seconds, with the addresses of other nodes' fabrics. Asks one of them now and then. */
+  /** Occasionally probes one of `peers`, the fabric addresses of other nodes. Call this every few seconds. */
   look(peers: readonly string[]): void {
-    // Devices that were made again leave the sums to the card.
+    // Recreated devices have checksum offload enabled again.
     if (this.#isNeeded) this.#apply();
     const now = this.#ports.clock.now();
     const peer = peers[this.#turn % peers.length];
@@ -55,7 +58,7 @@ export class CardCure {
     const areDamaged = await this.#checksums.areDamaged(peer);
     if (areDamaged === undefined || this.#next === Infinity) return;
     this.#next = this.#ports.clock.now() + holdsMs;
-    // Sums that are computed here say nothing of the card.
+    // Once checksums are computed in software, a probe reveals nothing about the NIC.
     if (!areDamaged || this.#isNeeded) return;
     this.#isNeeded = true;
     this.#apply();

@@ -1,4 +1,4 @@
-/** What goes wrong in the kernel, as the port says it. */
+/** Conversion of kernel errors to `FabricError`. */
 import { errorMessage } from "../../../model/error-message.ts";
 import { FabricError } from "../../../ports/fabric.ts";
 

@@ -1,8 +1,10 @@
 /**
- * The fabric: one network namespace between the machine and its replicas. The node's ends of all replicas' links are in it,
- * so what replicas say to each other never meets the machine's firewall, and all that is in it is ours to mend.
+ * The fabric: a network namespace between the host and its replicas. It contains the node's end of every
+ * replica's veth pair, so traffic between replicas bypasses the host firewall, and the agent may repair
+ * anything in it.
  *
- * A mounted file holds it for as long as the node needs one. With it goes all that is in it, and the pair to the machine.
+ * A bind mount keeps the namespace alive while the node needs it. Removing the namespace destroys its
+ * contents and the veth pair to the host.
  */
 import { defined } from "../../../model/assert.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
@@ -24,37 +26,41 @@ export interface FabricSpacePorts {
 }
 
 export interface FabricSpaceOptions {
-  /** The file that holds the namespace. */
+  /** Path of the namespace's bind mount. */
   readonly path: string;
 }
 
-/** What is said of `default` is true for every link to come. */
+/** The fabric's sysctls. Values under `default` apply to every link created later. */
 const settings: readonly (readonly [string, string])[] = [
   ["ipv6/conf/all/disable_ipv6", "0"],
   ["ipv6/conf/default/disable_ipv6", "0"],
   ["ipv6/conf/default/accept_dad", "0"],
-  // Addresses of links are given by us; the kernel would add another for each replica.
+  // The agent assigns link-local addresses itself. Otherwise the kernel would generate another one for each
+  // replica.
   ["ipv6/conf/default/addr_gen_mode", "1"],
   ["ipv4/ip_forward", "1"],
   ["ipv6/conf/all/forwarding", "1"],
-  // A refusal finds its way as the packet would that it is for: there may be no other way to a replica that nobody here asks for.
+  // Rejections inherit the fwmark of the rejected packet. There may be no other route to a replica that this
+  // node never connects to.
   ["ipv4/fwmark_reflect", "1"],
   ["ipv6/fwmark_reflect", "1"],
-  // The packet filter has a better look at senders: this one takes the way back for wrong where it is by another node.
+  // The nftables rules validate source addresses instead. `rp_filter` would drop packets whose return path is
+  // through another node.
   ["ipv4/conf/all/rp_filter", "0"],
   ["ipv4/conf/default/rp_filter", "0"],
-  // A replica tells its node nothing about routes: it could lead all traffic to itself.
+  // Ignore router advertisements and redirects, with which a replica could attract all traffic.
   ["ipv6/conf/default/accept_ra", "0"],
   ["ipv6/conf/default/accept_redirects", "0"],
   ["ipv4/conf/all/accept_redirects", "0"],
   ["ipv4/conf/default/accept_redirects", "0"],
   ["ipv4/conf/all/send_redirects", "0"],
   ["ipv4/conf/default/send_redirects", "0"],
-  // Replicas ask their link for the gateway's hardware address, and the address may be the machine's.
+  // Replicas send ARP requests for the gateway address, which may be assigned to the host instead of the
+  // fabric.
   ["ipv4/conf/default/proxy_arp", "1"],
 ];
 
-/** How long the kernel may take to end the namespace by itself; after that the pair is removed by force. */
+/** Time allowed for the kernel to destroy the namespace. After that, the veth pair is deleted explicitly. */
 const goneTimeoutMs = 500;
 const pollMs = 4;
 
@@ -67,7 +73,7 @@ interface Inside {
 export class FabricSpace implements FabricSide {
   readonly #ports: FabricSpacePorts;
   readonly path: string;
-  /** Another one for each namespace that was made here: sockets in an earlier one are of no use. */
+  /** Incremented each time the namespace is created. Sockets opened in an earlier namespace are unusable. */
   number = 0;
   #inside: Inside | undefined;
   #isWritten: Promise<unknown> | undefined;
@@ -78,7 +84,7 @@ export class FabricSpace implements FabricSide {
     this.path = options.path;
   }
 
-  /** A socket there; undefined when there is no fabric. */
+  /** A routing socket in the fabric, or undefined if the fabric does not exist. */
   get routing(): NetlinkSocket | undefined {
     return this.#open()?.routing;
   }
@@ -87,7 +93,7 @@ export class FabricSpace implements FabricSide {
     return this.#ports.namespaces.exists(this.path);
   }
 
-  /** Whether links, addresses, routes or rules there changed since this was asked last. */
+  /** Returns true if the fabric's links, addresses, routes or rules changed since the last call. */
   hasChanged(): boolean {
     return this.#inside?.changes.hasHeard() !== false;
   }
@@ -101,12 +107,15 @@ export class FabricSpace implements FabricSide {
   openNetlink = (family: number): NetlinkSocket =>
     this.within(() => new NetlinkSocket(this.#ports.libc, family));
 
-  /** Resolves when nothing is left of a fabric that was removed: a new one needs its names. */
+  /** Resolves when a removed fabric is completely gone. A new fabric reuses its names. */
   async left(): Promise<void> {
     await this.#leaving;
   }
 
-  /** Makes the namespace and what joins it to the machine, or what of that is missing; says what it was. */
+  /**
+   * Creates the namespace and its veth pair to the host, or the missing parts. Returns a description of each
+   * repair.
+   */
   ensure(mtuBytes: number): readonly string[] {
     const { joint, namespaces } = this.#ports;
     const isNew = !namespaces.exists(this.path);
@@ -120,7 +129,7 @@ export class FabricSpace implements FabricSide {
     return isNew ? [] : repairs;
   }
 
-  /** Resolves when it has its packet filter: an agent that starts writes its own. */
+  /** Resolves when the fabric's nftables table is written. Each agent run writes it again. */
   async filter(): Promise<void> {
     this.#isWritten ??= defined(this.#open(), "a fabric")
       .table.write(fabricTableRules())
@@ -131,18 +140,21 @@ export class FabricSpace implements FabricSide {
     await this.#isWritten;
   }
 
-  /** Puts the packet filter back where somebody changed it; says so. */
+  /** Restores the nftables table if something else changed it. Returns a description of each repair. */
   async repairFilter(): Promise<readonly string[]> {
     await this.filter();
     return (await this.#inside?.table.repair()) ?? [];
   }
 
-  /** Says which were otherwise. */
+  /** Restores the sysctls. Returns a description of each one that had changed. */
   restoreSettings(): readonly string[] {
     return this.#open() === undefined ? [] : this.within(() => restoreSettings(settings));
   }
 
-  /** Harmless when there is none. What is in it goes with it, unless a program still runs there: then at least the pair. */
+  /**
+   * Removes the namespace and its contents. If a process keeps the namespace alive, at least the veth pair is
+   * deleted. Idempotent.
+   */
   async remove(): Promise<void> {
     const { clock, joint, namespaces } = this.#ports;
     this.close();
@@ -167,7 +179,7 @@ export class FabricSpace implements FabricSide {
 
   #open(): Inside | undefined {
     if (this.#inside !== undefined || !this.#ports.namespaces.exists(this.path)) return this.#inside;
-    // Whoever made it may have died over them.
+    // The agent that created the namespace may have crashed before it set the sysctls.
     this.within(() => {
       for (const [name, value] of settings) writeSetting(name, value);
     });

@@ -1,17 +1,17 @@
 /**
- * Where this node stands in the network between machines, as far as its replicas' links go. On disk, so that an agent that starts
- * takes nothing of it away before it is told again.
+ * This node's addresses and routes in the overlay network. They are stored on disk, so that a restarted agent
+ * keeps them until it is configured again.
  */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import * as v from "valibot";
 
 const schema = v.object({
-  /** The IPv4 addresses of its replicas, such as `10.208.4.0/23`. */
+  /** The IPv4 block of the node's replicas, such as `10.208.4.0/23`. */
   block: v.string(),
-  /** The machine as replicas of all nodes know it. */
+  /** The host's addresses, as seen by replicas on all nodes. */
   machine: v.object({ ipv4: v.string(), ipv6: v.string() }),
-  /** What the machine reaches through the fabric besides its own replicas. */
+  /** Networks that the host routes through the fabric, in addition to its own replicas. */
   networks: v.array(v.string()),
 });
 
@@ -25,7 +25,7 @@ export class FleetPlaceFile {
     this.#path = path;
   }
 
-  /** Undefined as long as the node has no part in it. */
+  /** Undefined while the node is not part of the overlay. */
   get place(): FleetPlace | undefined {
     return this.#place;
   }
@@ -34,7 +34,7 @@ export class FleetPlaceFile {
     try {
       this.#place = v.parse(schema, JSON.parse(readFileSync(this.#path, "utf8")));
     } catch {
-      // There is none, or a power cut damaged it, and then the kernel has forgotten all of it too.
+      // The file is missing or was corrupted by a power failure, in which case the kernel state is gone too.
       this.#place = undefined;
     }
   }

@@ -1,4 +1,7 @@
-/** What of the kernel one agent has open for its replicas' network: sockets, namespaces, tables. */
+/**
+ * The kernel resources that an agent holds open for replica networking: sockets, namespaces and nftables
+ * tables.
+ */
 import { join } from "node:path";
 import type { Protocol } from "../../../model/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -36,7 +39,7 @@ export interface GroundOptions {
 }
 
 export interface Ground {
-  /** In the machine's namespace, which is the agent's own. */
+  /** Routing socket in the host namespace, where the agent runs. */
   readonly machine: NetlinkSocket;
   readonly machineSide: FilterSide;
   readonly packetFilter: PacketFilter;
@@ -46,9 +49,14 @@ export interface Ground {
   readonly wiring: EndpointWiring;
   readonly table: NodeTable;
   readonly claims: PortClaims;
-  /** Whether anybody changed links, addresses, routes or rules since this was asked last, in the machine or in the fabric. */
+  /**
+   * Returns true if links, addresses, routes or rules changed in the host or the fabric since the last call.
+   */
   hasChanged(): boolean;
-  /** What programs listen on in the network namespace that `path` holds; undefined: the machine's. */
+  /**
+   * Returns the listening sockets in the network namespace at `path`, or in the host namespace if `path` is
+   * undefined.
+   */
   listenersIn(path: string | undefined, protocols: readonly Protocol[]): readonly Listener[];
   close(): void;
 }
@@ -87,7 +95,8 @@ export function openGround({ clock, log, records, place }: GroundPorts, options:
     table,
     wiring: new EndpointWiring({ ...ports, space }, { key }),
     claims: new PortClaims({ libc, packetFilter }, { table: tableName(key) }),
-    // Both are asked: what was said before is not news the next time.
+    // No short-circuit: both sockets must be drained, or old notifications would be reported by the next
+    // call.
     hasChanged: () => [changes.hasHeard(), space.hasChanged()].includes(true),
     listenersIn: (path, protocols) => {
       const open = (): NetlinkSocket => new NetlinkSocket(libc, socketDiagnosis);

@@ -1,22 +1,25 @@
 /**
- * The network of replicas on one node, by the kernel alone: a network namespace and a routed pair of
- * interfaces for each, published ports by nftables. Replicas on other nodes are not reached by it.
+ * Replica networking on one node, using only the kernel: a network namespace and a routed veth pair for each
+ * replica, and nftables DNAT for published ports. Traffic to other nodes is handled by the overlay.
  *
- * Between the machine and its replicas lies the fabric, a namespace of its own (`kept-fabric.ts`); replicas reach each other
- * there, and the machine has one interface and a table. The record of an endpoint is
- * written first and removed last, so that what a crash leaves is listed and can be detached. Several
- * agents of one machine keep apart by their keys: each has a table, an interface group and names of its own.
+ * The fabric, a separate namespace (see `KeptFabric`), lies between the host and its replicas. Replicas reach
+ * each other there, and the host has only one interface and one table. An endpoint's record is written first
+ * and removed last, so leftovers from a crash can be listed and detached. Agents on the same machine are
+ * separated by their keys: each has its own table, interface group and names.
  *
- * - Links, addresses and routes go by netlink: 2 to 3 ms for an endpoint, where `ip` takes 10 and CNI plugins 30.
- *   These calls hold the agent's loop up.
- *   Its thread enters another namespace for one synchronous function, and that it comes back is asserted.
- * - Point-to-point pairs and no bridge: nothing learns or floods, and policy is routing.
- * - nftables goes by the `nft` program: one element is changed at a time,
- *   and the whole table is written anew when an agent starts.
- * - Senders are hidden only where the answer would not find back: from loopback, and from a replica to itself.
- * - Connections are forgotten with the replica that they led to; by port alone others would lose theirs.
- * - A firewall that drops what is forwarded wins: no table can let through what another one drops.
- *   It is told, never changed.
+ * - Links, addresses and routes are configured through netlink: 2 to 3 ms per endpoint, against 10 ms with
+ *   `ip` and 30 ms with CNI plugins. These calls block the event loop. The thread enters another namespace
+ *   for one synchronous function, and an assertion checks that it returns.
+ * - Veth pairs are routed, without a bridge. There is no MAC learning or flooding, and policy is enforced in
+ *   routing.
+ * - nftables is configured with `nft`. Updates change single elements, and the whole table is rewritten when
+ *   the agent starts.
+ * - Masquerading is used only where replies could not otherwise return: for loopback sources and hairpin
+ *   connections.
+ * - Conntrack entries are deleted by replica address. Deleting them by port alone would break other
+ *   connections.
+ * - A host firewall that drops forwarded packets wins, because no table can accept a packet that another
+ *   drops. Muster reports such a firewall and never changes it.
  */
 import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
@@ -41,20 +44,23 @@ import { wayToMachine } from "./way-to-machine.ts";
 export interface HostFabricPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Undefined: replicas ask the machine for names. */
+  /** If undefined, replicas send their DNS queries to the host. */
   readonly names?: FabricNames;
 }
 
 export interface HostFabricOptions {
-  /** A directory of this fabric alone. */
+  /** State directory, used by this fabric only. */
   readonly statePath: string;
-  /** Eight hexadecimal digits, for the life of the node; no other agent of the machine has them. */
+  /** Eight hexadecimal digits, fixed for the node's lifetime and unique among the agents on the machine. */
   readonly key: string;
-  /** Ports of the node that replicas must not reach: the agent's own. */
+  /** The agent's own ports, which replicas must not reach. */
   readonly closedPorts: readonly number[];
-  /** Node-local addresses are from the first of these, such as `10.210.0.0/16`, that no network of the machine has. */
+  /**
+   * Candidate ranges for node-local addresses, such as `10.210.0.0/16`. The first one that overlaps no
+   * network of the machine is used.
+   */
   readonly ipv4Ranges: readonly string[];
-  /** Says which resolvers the machine asks (resolv.conf(5)). */
+  /** Path of the machine's resolv.conf(5). */
   readonly resolverPath: string;
 }
 
@@ -72,7 +78,7 @@ export class HostFabric implements Fabric {
   readonly #records: EndpointRecords;
   readonly #place: FleetPlaceFile;
   readonly #allotment: EndpointAllotment;
-  /** What replicas are wired to, and the network between machines stands on. */
+  /** The fabric namespace and its upkeep. Replicas attach to it, and the overlay is built on it. */
   readonly kept: KeptFabric;
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {
@@ -105,7 +111,7 @@ export class HostFabric implements Fabric {
       await removeEndpoint(before, ground, this.#clock);
     }
     await ground.space.left();
-    // From the checks to the record there is no await: two endpoints cannot both find a port free.
+    // There is no await between the checks and the record, so two endpoints cannot claim the same port.
     let record: EndpointRecord;
     try {
       ground.claims.refuseClashes(spec, this.#records.all(), this.#place.place !== undefined);
@@ -119,7 +125,7 @@ export class HostFabric implements Fabric {
     let published: Promise<unknown> = Promise.resolve();
     try {
       const mtuBytes = this.kept.ensureSpace(ground);
-      // The tables are the work of other processes: they begin before this one is busy with the links.
+      // `nft` runs in child processes, so start it first and create the links in the meantime.
       published = Promise.all([ground.table.publish(record), ground.space.filter()]);
       published.catch(() => {});
       await this.kept.replicasChanged();
@@ -164,12 +170,12 @@ export class HostFabric implements Fabric {
   async listeners(id: string): Promise<readonly Listener[]> {
     const record = this.#records.get(id);
     if (record === undefined) return [];
-    // The kernel goes through the sockets of the whole machine for each protocol.
+    // Query only the protocols in use, because the kernel scans all sockets of the machine for each one.
     const protocols = new Set<Protocol>(["tcp", ...record.ports.map(({ protocol }) => protocol)]);
     const inside = record.networkMode === "host" ? undefined : record.networkNamespace;
     const listeners = this.kept.ground().listenersIn(inside, [...protocols]);
     if (inside !== undefined) return listeners;
-    // Of the machine's programs only those are the replica's that have its ports.
+    // With host networking, only the listeners on the replica's declared ports are attributed to it.
     const isOwn = ({ port, protocol }: Listener): boolean =>
       record.ports.some((own) => own.container === port && own.protocol === protocol);
     return listeners.filter(isOwn);

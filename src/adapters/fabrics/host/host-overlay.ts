@@ -1,9 +1,9 @@
 /**
- * The network between machines on the ground of the host fabric: a tunnel that leads to the replicas of other nodes, and a balancer
- * that leads to services.
+ * The overlay network between machines, built on the host fabric: a tunnel to the replicas of other nodes,
+ * and a load balancer for services.
  *
- * All of it is in the fabric's namespace but for one link, some routes and tables, so the machine's firewall is asked only about what
- * comes from outside or goes there. The fabric's upkeep looks after it.
+ * Everything except one link and a few routes and tables is in the fabric namespace, so the host firewall
+ * sees only external traffic. The fabric's upkeep loop also repairs the overlay.
  */
 import { join } from "node:path";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -46,15 +46,17 @@ export interface HostOverlayPorts {
 }
 
 export interface HostOverlayOptions {
-  /** The fabric's. */
+  /** The fabric's key. */
   readonly key: string;
-  /** A directory of this overlay alone. */
+  /** State directory, used by this overlay only. */
   readonly statePath: string;
-  /** UDP, the same on all machines of a fleet. */
+  /** UDP port, the same on all machines of a fleet. */
   readonly port: number;
-  /** By WireGuard: `auto` where the kernel has it, `on` also by the program wireguard-go. */
+  /**
+   * WireGuard encryption. `auto` uses it if the kernel supports it, and `on` also falls back to wireguard-go.
+   */
   readonly encryption: "auto" | "on" | "off";
-  /** Where services have their IPv4 addresses; undefined: the node chooses. */
+  /** IPv4 range for service addresses. If undefined, the node chooses one. */
   readonly serviceRange?: string | undefined;
 }
 
@@ -68,7 +70,7 @@ interface Parts {
   readonly rules: NamespaceRules;
   readonly gate: Gate;
   readonly card: CardCure;
-  /** Of the fabric that they have sockets in. */
+  /** Generation of the fabric namespace in which these parts opened their sockets. */
   readonly space: number;
 }
 
@@ -83,11 +85,11 @@ export class HostOverlay implements Overlay {
   #otherBlocks = noOtherBlocks;
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: readonly DeploymentName[] = [];
-  /** Until then the machine goes on reaching whom an earlier agent was told of. */
+  /** Until `setPeers` is called, the host keeps the routes that the previous agent run installed. */
   #arePeersTold = false;
-  /** What is not there yet is no loss to repair. */
+  /** Suppresses repairs during `join`, when missing parts are expected. */
   #isJoining = false;
-  /** The fabric is another, and has not been told all yet. */
+  /** True if the fabric was recreated and its configuration is not fully reapplied yet. */
   #isUntold = false;
   #isSettled = false;
   #problem: string | undefined;
@@ -138,7 +140,8 @@ export class HostOverlay implements Overlay {
     const { deployment } = service;
     const before = this.#services.get(deployment)?.replicas ?? [];
     this.#services.set(deployment, service);
-    // A way is there before anybody is led to it, and stays for a while after the last one was.
+    // Add routes before the balancer uses a replica, and keep them for a while after it stops using the
+    // replica.
     this.#linger(deployment, before);
     const { balancer, rules } = this.#joined();
     await rules.setService(service);
@@ -216,7 +219,7 @@ export class HostOverlay implements Overlay {
     const { fabric } = this.#ports;
     if (!fabric.isPlaced) return;
     this.#place = undefined;
-    // Where a replica stays, the fabric does.
+    // Remove each part explicitly, because the fabric remains as long as it has a replica.
     await this.#parts?.tunnel.remove();
     await this.#parts?.balancer.remove();
     await this.#parts?.gate.remove();
@@ -224,13 +227,13 @@ export class HostOverlay implements Overlay {
     await this.#release();
     const { routing } = fabric.ground().space;
     if (routing !== undefined) removeGate(routing);
-    // Also those of an earlier agent. Of the fabric's nothing is left when it goes.
+    // Also drop the host tables of a previous agent run. Tables in the fabric disappear with the namespace.
     const { tunnel, services } = this.#tables;
     await fabric.ground().machineSide.runNft([tunnel, services].map(dropTable).join("\n"));
     await fabric.settle(undefined);
   }
 
-  /** What is set up goes on without an agent, unless it leads nowhere. */
+  /** Leaves the overlay running without the agent, unless it has no replicas or services left. */
   async #close(isLast: boolean): Promise<void> {
     if (isLast && this.#services.size === 0) await this.leave();
     await this.#release();
@@ -308,7 +311,9 @@ export class HostOverlay implements Overlay {
     return defined(this.#parts, "a place in the fleet before anything else");
   }
 
-  /** The fabric leads there what the machine sends, and gives replicas addresses that others know. */
+  /**
+   * Configures the host's routes into the fabric, and gives replicas addresses that other nodes can reach.
+   */
   async #settleIn(): Promise<Parts> {
     const { node, fleetPrefix, block } = defined(this.#place, "a place in the fleet");
     const { fabric } = this.#ports;
@@ -327,7 +332,7 @@ export class HostOverlay implements Overlay {
     return parts;
   }
 
-  /** Without a tunnel the node's own replicas are balanced all the same. */
+  /** Records a failure instead of throwing, because local replicas can be load-balanced without a tunnel. */
   async #joinTunnel(tunnel: Tunnel, place: OverlayPlace): Promise<void> {
     try {
       await tunnel.join(place);
@@ -354,7 +359,8 @@ export class HostOverlay implements Overlay {
       () => parts.rules.repair(),
       () => this.#repairTunnel(parts, place),
       () => parts.balancer.reconcile(),
-      // Last, and not without those that keep replicas apart: they may have failed, or have been flushed again meanwhile.
+      // Repair the gate last, and only after the isolation tables, which may have failed or been flushed
+      // again in the meantime.
       async () => [
         ...(await this.#ports.fabric.ground().space.repairFilter()),
         ...(await parts.rules.repair()),
@@ -397,7 +403,10 @@ export class HostOverlay implements Overlay {
     if (this.#isSettled) tunnel.settled();
   }
 
-  /** `before` are those that a deployment had: who is not among its replicas any more is still reached for a while. */
+  /**
+   * Updates a deployment's routes. Replicas in `before` that it does not have any more stay routable for a
+   * while.
+   */
   #linger(deployment: DeploymentId, before: readonly OverlayReplica[]): void {
     this.#left.update(deployment, before, this.#services.get(deployment)?.replicas ?? []);
     this.#route(deployment);

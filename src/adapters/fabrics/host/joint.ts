@@ -1,8 +1,8 @@
 /**
- * The pair of interfaces that joins the fabric to the machine, with what leads through it.
+ * The veth pair between the fabric and the host, with its addresses and routes.
  *
- * The next hop on both sides is a link-local address of IPv6, for IPv4 too. So several agents of a machine may have the same addresses
- * there, each on a link of its own.
+ * The next hop on both sides is an IPv6 link-local address, even for IPv4. Several agents on a machine can
+ * therefore use the same addresses, each on its own link.
  */
 import { defined } from "../../../model/assert.ts";
 import { replicaGateway } from "../../../ports/fabric.ts";
@@ -30,39 +30,43 @@ import {
 } from "./kernel/routing.ts";
 
 export interface JointPorts {
-  /** In the machine's namespace. */
+  /** Routing socket in the host namespace. */
   readonly machine: NetlinkSocket;
-  /** There too, for exact lists: a machine may have all the world's routes. */
+  /**
+   * A second host socket, with strict checking for filtered dumps. The machine may have a full Internet
+   * routing table.
+   */
   readonly lists: NetlinkSocket;
-  /** Undefined as long as the node has no part in the network between machines. */
+  /** Returns undefined while the node is not part of the overlay. */
   readonly place: () => FleetPlace | undefined;
 }
 
 const hop = { machine: "fe80::2", fabric: "fe80::3" } as const;
 const loopbackIndex = 1;
 
-/** Behind the kernel's own route to the same address, which has 0. */
+/** Ranks below the kernel's own route to the same address, which has metric 0. */
 const metricLast = 4_096;
 /**
- * Behind a route that an agent of the first release makes to a replica's own link: that one finds its way free, also
- * where this release has left a route to the same address.
+ * Differs from the metric of the first release's direct routes to replicas. After a downgrade, that release
+ * can add its preferred route even if this one is left over.
  */
 const fabricMetric = 2_048;
 const createBeside = netlinkFlag.create | netlinkFlag.append;
 const machineTable = 100;
 const machineRules = ([4, 6] as const).map((version): RoutingRule => {
-  // Beside the kernel's first rule, before all others.
+  // Preference 0 puts the rule next to the kernel's local rule, ahead of all others.
   return { version, preference: 0, mark: machineMark, table: machineTable };
 });
 
-/** Of the machine's end. */
+/** Sysctls for the host's end of the pair. */
 const machineSettings: readonly (readonly [string, string])[] = [
-  // A machine may have IPv6 switched off for interfaces that nobody spoke of.
+  // The machine may disable IPv6 on new interfaces by default.
   ["ipv6/conf/LINK/disable_ipv6", "0"],
   ["ipv6/conf/LINK/addr_gen_mode", "1"],
   ["ipv4/conf/LINK/forwarding", "1"],
   ["ipv6/conf/LINK/forwarding", "1"],
-  // Lets the machine's own 127.0.0.1 reach published ports; the table drops such packets when they come from a replica.
+  // Lets the host reach published ports on 127.0.0.1. The table drops such packets if they come from a
+  // replica.
   ["ipv4/conf/LINK/route_localnet", "1"],
   ["ipv6/conf/LINK/accept_ra", "0"],
   ["ipv6/conf/LINK/accept_redirects", "0"],
@@ -79,7 +83,7 @@ interface Fitting {
 export class Joint {
   readonly #ports: JointPorts;
   readonly #key: string;
-  /** The machine's end. */
+  /** Name of the host's end of the pair. */
   readonly link: string;
 
   constructor(ports: JointPorts, options: { readonly key: string }) {
@@ -88,17 +92,20 @@ export class Joint {
     this.link = machineLink(options.key);
   }
 
-  /** Whether there is such an interface, also of a fabric that is gone. */
+  /** True if the host's end exists, even if it is left over from a removed fabric. */
   get isThere(): boolean {
     return this.#ports.machine.link(this.link) !== undefined;
   }
 
-  /** Makes what is missing, and says what it was. `fabric` is a socket there, `path` the file that holds it. */
+  /**
+   * Creates the missing parts and returns a description of each. `fabric` is a socket in the fabric, and
+   * `path` is its bind mount.
+   */
   ensure(fabric: NetlinkSocket, path: string, mtuBytes: number): readonly string[] {
     const { machine } = this.#ports;
     const isJoined = fabric.link(uplink) !== undefined;
     if (!isJoined) {
-      // Of a fabric whose end an earlier agent did not live to see.
+      // A previous agent run may have crashed while removing its fabric, leaving the link behind.
       this.delete();
       const group = interfaceGroup(this.#key);
       addLinkPair(machine, { name: this.link, group, mtuBytes, peer: { name: uplink, namespace: path } });
@@ -114,25 +121,30 @@ export class Joint {
     return isJoined ? missing.map(({ what }) => `${what} was gone`) : [`link ${this.link} was gone`];
   }
 
-  /** Of the machine's end, where there is one; says which were otherwise. */
+  /**
+   * Restores the sysctls of the host's end, if it exists. Returns a description of each one that had changed.
+   */
   restoreSettings(): readonly string[] {
     if (!this.isThere) return [];
     return restoreSettings(machineSettings.map(([name, value]) => [name.replace("LINK", this.link), value]));
   }
 
-  /** The kernel makes the caller wait some 40 ms. */
+  /** Deletes the pair. Blocks for about 40 ms. */
   delete(): void {
     const { machine } = this.#ports;
     const old = machine.link(this.link);
     if (old !== undefined) deleteLink(machine, old.index);
   }
 
-  /** The machine's address in a block that the node has left, with the routes that speak by it: it is somebody else's now. */
+  /**
+   * Deletes the host's address in a block that belongs to another node, along with the routes that use it as
+   * their source.
+   */
   giveUp({ machine: { ipv4 } }: FleetPlace): void {
     if (this.isThere) deleteAddress(this.#ports.machine, { address: `${ipv4}/32`, link: this.#index() });
   }
 
-  /** By which the machine reaches an endpoint. */
+  /** Returns the host's routes to an endpoint. */
   routesTo({ ipv4, ipv6, fleetIpv4 }: EndpointRecord): readonly Route[] {
     const common = { link: this.#index(), via: hop.fabric, metric: fabricMetric };
     const addresses = new Set([ipv4, fleetIpv4 ?? ipv4]);
@@ -142,7 +154,7 @@ export class Joint {
     ];
   }
 
-  /** By which the machine reaches what is not its own replicas. */
+  /** Returns the host's routes to the rest of the fleet. */
   routesToFleet(): readonly Route[] {
     const place = this.#ports.place();
     if (place === undefined) return [];
@@ -152,7 +164,7 @@ export class Joint {
     });
   }
 
-  /** What there is of such routes, and others that somebody made. */
+  /** Returns the routes that currently use this link, including any that another program added. */
   routes(): ReadonlyMap<string, ListedRoute> {
     const link = this.#index();
     const found = ([4, 6] as const).flatMap((version) => listRoutes(this.#ports.lists, version, link));
@@ -171,9 +183,9 @@ export class Joint {
     const addresses = [
       `${hop.machine}/64`,
       `${jointAddresses(this.#key).machine}/128`,
-      // The first one is what the kernel takes for packets of the machine's own.
+      // The kernel uses the first IPv4 address as the source of the host's own packets.
       `${jointIpv4.machine}/32`,
-      // Questions for names arrive by it, as long as the fabric does not answer them.
+      // DNS queries arrive at this address while the fabric does not answer them itself.
       `${replicaGateway.ipv4}/32`,
       ...(ofFleet === undefined ? [] : [`${ofFleet.ipv4}/32`, `${ofFleet.ipv6}/128`]),
     ];
@@ -183,7 +195,8 @@ export class Joint {
         add: () => addAddress(machine, { address, link }),
       })),
       {
-        // An answer to the machine's own ::1 arrives by this link, and the kernel wants that address to be local there.
+        // Replies to the host's ::1 arrive on this link, and the kernel requires that address to be local
+        // there.
         what: `route to ::1 by ${this.link}`,
         add: () => addRoute(machine, toLoopback(link), createBeside),
       },
@@ -214,7 +227,7 @@ export class Joint {
   }
 }
 
-/** Several agents have the same route, each by its own link. */
+/** Returns the local route to ::1. Several agents may have this route, each on its own link. */
 function toLoopback(link: number): Route {
   return { to: "::1/128", link, type: "local", metric: metricLast };
 }

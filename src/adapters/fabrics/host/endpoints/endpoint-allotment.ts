@@ -1,4 +1,4 @@
-/** What the node chooses for an endpoint: IPv4 addresses, and the ports that are left to it. */
+/** Allocator of an endpoint's IPv4 addresses and automatically assigned published ports. */
 import { join } from "node:path";
 import { anyPort, type PortSpec } from "../../../../model/spec.ts";
 import type { EndpointSpec } from "../../../../ports/fabric.ts";
@@ -9,7 +9,7 @@ import type { PortClaims } from "./port-claims.ts";
 export interface EndpointAllotmentPorts {
   readonly records: EndpointRecords;
   readonly pool: Ipv4Pool;
-  /** The IPv4 addresses of this node's replicas; undefined as long as they mean nothing elsewhere. */
+  /** Returns the node's IPv4 block, or undefined while replica addresses are only node-local. */
   readonly block: () => string | undefined;
 }
 
@@ -22,7 +22,7 @@ export class EndpointAllotment {
     this.#namespaces = join(options.statePath, "netns");
   }
 
-  /** `before` is what the endpoint had, and keeps where it can. */
+  /** Builds the record for `spec`. The IPv4 address of the previous record, `before`, is kept if possible. */
   recordOf(spec: EndpointSpec, claims: PortClaims, before: EndpointRecord | undefined): EndpointRecord {
     const { id, ipv6, owner, countsAs, networkMode } = spec;
     const others = this.#ports.records.all().filter((record) => record.id !== id);
@@ -40,7 +40,10 @@ export class EndpointAllotment {
     return block === undefined ? record : { ...record, fleetIpv4: ipv4 };
   }
 
-  /** Each endpoint without an address of the node's block gets one beside its own; says which they were. */
+  /**
+   * Gives each endpoint that has no address in `block` an additional one from it. Returns the affected
+   * records.
+   */
   moveIn(block: string): readonly EndpointRecord[] {
     const { records } = this.#ports;
     const strangers = records
@@ -57,7 +60,7 @@ export class EndpointAllotment {
   }
 }
 
-/** Whether an endpoint is what is asked for, whatever the node has chosen for it. */
+/** Returns true if the endpoint matches `spec`, ignoring the values that the node allocated. */
 export function isAsAsked(record: EndpointRecord, spec: EndpointSpec): boolean {
   const given = record.ports.filter((port) => !record.chosenPorts.some((one) => Bun.deepEquals(one, port)));
   const chosen = record.chosenPorts.map((port) => ({ ...port, published: anyPort }));

@@ -1,6 +1,6 @@
 /**
- * What this node promised to the network, on disk: written before the kernel hears of an endpoint,
- * removed after all of it is gone.
+ * On-disk records of this node's endpoints. A record is written before any kernel state is created for the
+ * endpoint, and removed after all of that state is gone.
  */
 import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,12 +9,15 @@ import type { Endpoint } from "../../../../ports/fabric.ts";
 import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 
 export interface EndpointRecord extends Omit<Endpoint, "network"> {
-  /** As they are published, the chosen ones among them. */
+  /** The ports as published, including the automatically assigned ones. */
   readonly ports: readonly PortSpec[];
-  /** Words for people, as EndpointSpec has them. */
+  /** Human-readable name of the owner, as in `EndpointSpec`. */
   readonly owner: string;
   readonly countsAs?: string;
-  /** Of the node's block, by which other machines reach it. One that it got while it ran comes beside its first one. */
+  /**
+   * Address in the node's block, reachable from other machines. If assigned to a running replica, it is in
+   * addition to `ipv4`.
+   */
   readonly fleetIpv4?: string;
 }
 
@@ -38,8 +41,8 @@ export class EndpointRecords {
   }
 
   /**
-   * Reads what an earlier agent left; files that a power cut damaged are dropped,
-   * for the kernel forgot those endpoints too.
+   * Loads the records of a previous agent run. Files corrupted by a power failure are deleted, because the
+   * kernel has lost those endpoints too.
    */
   load(): void {
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
@@ -55,7 +58,7 @@ export class EndpointRecords {
     return this.#records.get(id);
   }
 
-  /** Ordered by id. */
+  /** Returns all records, sorted by ID. */
   all(): readonly EndpointRecord[] {
     return [...this.#records.values()].toSorted((a, b) => (a.id < b.id ? -1 : 1));
   }

@@ -1,19 +1,20 @@
 /**
- * The end of an endpoint in the kernel. A namespace is removed by letting go of its file: the kernel then takes the links away by itself;
- * asked to delete one, it blocks the caller for some 40 ms. Where a process still holds the namespace, `ip link delete` runs as a program.
+ * Removal of an endpoint's kernel state. Releasing the namespace file makes the kernel delete the veth pair
+ * asynchronously, whereas deleting a link through netlink blocks the caller for about 40 ms. If a process
+ * still holds the namespace, `ip link delete` runs as a child process.
  */
 import { runProgram } from "../../../../linux/run-program.ts";
 import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
 import type { Ground } from "../ground.ts";
 
-/** How long the kernel may take to end a namespace by itself; after that its link is removed by force. */
+/** Time allowed for the kernel to destroy a namespace. After that, its link is deleted explicitly. */
 const linkGoneTimeoutMs = 100;
 const deleteTimeoutMs = 30_000;
 const pollMinMs = 2;
 const pollMaxMs = 32;
 
-/** Takes everything but the record away, the namespace also when the table cannot be changed. */
+/** Removes everything except the record. The namespace is removed even if the nftables update fails. */
 export async function removeEndpoint(record: EndpointRecord, ground: Ground, clock: Clock): Promise<void> {
   const { machine, namespaces, space, table, wiring } = ground;
   try {
@@ -22,7 +23,7 @@ export async function removeEndpoint(record: EndpointRecord, ground: Ground, clo
     namespaces.remove(record.networkNamespace);
     wiring.unroute(record);
   }
-  // With its namespace the other end of the link goes, and with the link its addresses and routes.
+  // Destroying the namespace deletes the veth pair, along with its addresses and routes.
   const deadline = clock.now() + linkGoneTimeoutMs;
   for (let pauseMs = pollMinMs; wiring.hasLink(record.id); pauseMs *= 2) {
     if (clock.now() >= deadline) {

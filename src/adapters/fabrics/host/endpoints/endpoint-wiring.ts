@@ -1,6 +1,6 @@
 /**
- * The wires of replicas: a pair of virtual interfaces from each into the fabric, no bridge, both ends routed.
- * Every replica sees the same gateway, which is its own end on the node: fe80::1 and 169.254.1.1.
+ * Network setup of replicas: one routed veth pair from each replica into the fabric, without a bridge. Every
+ * replica sees the same gateway addresses, fe80::1 and 169.254.1.1, at the node's end of its pair.
  */
 import { defined } from "../../../../model/assert.ts";
 import { addressFamilies, type AddressFamily } from "../../../../model/network/endpoints.ts";
@@ -36,14 +36,14 @@ import {
 const linkInside = "eth0";
 const loopbackIndex = 1;
 
-/** Set in a new namespace before anything is in it. */
+/** Sysctls that are set in a new namespace before any interface is added. */
 const replicaSettings: readonly (readonly [string, string])[] = [
   ["ipv6/conf/all/disable_ipv6", "0"],
   ["ipv6/conf/default/disable_ipv6", "0"],
-  // Addresses are computed and unique; waiting a second for a duplicate would be for nothing.
+  // Addresses are computed and unique, so duplicate address detection would only waste a second.
   ["ipv6/conf/default/accept_dad", "0"],
   ["ipv6/conf/default/router_solicitations", "0"],
-  // A namespace of its own has no ports worth guarding, and `ping` needs no privilege.
+  // A private namespace needs no privileged ports, and `ping` should work without capabilities.
   ["ipv4/ip_unprivileged_port_start", "0"],
   ["ipv4/ping_group_range", "0 2147483647"],
 ];
@@ -60,7 +60,7 @@ export interface EndpointWiringPorts {
 export class EndpointWiring {
   readonly #ports: EndpointWiringPorts;
   readonly #key: string;
-  /** Addresses that replicas got while they ran, and are known to have. */
+  /** Cache of the addresses that were added to running replicas. */
   readonly #added = new Set<string>();
 
   constructor(ports: EndpointWiringPorts, options: { readonly key: string }) {
@@ -72,7 +72,10 @@ export class EndpointWiring {
     return replicaLink(this.#key, endpoint);
   }
 
-  /** Also one that an agent of the first release has made in the machine's own namespace. */
+  /**
+   * Returns true if the endpoint's link exists, in the fabric or in the host namespace, where the first
+   * release created it.
+   */
   hasLink(endpoint: string): boolean {
     const name = this.linkName(endpoint);
     return (
@@ -80,7 +83,10 @@ export class EndpointWiring {
     );
   }
 
-  /** Of which it still has its address: its programs may switch IPv6 off, and a sandbox takes both for itself. */
+  /**
+   * Returns the families in which the replica still has its address. Its processes may disable IPv6, and a
+   * sandbox takes over both addresses.
+   */
   familiesOf({ networkNamespace, ipv4, ipv6 }: EndpointRecord): readonly AddressFamily[] {
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
@@ -94,7 +100,10 @@ export class EndpointWiring {
     }
   }
 
-  /** Makes namespace, links, addresses and routes. On a throw some of them may be left. The fabric is there. */
+  /**
+   * Creates the namespace, veth pair, addresses and routes. The fabric must exist. If this throws, some of
+   * them may remain.
+   */
   wire(record: EndpointRecord, mtuBytes: number): void {
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.create(record.networkNamespace, () => {
@@ -103,18 +112,24 @@ export class EndpointWiring {
       return new NetlinkSocket(libc);
     });
     this.#connect(record, replica, mtuBytes);
-    // Left when the namespace went without us.
+    // Stale routes remain if the namespace was removed by something other than the agent.
     this.unroute(record);
     for (const route of this.#ports.joint.routesTo(record)) addRoute(this.#ports.machine, route);
   }
 
-  /** The links go with the replica's namespace, and the machine's routes do not. */
+  /**
+   * Deletes the host's routes to the endpoint. Unlike the veth pair, they do not disappear with the
+   * namespace.
+   */
   unroute(record: EndpointRecord): void {
     const { joint, machine } = this.#ports;
     if (joint.isThere) for (const route of joint.routesTo(record)) deleteRoute(machine, route);
   }
 
-  /** Makes all as it should be for endpoints whose namespaces are there; says what was not. */
+  /**
+   * Repairs the links and routes of all endpoints whose namespace exists. Returns a description of each
+   * repair.
+   */
   repair(records: readonly EndpointRecord[], mtuBytes: number): readonly string[] {
     const { joint, namespaces } = this.#ports;
     const living = records.filter(({ networkNamespace }) => namespaces.exists(networkNamespace));
@@ -132,7 +147,7 @@ export class EndpointWiring {
     return defined(this.#ports.space.routing, "the fabric of an endpoint");
   }
 
-  /** What was missing in the fabric. */
+  /** Repairs the endpoint's link and routes in the fabric. Returns the name of the missing part, if any. */
   #repairLink(record: EndpointRecord, mtuBytes: number, routes: ReadonlySet<string>): string | undefined {
     const { joint, libc, machine, namespaces, space } = this.#ports;
     const name = this.linkName(record.id);
@@ -148,14 +163,14 @@ export class EndpointWiring {
       this.#connect(record, replica, mtuBytes);
       return "the link";
     }
-    // Its routes in the machine go with it, its other end and all connections stay.
+    // Moving the link drops its routes in the host namespace, but keeps its peer and all connections.
     moveLink(machine, old.index, space.path);
     this.#wireNode(record);
     for (const route of joint.routesTo(record)) isAdded(() => addRoute(machine, route));
     return undefined;
   }
 
-  /** What leads from the machine into the fabric: all that is wanted, and nothing else. */
+  /** Reconciles the host's routes into the fabric: adds the missing ones and deletes all others. */
   #repairMachine(wanted: readonly Route[]): readonly string[] {
     const { joint, machine } = this.#ports;
     const keys = new Set(wanted.map(routeKey));
@@ -166,7 +181,10 @@ export class EndpointWiring {
       .map(({ to }) => `the machine's route to ${to} was gone`);
   }
 
-  /** A replica that ran before its node had a block keeps its address, and speaks to others with one of the block. */
+  /**
+   * A replica that started before its node had a block keeps its address, and gets one from the block as its
+   * source address.
+   */
   #addFleetAddress({ id, ipv4, fleetIpv4, networkNamespace }: EndpointRecord): void {
     if (fleetIpv4 === undefined || fleetIpv4 === ipv4 || this.#added.has(`${id} ${fleetIpv4}`)) return;
     const { libc, namespaces } = this.#ports;
@@ -182,7 +200,10 @@ export class EndpointWiring {
     }
   }
 
-  /** `replica` is a socket in its namespace, and closed. */
+  /**
+   * Creates and configures the veth pair. `replica` is a socket in the replica's namespace, and is closed
+   * here.
+   */
   #connect(record: EndpointRecord, replica: NetlinkSocket, mtuBytes: number): void {
     try {
       addLinkPair(this.#fabric, {
@@ -193,7 +214,8 @@ export class EndpointWiring {
       });
       this.#wireNode(record);
       wireReplica(replica, record);
-      // For Docker's resolver, and on this link alone: the fabric forwards nothing to a loopback address, another network might.
+      // Needed for Docker's resolver address. It is set only on this link: the fabric forwards nothing to a
+      // loopback address, but another network might.
       this.#ports.namespaces.within(record.networkNamespace, () =>
         writeSetting(`ipv4/conf/${linkInside}/route_localnet`, "1"),
       );
@@ -206,7 +228,7 @@ export class EndpointWiring {
     const fabric = this.#fabric;
     const name = this.linkName(record.id);
     const { index: link } = defined(fabric.link(name), "the node's end of a replica's link");
-    // The kernel else thinks for up to a second before it answers for somebody else's address.
+    // By default, the kernel delays proxy ARP replies by up to a second.
     this.#ports.space.within(() => writeSetting(`ipv4/neigh/${name}/proxy_delay`, "0"));
     setUp(fabric, link);
     isAdded(() => addAddress(fabric, { address: `${replicaGateway.ipv6}/64`, link }));
@@ -232,6 +254,7 @@ function wireReplica(replica: NetlinkSocket, { ipv4, ipv6 }: EndpointRecord): vo
   addAddress(replica, { address: `${ipv4}/32`, link });
   addRoute(replica, { to: `${replicaGateway.ipv4}/32`, link });
   addRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4 });
-  // More exact than loopback's route, in the same table. A translation here would have the replica track all its connections.
+  // This route is more specific than the loopback route in the same table. DNAT here would instead enable
+  // conntrack for all of the replica's connections.
   addRoute(replica, { to: `${dockerResolver}/32`, link, via: replicaGateway.ipv4, table: tableLocal });
 }

@@ -1,4 +1,7 @@
-/** Which IPv4 addresses replicas of this node get: of the node's own block once it has one, else some that mean nothing elsewhere. */
+/**
+ * IPv4 address pool for this node's replicas. Addresses come from the node's block if it has one, otherwise
+ * from a node-local range.
+ */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { defined } from "../../../../model/assert.ts";
@@ -8,13 +11,13 @@ import { freeRange, ipv4HostRoutes, readIpv4Routes } from "../kernel/uplink.ts";
 
 export interface Ipv4PoolOptions {
   readonly key: string;
-  /** Without a block, addresses are from the first of these that no network of the machine has. */
+  /** Candidate node-local ranges. The first one that overlaps no network of the machine is used. */
   readonly ranges: readonly string[];
-  /** Remembers the last address of a block through a restart of the agent. */
+  /** File that stores the last address allocated from the block, across agent restarts. */
   readonly path: string;
 }
 
-/** The first addresses of a block are those of fabric and machine, and some that may have a use later. */
+/** The first addresses of a block are reserved for the fabric, the machine and future use. */
 const reservedInBlock = 10;
 
 export class Ipv4Pool {
@@ -26,11 +29,14 @@ export class Ipv4Pool {
     this.#options = options;
   }
 
-  /** One that is not among `held`; it rests before it is given again, for others may remember who had it. */
+  /**
+   * Allocates an address that is not in `held`. Freed addresses are reused as late as possible, because
+   * clients may have cached them.
+   */
   take(held: ReadonlySet<string>, block: string | undefined): string {
     const range = block === undefined ? (this.#range ??= this.#chooseRange()) : rangeOf(block);
     const first = range.base + (block === undefined ? 0 : reservedInBlock);
-    // Routes to single addresses inside the range are those of another agent on this machine.
+    // Host routes inside the range belong to another agent on this machine.
     const isRouted = ipv4HostRoutes();
     const isTaken = (address: string): boolean =>
       ipv4Bytes(address).readUInt32BE(0) < first || held.has(address) || isRouted(address);
@@ -46,7 +52,10 @@ export class Ipv4Pool {
     return address;
   }
 
-  /** Agents of one machine begin in different places: two at the same moment do not choose the same address. */
+  /**
+   * Returns a starting address based on the agent's key, so that two agents on one machine do not allocate
+   * the same address concurrently.
+   */
   #start(range: Ipv4Range): string {
     return formatIpv4(range.base + (Number.parseInt(this.#options.key, 16) % range.size));
   }

@@ -1,4 +1,7 @@
-/** Replicas that have left their service: connections to them go on, for as long as it may take to end them. */
+/**
+ * Replicas that were removed from their service. They stay routable long enough for existing connections to
+ * finish.
+ */
 import type { DeploymentId } from "../../../../model/ids.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
@@ -18,7 +21,7 @@ export class LeftReplicas {
     this.#clock = ports.clock;
   }
 
-  /** Of deployments, those that are gone among them. */
+  /** The deployments that have such replicas, including deleted deployments. */
   get deployments(): readonly DeploymentId[] {
     return [...this.#left.keys()];
   }
@@ -31,7 +34,10 @@ export class LeftReplicas {
     return (this.#left.get(deployment) ?? []).map(({ replica }) => replica);
   }
 
-  /** Forgets those whose time is over. `before` are the replicas that a deployment had until now, `present` those that it has. */
+  /**
+   * Records the replicas that left, and drops expired entries. `before` and `present` are the deployment's
+   * previous and current replicas.
+   */
   update(
     deployment: DeploymentId,
     before: readonly OverlayReplica[],
@@ -42,7 +48,7 @@ export class LeftReplicas {
       ...(this.#left.get(deployment) ?? []),
       ...before.map((replica) => ({ replica, until: now + lingerMs })),
     ];
-    // An address that is somewhere else by now leads there.
+    // If an address has moved to another node, the newest entry wins.
     const byAddress = new Map(left.map((one) => [one.replica.ipv6, one]));
     for (const { ipv6 } of present) byAddress.delete(ipv6);
     const remaining = [...byAddress.values()].filter(({ until }) => until > now);

@@ -1,4 +1,7 @@
-/** Who has a published port or an address of this node: another endpoint, a program, another fleet's agent. */
+/**
+ * Conflict checks for this node's published ports and addresses. The holder may be another endpoint, a host
+ * process or another fleet's agent.
+ */
 import { areOne, placeOf, placeWords, type PortPlace } from "../../../../model/network/port-place.ts";
 import { anyPort, type PortSpec } from "../../../../model/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
@@ -16,8 +19,8 @@ export interface PortClaimsPorts {
 }
 
 /**
- * Clear of what systems give to connections that go out (32768 and up),
- * and of what others publish by custom (30000 and up).
+ * The range avoids ephemeral ports (32768 and up) and the ports that other orchestrators usually publish
+ * (30000 and up).
  */
 const chosenFirst = 20_000;
 const chosenCount = 10_000;
@@ -32,8 +35,9 @@ export class PortClaims {
   }
 
   /**
-   * Throws FabricError when something that `spec` asks for has a holder. Addresses are in their canonical form.
-   * `isBalanced`: replicas of one deployment may publish the same port, for it leads to all of them.
+   * Throws FabricError if a port or address in `spec` is already in use. Addresses must be in canonical form.
+   * If `isBalanced`, replicas of one deployment may share a published port, because it is load-balanced
+   * across them.
    */
   refuseClashes(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
@@ -64,9 +68,9 @@ export class PortClaims {
   }
 
   /**
-   * The ports that `spec` leaves to the node, each with one that is free.
-   * The search begins where the replica's address and port say,
-   * so that a replica has the same port again after a restart of the machine, and on any node where it is free.
+   * Assigns a free published port to each port in `spec` that has none. The search starts at a hash of the
+   * replica's address and port, so a replica gets the same port after a reboot, and on any node where that
+   * port is free.
    */
   choose(spec: EndpointSpec, others: readonly EndpointRecord[]): readonly PortSpec[] {
     const taken = new Set(spec.ports.map(({ protocol, published }) => `${protocol} ${published}`));
@@ -86,11 +90,11 @@ export class PortClaims {
       });
   }
 
-  /** Words for people; undefined when the port is free. */
+  /** Returns a human-readable name for the holder of the port, or undefined if the port is free. */
   holder(place: PortPlace, records: readonly EndpointRecord[], except?: string): string | undefined {
-    // A program that listens has the port also where a replica publishes it.
+    // A listening host process counts as the holder even if a replica also publishes the port.
     const program = listenerName(this.#ports.libc, place, except);
-    // It may be a replica's that is in the machine's network.
+    // The process may belong to a replica that uses host networking.
     if (program !== undefined) return records.find((record) => isInMachine(record, place))?.owner ?? program;
     const own = records.find((record) =>
       record.ports.some((held) => held.published !== undefined && areOne(placeOf(held), place)),
@@ -98,7 +102,10 @@ export class PortClaims {
     return own?.owner ?? this.#otherFleet(place);
   }
 
-  /** Agents of other fleets on this machine publish in tables of their own, which no socket tells of. */
+  /**
+   * Checks the nftables tables of other fleets' agents on this machine. Their published ports have no
+   * listening socket.
+   */
   #otherFleet(place: PortPlace): string | undefined {
     const { packetFilter } = this.#ports;
     const { port, protocol, address } = place;
@@ -122,7 +129,10 @@ function isInMachine({ networkMode, ports }: EndpointRecord, { port, protocol }:
   return networkMode === "host" && ports.some((own) => own.container === port && own.protocol === protocol);
 }
 
-/** Addresses of one deployment's replicas differ in the last four bytes alone (`replicaAddress`). */
+/**
+ * Returns the address prefix that all replicas of a deployment share: all but the last four bytes (see
+ * `replicaAddress`).
+ */
 function deploymentOf(ipv6: string): string {
   return ipv6Bytes(ipv6).toString("hex", 0, 12);
 }
