@@ -1,9 +1,9 @@
 /**
- * The fabric for as long as somebody needs it: from the first endpoint to the last, and while the node has a place in the network between
- * machines. So an agent without either leaves the machine as it was.
+ * Lifecycle of the fabric namespace. The fabric exists from the first endpoint to the last, and while the
+ * node is part of the overlay. An agent with neither leaves the machine unchanged.
  *
- * What is there is compared with what should be every few seconds, and mended. By the same way replicas of the first release,
- * whose links ended in the machine's own namespace, move into the fabric while they run.
+ * Every few seconds, the actual state is reconciled with the desired state. Reconciliation also migrates
+ * running replicas of the first release, whose veth pairs ended in the host namespace, into the fabric.
  */
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -20,40 +20,43 @@ import { uplinkMtuBytes } from "./kernel/uplink.ts";
 import { mendEach } from "./mending.ts";
 import { Upkeep } from "./upkeep.ts";
 
-/** Who answers replicas' questions for names, in the fabric's namespace while there is one. */
+/** The DNS server for replicas. It listens in the fabric namespace while that exists. */
 export interface FabricNames {
-  /** Says whether they are answered; harmless when all is as it was. */
+  /** Starts serving in the namespace, and returns true if queries are being answered. Idempotent. */
   serveIn(within: <T>(open: () => T) => T): Promise<boolean>;
   leave(): Promise<void>;
 }
 
-/** What stands on the same ground, and is looked after with it. */
+/** A component that is built on the fabric and repaired with it, such as the overlay. */
 export interface FabricGuest {
-  /** Says what was wrong. */
+  /** Returns a description of each repair. */
   repair(): Promise<readonly string[]>;
-  /** Largest packet that replicas exchange with those of other nodes; undefined when there are none. */
+  /** Returns the MTU for traffic to replicas on other nodes, or undefined if there are none. */
   mtuBytes(): number | undefined;
-  /** One comes, before it has a link, or is gone, or has other addresses. */
+  /** Called when a replica is added (before it has a link), is removed, or changes its addresses. */
   replicasChanged(): Promise<void>;
-  /** The agent ends. `isLast`: the node has no replicas. */
+  /** Called when the agent stops. `isLast` is true if the node has no replicas. */
   close(isLast: boolean): Promise<void>;
 }
 
 export interface KeptFabricPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Undefined: replicas ask the machine for names. */
+  /** If undefined, replicas send their DNS queries to the host. */
   readonly names?: FabricNames;
   readonly records: EndpointRecords;
   readonly place: FleetPlaceFile;
   readonly allotment: EndpointAllotment;
 }
 
-/** How long the packet size of the ways out is taken to be what it was. */
+/** How long the uplink MTU is cached. */
 const uplinkHoldsMs = 2_000;
-/** What somebody else does while a change of our own is under way goes unseen, so all is compared now and then. */
+/**
+ * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
+ * agent.
+ */
 const sureMs = 600_000;
-/** The first interface of every namespace. */
+/** Index of the loopback interface in every namespace. */
 const loopback = 1;
 
 export class KeptFabric {
@@ -63,9 +66,9 @@ export class KeptFabric {
   #guest: FabricGuest | undefined;
   #ground: Ground | undefined;
   #isForwarding = false;
-  /** Somebody builds in the fabric, and has not said yet what for. */
+  /** True between `prepare` and `settle`. Keeps the fabric from being removed as unused. */
   #isExpected = false;
-  /** When all is compared even if nobody is heard to have changed it. */
+  /** Time of the next full resync, which runs even without a change notification. */
   #compareAt = 0;
   #uplink: { readonly mtuBytes: number; readonly until: number } | undefined;
 
@@ -75,7 +78,7 @@ export class KeptFabric {
     this.upkeep = new Upkeep({ ...ports, mend: () => this.#mend() });
   }
 
-  /** What the network between machines stands on, too. Throws FabricError. */
+  /** Returns the kernel handles, opening them on first use. The overlay uses them too. Throws FabricError. */
   ground(): Ground {
     if (this.#ground !== undefined) return this.#ground;
     const { records, place } = this.#ports;
@@ -85,7 +88,7 @@ export class KeptFabric {
       const ground = openGround(this.#ports, this.#options);
       this.#forgetLost(ground);
       this.#ground = ground;
-      // What an earlier agent left is mended, and nobody waits for that.
+      // Repair the state of the previous agent run in the background.
       this.upkeep.lookLater();
       return ground;
     } catch (error) {
@@ -93,7 +96,7 @@ export class KeptFabric {
     }
   }
 
-  /** What only a machine with replicas needs. Throws FabricError. */
+  /** Enables IP forwarding, which only a machine with replicas needs. Throws FabricError. */
   prepareMachine(): void {
     if (this.#isForwarding) return;
     try {
@@ -108,7 +111,7 @@ export class KeptFabric {
     }
   }
 
-  /** Makes the fabric for whoever builds in it, until `settle` says whether it stays. */
+  /** Creates the fabric for the overlay, and keeps it until `settle` decides whether it stays. */
   async prepare(): Promise<void> {
     const ground = this.ground();
     this.prepareMachine();
@@ -120,8 +123,8 @@ export class KeptFabric {
   }
 
   /**
-   * This node has a place in the network between machines, or none any more. Its replicas have addresses of the block then, those
-   * that run one more, and the fabric is there without replicas too.
+   * Sets or clears the node's overlay addresses. While they are set, replicas get addresses from the block
+   * (running replicas get an additional one), and the fabric exists even without replicas.
    */
   async settle(place: FleetPlace | undefined): Promise<void> {
     const before = this.#ports.place.place;
@@ -136,12 +139,12 @@ export class KeptFabric {
     await this.ground().table.republish(strangers);
   }
 
-  /** What the machine reaches through the fabric, also by what an earlier agent was told. */
+  /** The networks that the host routes through the fabric, possibly from a previous agent run. */
   get networks(): readonly string[] {
     return this.#ports.place.place?.networks ?? [];
   }
 
-  /** Whether this node has a place in the network between machines, also by what an earlier agent was told. */
+  /** True if this node is part of the overlay, possibly from a previous agent run. */
   get isPlaced(): boolean {
     this.ground();
     return this.#ports.place.place !== undefined;
@@ -159,14 +162,17 @@ export class KeptFabric {
     this.#guest = guest;
   }
 
-  /** For a replica that is about to be wired; says how large its packets may be. */
+  /** Creates the fabric if needed for a new replica. Returns the replica's MTU. */
   ensureSpace(ground: Ground): number {
     if (!ground.joint.isThere || ground.space.routing === undefined)
       ground.space.ensure(this.#mtuBytes(ground));
     return this.#replicaMtuBytes(ground);
   }
 
-  /** The address of the node is the fabric's own as soon as somebody answers there: until then it leads on to the machine. */
+  /**
+   * Starts the DNS server in the fabric, then assigns the gateway address to the fabric. Until then, that
+   * address is routed to the host.
+   */
   async answerNames({ space }: Ground): Promise<void> {
     const { log, names } = this.#ports;
     try {
@@ -188,13 +194,17 @@ export class KeptFabric {
     if (ground === undefined) return;
     await this.upkeep.close();
     await this.#guest?.close(this.#ports.records.all().length === 0);
-    // What an earlier agent left, when this one did not live to look after it. Failing that, the next one does.
+    // Remove leftovers of a previous agent run that upkeep has not reached yet. If this fails, the next run
+    // retries.
     await this.leaveAfterLast().catch(() => {});
     this.#ground = undefined;
     ground.close();
   }
 
-  /** Namespaces and links end with the machine's power and records do not: what nothing is left of is not there. */
+  /**
+   * Deletes records that have neither a namespace nor a link. Records survive a reboot, but kernel state does
+   * not.
+   */
   #forgetLost({ namespaces, wiring }: Ground): void {
     const { records } = this.#ports;
     for (const record of records.all()) {
@@ -209,12 +219,12 @@ export class KeptFabric {
     return records.all().length > 0 || this.#isExpected || place.place !== undefined;
   }
 
-  /** Nothing stays on the machine for no replica. */
+  /** Removes the table and the fabric if nothing needs them. */
   async #leave(): Promise<void> {
     const { space, table } = this.ground();
     if (this.#isNeeded) return;
     await table.drop();
-    // Another endpoint may have come meanwhile.
+    // An endpoint may have been attached in the meantime.
     if (this.#isNeeded) return;
     await this.#ports.names?.leave();
     await space.remove();
@@ -228,9 +238,9 @@ export class KeptFabric {
     }
     const ground = this.#ground;
     const { space, table } = ground;
-    // With hundreds of replicas a comparison takes a while, and as a rule nobody changed anything.
+    // A full comparison is slow with hundreds of replicas, and usually nothing has changed.
     const isDue = ground.hasChanged() || this.#ports.clock.now() >= this.#compareAt || !space.isThere;
-    // The kernel tells of a change once: it stays due until a comparison has come to its end.
+    // The kernel reports a change only once, so the comparison stays due until one completes.
     if (isDue) this.#compareAt = 0;
     const ofSpace = isDue ? space.ensure(this.#mtuBytes(ground)) : [];
     return mendEach([
@@ -238,7 +248,8 @@ export class KeptFabric {
       () => this.#restoreSettings(ground),
       () => space.repairFilter(),
       () => table.repair(),
-      // Before the links: in a fabric that is another, who reaches whom has to be said before anybody is reached.
+      // This comes before the links: in a recreated fabric, isolation rules must be in place before any
+      // replica is reachable.
       () => this.#guest?.repair() ?? [],
       async () => {
         if (this.#isNeeded) await this.answerNames(ground);
@@ -247,7 +258,10 @@ export class KeptFabric {
     ]);
   }
 
-  /** The kernel tells nobody of most of them, as when `sysctl --system` runs: they are read at each look. */
+  /**
+   * Restores sysctls on every pass, because the kernel sends no notification for most changes, such as by
+   * `sysctl --system`.
+   */
   #restoreSettings({ joint, space }: Ground): readonly string[] {
     const ofMachine = [...(this.#isForwarding ? enableForwarding() : []), ...joint.restoreSettings()];
     return [
@@ -258,18 +272,21 @@ export class KeptFabric {
 
   #compare(ground: Ground): readonly string[] {
     const repairs = ground.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(ground));
-    // What was put right just now is no news.
+    // Discard the notifications caused by these repairs.
     ground.hasChanged();
     this.#compareAt = this.#ports.clock.now() + sureMs;
     return repairs;
   }
 
-  /** A packet that fits the tunnel too needs no word from the way that it was too large. */
+  /** Returns an MTU that also fits the tunnel, so that replicas do not depend on path MTU discovery. */
   #replicaMtuBytes(ground: Ground): number {
     return Math.min(this.#mtuBytes(ground), this.#guest?.mtuBytes() ?? Infinity);
   }
 
-  /** The tables that tell it grow with the replicas: while many come, one look is enough for all of them. */
+  /**
+   * Returns the uplink MTU. It is cached because the routing tables grow with the replica count, and replicas
+   * often start in bursts.
+   */
   #mtuBytes({ machine }: Ground): number {
     const now = this.#ports.clock.now();
     if (this.#uplink === undefined || now >= this.#uplink.until)

@@ -1,11 +1,11 @@
-/** Parts of the network are mended one after the other, and one that fails keeps no other from it. */
+/** Sequential repair of network components, in which one failure does not block the other repairs. */
 import { errorMessage } from "../../../model/error-message.ts";
 
-/** Puts one part right, and says in words for people what was wrong with it. */
+/** Repairs one component, and returns a human-readable description of each repair. */
 export type Mend = () => readonly string[] | Promise<readonly string[]>;
 
 export class PartlyMendedError extends Error {
-  /** Of the parts that did not fail. */
+  /** The repairs that succeeded. */
   readonly repairs: readonly string[];
 
   constructor(failures: readonly unknown[], repairs: readonly string[]) {
@@ -14,7 +14,7 @@ export class PartlyMendedError extends Error {
   }
 }
 
-/** Throws PartlyMendedError after the last part when any has failed. */
+/** Runs all repairs in order. If any failed, throws PartlyMendedError at the end. */
 export async function mendEach(parts: readonly Mend[]): Promise<readonly string[]> {
   const repairs: string[] = [];
   const failures: unknown[] = [];

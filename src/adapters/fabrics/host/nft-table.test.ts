@@ -13,7 +13,7 @@ const web = {
 const six = "fd000000000000000000000000000001";
 const table = { table: "m", interfaceGroup: 7, closedPorts: [7440], loopbackResolver: undefined };
 
-test("elements are of what is published, and nothing else", () => {
+test("the sets contain exactly the published ports", () => {
   const elements = Object.fromEntries(
     [...elementsOf([web])].map(([set, own]) => [set, Object.fromEntries(own)]),
   );
@@ -28,7 +28,7 @@ test("elements are of what is published, and nothing else", () => {
   expect([...elementsOf([{ ...web, ports: [] }]).values()].map(({ size }) => size)).toEqual(Array(9).fill(0));
 });
 
-test("a local port is marked, and a port that two publish is the first one's", () => {
+test("a local port is added to the local set, and the first publisher of a port wins", () => {
   const ports = [{ container: 5432, published: 5432, local: true, protocol: "tcp" }] as const;
   const elements = elementsOf([
     { ...web, ports },
@@ -38,7 +38,7 @@ test("a local port is marked, and a port that two publish is the first one's", (
   expect(elements.get("publish4")?.get("0600000015380000")).toStartWith("0ad20001");
 });
 
-test("a port of one address is that address's, in its family", () => {
+test("a port bound to one address goes into the map of that address family", () => {
   const at = (address: string) => ({ container: 5432, published: 5432, protocol: "tcp", address }) as const;
   const elements = elementsOf([{ ...web, ports: [at("192.0.2.7"), at("2001:db8::7")] }]);
   expect([...(elements.get("tcp4") ?? [])]).toEqual([["c000020715380000", "0ad2000115380000"]]);
@@ -48,7 +48,7 @@ test("a port of one address is that address's, in its family", () => {
   expect(elements.get("publish4")?.size).toBe(0);
 });
 
-test("ports are translated in a syntax that nft 0.9.8 knows as well", () => {
+test("DNAT rules use syntax that nft 0.9.8 supports", () => {
   const translations = nodeTableRules(table)
     .split("\n")
     .filter((line) => line.includes(" map @"));

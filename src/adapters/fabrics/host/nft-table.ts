@@ -1,4 +1,7 @@
-/** The node's one nftables table: published ports, and masquerading of what leaves the machine. */
+/**
+ * The node's nftables table in the host namespace: DNAT for published ports, and masquerading for outbound
+ * traffic.
+ */
 import { runProgram } from "../../../linux/run-program.ts";
 import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
 import type { PortSpec } from "../../../model/spec.ts";
@@ -6,11 +9,11 @@ import { addressBytes, ipv4Bytes, ipv6Bytes } from "./kernel/addresses.ts";
 
 export interface NftTableOptions {
   readonly table: string;
-  /** The group that our interfaces are in, whatever their names: the one to the fabric, and any of the first release. */
+  /** Interface group of this agent's links: the link to the fabric, and any created by the first release. */
   readonly interfaceGroup: number;
-  /** Ports of the node that replicas do not reach, by none of its addresses. */
+  /** Host ports that replicas must not reach on any address. */
   readonly closedPorts: readonly number[];
-  /** Where a resolver listens that only the node itself reaches, such as `127.0.0.1`. */
+  /** Address of a resolver that only the host can reach, such as `127.0.0.1`. */
   readonly loopbackResolver: string | undefined;
 }
 
@@ -18,7 +21,7 @@ export type Publication = Pick<Endpoint, "ipv4" | "ipv6"> & {
   readonly ports: readonly PortSpec[];
 };
 
-/** Names, and what is in them: other fleets' agents look there for a port that is taken. */
+/** Names and types of the sets and maps. Agents of other fleets read them to detect port conflicts. */
 const sets = {
   publish4: "map TABLE publish4 { type inet_proto . inet_service : ipv4_addr . inet_service; }",
   publish6: "map TABLE publish6 { type inet_proto . inet_service : ipv6_addr . inet_service; }",
@@ -33,10 +36,10 @@ const sets = {
 
 export const publicationSets = Object.keys(sets);
 
-/** It takes milliseconds; a machine may be busy. */
+/** `nft` normally takes milliseconds, but the machine may be overloaded. */
 const nftTimeoutMs = 30_000;
 
-/** Changes the kernel's tables: all of `script` or nothing. */
+/** Applies an `nft` script atomically. */
 export async function runNft(script: string): Promise<void> {
   const nft = Bun.which("nft", { PATH: process.env["PATH"] ?? "" });
   if (nft === null) throw new Error("the program nft is not installed; install the package nftables");
@@ -46,29 +49,29 @@ export async function runNft(script: string): Promise<void> {
 }
 
 /**
- * All rules, in place of those of a table that may exist; its elements and connections that are open stay.
+ * Returns a script that replaces all rules of the table. Set elements and open connections are kept.
  *
- * A packet to a published port of any of the node's own addresses goes to the replica. Its sender is
- * hidden only where the answer would not find back: from the node's loopback, and from a replica to itself.
- * To a port in `local` only what the node itself sends is led.
+ * A packet to a published port on any local address is forwarded to the replica. Its source is masqueraded
+ * only if replies could not otherwise return: for loopback sources and hairpin connections. Ports in the set
+ * `local` are forwarded only for the host's own packets.
  */
 export function nodeTableRules(options: NftTableOptions): string {
   const from = `iifgroup ${options.interfaceGroup}`;
   const to = `oifgroup ${options.interfaceGroup}`;
   const notTo = `oifgroup != ${options.interfaceGroup}`;
-  // nft before 0.9.9 wants one known protocol in front of the map, and before 1.0.0 `addr . port`.
+  // Before 0.9.9, nft needs a single protocol match before the map. Before 1.0.0, it needs `addr . port`.
   const translate = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @publish4`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @publish6`,
   ]);
-  // And it takes only keys that have as many parts as the value.
+  // Old nft versions also require the key to have as many parts as the value.
   const translateAt = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${protocol}4`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${protocol}6`,
   ]);
   const chains = [
     ...chain("guard", "filter hook prerouting priority raw", [
-      // route_localnet on our interfaces is for answers, which have another address on the wire.
+      // `route_localnet` is enabled only for replies, which carry a non-loopback address on the wire.
       `${from} ip daddr 127.0.0.0/8 drop`,
       `${from} ip6 daddr ::1 drop`,
       `${from} ip6 saddr ::1 drop`,
@@ -78,7 +81,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       ...translate.map((rule) => `meta l4proto . th dport != @local ${rule}`),
       ...toResolver(from, options.loopbackResolver),
     ]),
-    // Such a resolver answers nobody but its own machine.
+    // A loopback resolver answers only local clients.
     ...chain("resolver", "nat hook input priority 100", [
       `${from} ct status dnat ip daddr 127.0.0.0/8 snat ip to 127.0.0.1`,
     ]),
@@ -96,21 +99,23 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${to} ip6 saddr ::1 masquerade`,
       "ct status dnat ip saddr . ip daddr @self4 masquerade",
       "ct status dnat ip6 saddr . ip6 daddr @self6 masquerade",
-      // Own addresses mean nothing outside. What arrived from there and leaves again is not ours to change.
+      // Replica addresses are not routable outside. Traffic that merely passes through the machine is not
+      // masqueraded.
       `${from} ${notTo} masquerade`,
     ]),
   ];
   return rulesAnew(options.table, chains, Object.values(sets));
 }
 
-/** Succeeds also when there is none. */
+/** Returns a script that deletes a table, and succeeds even if the table does not exist. */
 export function dropTable(table: string): string {
   return `add table inet ${table}\ndelete table inet ${table}`;
 }
 
 /**
- * A table with these chains and sets, at one moment: elements that it has stay, and rules do not.
- * The sets stand by themselves: declared beside the chains of a table that is flushed, they end nft 0.9.8 by a segmentation fault.
+ * Returns a script that atomically replaces a table's rules and keeps its set elements. Sets are declared
+ * outside the table block, because nft 0.9.8 segfaults if they are declared inside the block of a flushed
+ * table.
  */
 export function rulesAnew(
   table: string,
@@ -145,8 +150,8 @@ function chain(name: string, hook: string, rules: readonly string[]): string[] {
 }
 
 /**
- * What sets and maps hold for these endpoints: by set and key, in hexadecimal as the kernel has it.
- * Of several that publish the same port the first one has it.
+ * Returns the set and map elements for these endpoints, by set and key, as hexadecimal kernel bytes. If
+ * several endpoints publish the same port, the first wins.
  */
 export function elementsOf(
   publications: readonly Publication[],
@@ -177,7 +182,7 @@ export function elementsOf(
   return elements;
 }
 
-/** Each part of a key takes four bytes. */
+/** Each part of a concatenated key is padded to four bytes. */
 function portBytes(port: number): string {
   return port.toString(16).padStart(4, "0") + "0000";
 }

@@ -1,9 +1,9 @@
 /**
- * The table of published ports through its life: written when the first endpoint comes, gone with the
- * last one, and as it was again when somebody changes it.
+ * Lifecycle of the published-ports table: written for the first endpoint, deleted with the last, and restored
+ * after external changes.
  *
- * A file says that it may be there, from before it is written until after it is gone: an agent that
- * starts without endpoints then knows whether a crash left it, and runs no program when not.
+ * A marker file exists from before the table is written until after it is deleted. An agent that starts
+ * without endpoints thus knows whether a crash may have left the table, and otherwise does not run `nft`.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,19 +17,19 @@ import { loopbackResolver } from "./kernel/uplink.ts";
 
 export interface NodeTablePorts {
   readonly log: Logger;
-  /** What the table has to say, as of the call. */
+  /** Returns the current endpoint records, which define the table's contents. */
   readonly records: () => readonly EndpointRecord[];
   readonly packetFilter: PacketFilter;
   readonly side: FilterSide;
-  /** The machine's, as hexadecimal bytes. */
+  /** Returns the host's addresses as hexadecimal bytes. */
   readonly ownAddresses: () => ReadonlySet<string>;
 }
 
 export interface NodeTableOptions extends Omit<NftTableOptions, "loopbackResolver"> {
   readonly statePath: string;
-  /** What a firewall has to allow. */
+  /** Interface name prefix that a firewall must allow. */
   readonly interfacePrefix: string;
-  /** Says which resolvers the machine asks. */
+  /** Path of the machine's resolv.conf. */
   readonly resolverPath: string;
 }
 
@@ -38,7 +38,7 @@ export class NodeTable {
   readonly #options: NodeTableOptions;
   readonly #table: KeptTable;
   readonly #marker: string;
-  /** Endpoints that are being taken away: their records go last. */
+  /** Endpoints that are being removed. Their records still exist, because they are deleted last. */
   readonly #withdrawn = new Set<string>();
   #written: Promise<void> | undefined;
   #stoppingChains = "";
@@ -50,16 +50,16 @@ export class NodeTable {
     this.#marker = join(options.statePath, "table");
   }
 
-  /** After the last record: also what an agent that was killed has left. */
+  /** Deletes the table, even one left by a killed agent. Call this after the last record is gone. */
   async drop(): Promise<void> {
     if (this.#written === undefined && !existsSync(this.#marker)) return;
     this.#written = undefined;
     await this.#ports.side.runNft(dropTable(this.#options.table));
-    // Another endpoint may have come meanwhile; then the file is its.
+    // If an endpoint was attached in the meantime, the marker must stay.
     if (this.#written === undefined) rmSync(this.#marker, { force: true });
   }
 
-  /** The record is among the records already. */
+  /** Publishes an endpoint's ports. Its record must already be stored. */
   async publish(record: EndpointRecord): Promise<void> {
     this.#withdrawn.delete(record.id);
     await this.#ensure();
@@ -67,7 +67,10 @@ export class NodeTable {
     this.#forgetDatagrams(record);
   }
 
-  /** Replicas have got other addresses while they ran: datagrams are led there, and connections stay where they are. */
+  /**
+   * Updates the table after running replicas got new addresses. UDP flows move to the new address, and TCP
+   * connections are unaffected.
+   */
   async republish(records: readonly EndpointRecord[]): Promise<void> {
     if (this.#written === undefined) return;
     await this.#ensure();
@@ -87,7 +90,10 @@ export class NodeTable {
     });
   }
 
-  /** Puts back what somebody changed, and says what it was; an agent that starts writes its own. */
+  /**
+   * Undoes external changes and returns a description of each. The first call of an agent run only writes the
+   * table.
+   */
   async repair(): Promise<readonly string[]> {
     const isNew = this.#written === undefined;
     await this.#ensure();
@@ -103,7 +109,7 @@ export class NodeTable {
   #ensure(): Promise<void> {
     this.#written ??= this.#write().catch((error: unknown) => {
       this.#written = undefined;
-      // Where nft is missing nothing was written, and nothing waits to be taken back.
+      // If nothing was written, as when nft is missing, there is nothing to clean up later.
       if (!this.#ports.packetFilter.hasTable(this.#options.table)) rmSync(this.#marker, { force: true });
       throw error;
     });
@@ -119,12 +125,12 @@ export class NodeTable {
     await this.#sync("publish ports");
   }
 
-  /** Makes the elements those of the records. */
+  /** Updates the set elements to match the records. */
   async #sync(what: string): Promise<void> {
     const all = this.#ports.records();
     const records = all.filter(({ id }) => !this.#withdrawn.has(id));
     if (records.length === all.length) this.#withdrawn.clear();
-    // Of its addresses a replica answers datagrams with the one that others know.
+    // A replica sends UDP replies from its fleet address, so DNAT must target that address.
     const publications = records.map((record) => ({ ...record, ipv4: record.fleetIpv4 ?? record.ipv4 }));
     const changes = [...elementsOf(publications)].flatMap(([set, wanted]) => [
       ...[...this.#table.of(set).keys()]
@@ -135,7 +141,10 @@ export class NodeTable {
     await this.#table.change(what, changes);
   }
 
-  /** A firewall may be started at any time; no table of ours can let through what another one stops. */
+  /**
+   * Logs a warning if a firewall blocks forwarding. A firewall may start at any time, and Muster's tables
+   * cannot override it.
+   */
   #tellOfFirewall(): void {
     const { interfacePrefix } = this.#options;
     const chains = this.#ports.packetFilter
@@ -159,7 +168,7 @@ export class NodeTable {
     });
   }
 
-  /** A connection too many that is remembered is no reason to fail. */
+  /** Deletes conntrack entries. Failures are only logged, because a stale entry is not worth failing for. */
   #forget({ id }: EndpointRecord, forget: (filter: PacketFilter) => void): void {
     try {
       forget(this.#ports.packetFilter);

@@ -1,9 +1,12 @@
-/** What is ours on a machine by its name, number or address: all of it follows from the agent's key, so agents keep apart. */
+/**
+ * Names, numbers and addresses of an agent's kernel objects. All are derived from the agent's key, so agents
+ * on one machine do not clash.
+ */
 
-/** What tables of all agents of a machine begin with. */
+/** Prefix of the table names of all agents. */
 export const tablePrefix = "muster-";
 
-/** What the names of all our interfaces begin with. */
+/** Prefix of Muster's interface names. */
 export const interfacePrefix = "mstr-";
 
 /** Interface names have at most 15 characters, the prefix included. */
@@ -13,28 +16,34 @@ export function tableName(key: string): string {
   return tablePrefix + key;
 }
 
-/** Programs read it as a signed number; 0 is everybody's. */
+/** Returns a positive, non-zero group number. Tools parse it as signed, and 0 is the default group. */
 export function interfaceGroup(key: string): number {
   return (Number.parseInt(key, 16) & 0x7fff_ffff) | 1;
 }
 
-/** The machine's end of the pair that leads to its replicas. */
+/** Returns the name of the host's end of the veth pair to the fabric. */
 export function machineLink(key: string): string {
   return interfacePrefix + key;
 }
 
-/** It is in the machine's namespace for a moment, before it is in the fabric. */
+/**
+ * Returns the WireGuard link's name. It must be unique on the machine, because the link is created in the
+ * host namespace and then moved.
+ */
 export function wireguardLink(key: string): string {
   return `mstw-${key}`;
 }
 
-/** The node's end of a replica's pair. */
+/** Returns the name of the node's end of a replica's veth pair. */
 export function replicaLink(key: string, endpoint: string): string {
   const hash = new Bun.CryptoHasher("sha256").update(`${key} ${endpoint}`).digest("hex");
   return interfacePrefix + hash.slice(0, linkHashDigits);
 }
 
-/** Addresses of machine and fabric on the pair between them: unique local ones (RFC 4193), for no link-local one is led on. */
+/**
+ * Returns the IPv6 addresses on the veth pair between host and fabric. They are unique local addresses (RFC
+ * 4193), because link-local addresses are not forwarded.
+ */
 export function jointAddresses(key: string): { readonly machine: string; readonly fabric: string } {
   const prefix = `fd6d:${key.slice(0, 4)}:${key.slice(4)}`;
   return { machine: `${prefix}::2`, fabric: `${prefix}::3` };

@@ -4,7 +4,7 @@ import { parseIpv4Range } from "../../../../model/network/ipv4-range.ts";
 import { addressBytes, addressText, canonicalIpv6, ipv6Bytes, isIpv6, pickIpv4 } from "./addresses.ts";
 
 describe("IPv4 range", () => {
-  test("its base is the network's address", () => {
+  test("the base is the network address", () => {
     expect(parseIpv4Range("10.210.7.9/16")).toEqual({ base: 0x0ad2_0000, size: 65_536 });
   });
 
@@ -16,11 +16,11 @@ describe("IPv4 range", () => {
     "a.b.c.d/16",
     "10.0.0.0/4",
   ])
-    test(`${text} is none`, () => {
+    test(`${text} is rejected`, () => {
       expect(parseIpv4Range(text)).toBeUndefined();
     });
 
-  test("addresses rest before they are used again", () => {
+  test("addresses are allocated round-robin, which delays reuse", () => {
     const range = defined(parseIpv4Range("10.0.0.0/29"), "a range");
     const none = () => false;
     expect(pickIpv4(range, none, undefined)).toBe("10.0.0.1");
@@ -31,7 +31,7 @@ describe("IPv4 range", () => {
 });
 
 describe("IPv6", () => {
-  test("every way to write an address", () => {
+  test("all notations of an address give the same canonical form", () => {
     expect(ipv6Bytes("fe80::1").toString("hex")).toBe("fe800000000000000000000000000001");
     for (const text of ["fd12:0:0:0:0:0:0:1", "FD12::0001", "fd12::1"])
       expect(canonicalIpv6(text)).toBe("fd12::1");
@@ -48,12 +48,12 @@ describe("IPv6", () => {
     "1:2:3:4:5:6:7::8",
     "12345::",
   ])
-    test(`"${text}" is none`, () => {
+    test(`"${text}" is rejected`, () => {
       expect(isIpv6(text)).toBe(false);
     });
 });
 
-test("the text of an address's bytes is its canonical one", () => {
+test("addressText returns the canonical form of an address", () => {
   for (const text of [
     "10.0.0.255",
     "::",

@@ -1,10 +1,10 @@
-/** IPv4 and IPv6 addresses as bytes and text, and the range from which a node takes its own IPv4 addresses. */
+/** Conversion of IPv4 and IPv6 addresses between text and bytes, and IPv4 allocation from a range. */
 import { assert } from "../../../../model/assert.ts";
 import { formatIpv4, parseIpv4, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
 
 /**
- * The first free address after `last`, going round: an address rests before it is used again, so that
- * late packets of its former owner find nobody. First and last of the range are left out. Undefined when all are taken.
+ * Returns the first free address after `last`, wrapping around, or undefined if all are in use. Delayed reuse
+ * keeps late packets from reaching a new owner. The first and last address of the range are skipped.
  */
 export function pickIpv4(
   range: Ipv4Range,
@@ -29,21 +29,21 @@ export function ipv4Bytes(text: string): Buffer {
   return bytes;
 }
 
-/** Of either family. */
+/** Returns the bytes of an IPv4 or IPv6 address. */
 export function addressBytes(text: string): Buffer {
   return text.includes(":") ? ipv6Bytes(text) : ipv4Bytes(text);
 }
 
-/** Of either family; the one text that `canonicalIpv6` makes, too. */
+/** Formats an IPv4 or IPv6 address. IPv6 is in the same form as from `canonicalIpv6`. */
 export function addressText(bytes: Buffer): string {
   if (bytes.length === 4) return bytes.join(".");
   let text = bytes.readUInt16BE(0).toString(16);
   for (let at = 2; at < 16; at += 2) text += `:${bytes.readUInt16BE(at).toString(16)}`;
-  // Lists have thousands, and only groups of zeros in a row are written in a shorter way.
+  // Fast path for large dumps: only consecutive zero groups need compression.
   return text.includes("0:0") ? canonicalIpv6(text) : text;
 }
 
-/** Any textual form but those with an embedded IPv4 address or a zone. */
+/** Parses any IPv6 notation except an embedded IPv4 address or a zone. */
 export function ipv6Bytes(text: string): Buffer {
   const groups = expandIpv6(text);
   assert(groups !== undefined, "an IPv6 address has eight groups");
@@ -56,7 +56,7 @@ export function isIpv6(text: string): boolean {
   return expandIpv6(text) !== undefined;
 }
 
-/** One text for all ways to write an address (RFC 5952), which the standard for URLs asks for as well. */
+/** Returns the canonical form of an IPv6 address (RFC 5952), which the URL standard also uses. */
 export function canonicalIpv6(text: string): string {
   return new URL(`http://[${text}]`).hostname.slice(1, -1);
 }

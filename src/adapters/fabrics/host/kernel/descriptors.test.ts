@@ -7,7 +7,7 @@ import { NetworkNamespaces } from "./network-namespace.ts";
 test.each([
   ["a netlink socket", (libc: NetworkCalls) => new NetlinkSocket(libc, netlinkFamily.netfilter)],
   ["the namespaces", (libc: NetworkCalls) => new NetworkNamespaces(libc)],
-])("a second close of %s leaves the file alone that has its number since", (_, open) => {
+])("closing %s twice does not close a file that reused the descriptor", (_, open) => {
   const libc = openNetworkCalls();
   const first = open(libc);
   first.close();

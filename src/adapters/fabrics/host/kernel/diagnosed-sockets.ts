@@ -1,4 +1,7 @@
-/** Sockets that take what comes to their port, asked of the kernel (sock_diag(7)) and not read from tables that it has to print. */
+/**
+ * Queries for listening sockets through sock_diag(7), which avoids having the kernel format the tables in
+ * /proc.
+ */
 import type { AddressFamily } from "../../../../model/network/endpoints.ts";
 import type { PortPlace } from "../../../../model/network/port-place.ts";
 import type { Protocol } from "../../../../model/spec.ts";
@@ -6,17 +9,20 @@ import type { Listener } from "../../../../ports/fabric.ts";
 import { addressBytes } from "./addresses.ts";
 import { findAttribute, type NetlinkSocket } from "./netlink.ts";
 
-/** The kernel's side of such questions. */
+/** Netlink family NETLINK_SOCK_DIAG. */
 export const socketDiagnosis = 4;
 
 const getSockets = 20;
 const headerBytes = 16;
 const addressAt = headerBytes + 8;
-/** Of an answer without its attributes (inet_diag.h, struct inet_diag_msg). */
+/** Size of a response without its attributes (inet_diag.h, struct inet_diag_msg). */
 const answerBytes = 72;
 const isIpv6Only = 11;
 const families = [2, 10] as const;
-/** Protocol numbers, and the states in which a socket takes what comes to its port: TCP_LISTEN, and that of unconnected datagrams. */
+/**
+ * Protocol numbers and the socket states that count as listening: TCP_LISTEN, and TCP_CLOSE for unconnected
+ * UDP sockets.
+ */
 const kinds = [
   { protocol: "tcp", number: 6, states: 1 << 10 },
   { protocol: "udp", number: 17, states: 1 << 7 },
@@ -25,7 +31,7 @@ const kinds = [
 interface DiagnosedSocket {
   readonly protocol: Protocol;
   readonly family: (typeof families)[number];
-  /** With its header; it is good until the next question. */
+  /** The message with its header, valid until the next request. */
   readonly message: Buffer;
 }
 
@@ -44,12 +50,12 @@ function* diagnosed(
     }
 }
 
-/** The port follows the socket's family, state, timer and retransmissions. */
+/** The port follows the socket's family, state, timer and retransmission fields. */
 function portOf(message: Buffer): number {
   return message.readUInt16BE(headerBytes + 4);
 }
 
-/** Tells whether a program has the port at a place, as of now. */
+/** Takes a snapshot of the listening sockets. Returns a function that tests whether a port is in use. */
 export function heldPlaces(socket: NetlinkSocket): (place: PortPlace) => boolean {
   const held = new Map<string, string[]>();
   for (const { protocol, family, message } of diagnosed(socket)) {
@@ -65,7 +71,7 @@ export function heldPlaces(socket: NetlinkSocket): (place: PortPlace) => boolean
   };
 }
 
-/** Those that others than the machine itself reach. */
+/** Returns the listeners that are reachable from outside the namespace. */
 export function listenersOf(socket: NetlinkSocket, protocols: readonly Protocol[]): readonly Listener[] {
   return [...diagnosed(socket, protocols)].flatMap(({ protocol, family, message }) => {
     const reached = family === 2 ? familiesOfIpv4(message) : familiesOfIpv6(message);
@@ -77,7 +83,7 @@ function familiesOfIpv4(message: Buffer): readonly AddressFamily[] {
   return message.readUInt8(addressAt) === 127 ? [] : ["ipv4"];
 }
 
-/** A socket on all IPv6 addresses takes IPv4 as well, unless it was told not to. */
+/** A socket bound to `::` also accepts IPv4, unless IPV6_V6ONLY is set. */
 function familiesOfIpv6(message: Buffer): readonly AddressFamily[] {
   const address = message.toString("hex", addressAt, addressAt + 16);
   if (address === "0".repeat(32)) {

@@ -1,4 +1,4 @@
-/** What a machine has of a network before its replicas have one: where else it leads, and who finds hosts. */
+/** The machine's own network, apart from Muster: its routes, addresses, resolver and link state. */
 import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
@@ -6,24 +6,25 @@ import { areGatewaysSilent, askGateways } from "./gateways.ts";
 import { openNetworkCalls } from "./network-calls.ts";
 import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
 
-/** Links of ours lead to replicas, and a route to one address is no network. */
+/** Returns the machine's IPv4 networks, without host routes and routes on Muster's links. */
 function networks(): readonly Ipv4Route[] {
   return readIpv4Routes().filter(({ link, size }) => size > 1 && !link.startsWith("mstr"));
 }
 
-/** The interface to the replicas has addresses that mean the machine to them alone. */
+/** Returns the machine's addresses, without those on Muster's links, which only replicas can use. */
 function addresses(): readonly string[] {
   return Object.entries(networkInterfaces()).flatMap(([link, found = []]) =>
     link.startsWith("mstr")
       ? []
       : found
           .map(({ address }) => address)
-          // On the loopback interface may be others, which the network leads to the machine.
+          // Filter by address, not by interface: `lo` may carry other addresses that are routed to this
+          // machine.
           .filter((address) => !/^(?:127\.|::1$|fe80:)/.test(address)),
   );
 }
 
-/** The address that this machine's resolver prefers; undefined when it finds none. */
+/** Returns the address that the system resolver prefers, or undefined if the lookup fails. */
 async function lookUp(host: string): Promise<string | undefined> {
   try {
     return (await lookup(host)).address;
@@ -32,7 +33,10 @@ async function lookUp(host: string): Promise<string | undefined> {
   }
 }
 
-/** Of an address that is no interface's the machine may be known by somebody else's, as behind a translating router. */
+/**
+ * Returns true if an interface with one of the `own` addresses has a carrier. If no interface has them, as
+ * behind NAT, any usable address counts.
+ */
 function isLinked(own: readonly string[]): boolean {
   const links = Object.entries(networkInterfaces())
     .filter(([, found = []]) => found.some(({ address }) => own.includes(address)))
@@ -40,7 +44,7 @@ function isLinked(own: readonly string[]): boolean {
   return links.length === 0 ? addresses().length > 0 : links.some(hasCarrier);
 }
 
-/** Reading it fails while the interface is switched off (sysfs-class-net). */
+/** Reading `carrier` fails while the interface is down (sysfs-class-net). */
 function hasCarrier(link: string): boolean {
   try {
     return readFileSync(`/sys/class/net/${link}/carrier`, "utf8").trim() === "1";

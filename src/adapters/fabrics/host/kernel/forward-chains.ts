@@ -1,13 +1,13 @@
 /**
- * Which firewalls keep from replicas what this machine forwards, read from the kernel's own rules.
- * A packet has to pass every base chain of the hook: one that drops or rejects is final, whatever ours say.
+ * Detection of firewalls that block forwarded traffic of replicas, based on the kernel's nftables rules. A
+ * packet must pass every base chain of the forward hook, so a drop or reject in any of them is final.
  *
- * A chain stops replicas by its policy, or by a rule without conditions, its own or that of a chain it always goes
- * through; unless rules before that let them out and the answers in. What hangs on other conditions is not judged: published ports
- * count as let in as soon as a rule accepts by a port, an address or a translation.
+ * A chain blocks replicas through its policy, or through an unconditional rule in it or in a chain that it
+ * always jumps to, unless earlier rules accept outbound traffic and its replies. Other conditional rules are
+ * not evaluated: published ports count as allowed if any rule accepts by port, address or DNAT status.
  *
- * The JSON of `nft`, which the doctor reads for arriving packets, would not do here: it leaves out the states that a rule of
- * iptables names, so a rule for answers looks like one for published ports.
+ * The JSON output of `nft`, which `doctor` reads for incoming packets, is not enough here. It omits the
+ * conntrack states of iptables rules, so a rule for replies would look like a rule for published ports.
  */
 import type { StoppingChain } from "../../../../model/network/network-views.ts";
 import { findAttribute } from "./netlink.ts";
@@ -25,32 +25,38 @@ const verdictGoto = -4;
 const verdictReturn = -5;
 const metaInputName = 6;
 const metaOutputName = 7;
-/** Expressions that any packet passes. */
+/** Expressions that match every packet. */
 const harmless: ReadonlySet<string> = new Set(["counter", "log", "last", "comment"]);
 
 const ctState = 0;
 const payloadOfNetwork = 1;
-/** Of a match `conntrack` of iptables: where it has the states, and those of connections that are open (xt_conntrack.h). */
+/**
+ * For the iptables `conntrack` match: the offset of the state mask, and the bits for ESTABLISHED and RELATED
+ * (xt_conntrack.h).
+ */
 const xtStatesAt = 150;
 const xtStatesOpen = 0b110;
-/** Matches of iptables by which some clients are let in. */
+/** The iptables matches that can select some clients. */
 const xtChoosing: ReadonlySet<string> = new Set(["tcp", "udp", "multiport", "set", "iprange"]);
 
-/** What replicas send out, what answers them, and what opens a connection to a published port: from anywhere, or by a link that a rule names. */
+/**
+ * Kind of traffic: outbound from replicas, replies to replicas, or new connections to a published port,
+ * either from anywhere or from an interface that a rule names.
+ */
 type Direction = "from" | "to" | "in" | "in by a link";
 
 interface Rule {
   readonly isForAll: boolean;
   readonly verdict: "drop" | "accept" | "return" | "jump" | "goto" | undefined;
-  /** Where it jumps or goes. */
+  /** Target of a jump or goto. */
   readonly chain: string;
-  /** Packets of replicas that it is about by name, or because they are answers. */
+  /** The kinds of replica traffic that the rule matches, by interface name or conntrack state. */
   readonly concerns: readonly Direction[];
 }
 
 /**
- * `chains` and `rules` are messages of the kernel (NFT_MSG_NEWCHAIN, NFT_MSG_NEWRULE) in its order; `interfaces` is
- * what the names of replicas' interfaces begin with.
+ * Returns the forward chains that block replicas. `chains` and `rules` are NFT_MSG_NEWCHAIN and
+ * NFT_MSG_NEWRULE messages in kernel order. `interfaces` is the name prefix of replica interfaces.
  */
 export function stoppingChains(
   chains: readonly Buffer[],
@@ -65,13 +71,14 @@ export function stoppingChains(
     const stops = (direction: Direction): boolean =>
       (endOf(chain, { byChain, interfaces, direction, depth: 0 }) ?? policy) === "drop";
     const stopsOut = stops("from") || stops("to");
-    // Such a link may be the way in, or docker0. A firewall that lets replicas out was written with them in mind.
+    // The named interface could be the uplink or docker0. Trust it only if the firewall allows outbound
+    // traffic, which suggests that it was written for replicas.
     const stopsIn = stops(stopsOut ? "in" : "in by a link");
     return stopsOut || stopsIn ? { chain, stopsOut, stopsIn } : [];
   });
 }
 
-/** Of a base chain where packets are forwarded; bridges have their own. */
+/** Returns true for a base chain on the forward hook, except in the bridge family. */
 export function isForwarding(chain: Buffer): boolean {
   const hook = findAttribute(chain, headerBytes, 4);
   const number = hook === undefined ? undefined : findAttribute(hook, 0, 1)?.readUInt32BE(0);
@@ -85,22 +92,22 @@ interface Walk {
   readonly depth: number;
 }
 
-/** The kernel refuses deeper ones (NFT_JUMP_STACK_SIZE). */
+/** The kernel's limit on nested jumps (NFT_JUMP_STACK_SIZE). */
 const depthMax = 16;
 
-/** What becomes of a replica's packet; undefined: the chain comes to its end. */
+/** Returns the chain's verdict for a replica's packet, or undefined if the chain ends without one. */
 function endOf(place: string, walk: Walk): "drop" | "accept" | undefined {
   if (walk.depth > depthMax) return undefined;
   for (const message of walk.byChain.get(place) ?? []) {
     const { isForAll, verdict, chain, concerns } = readRule(message, walk.interfaces);
-    // One that drops some of what a replica sends is somebody's intention.
+    // A rule that drops only some replica traffic is assumed to be intentional.
     const isMet = isForAll || (concerns.includes(walk.direction) && verdict !== "drop");
     if (!isMet || verdict === undefined) continue;
     if (verdict === "return") return undefined;
     if (verdict === "drop" || verdict === "accept") return verdict;
     const next = place.replace(/\S+$/, () => chain);
     const end = endOf(next, { ...walk, depth: walk.depth + 1 });
-    // Of those who come in, some may be turned away.
+    // A conditional jump may reject some clients without blocking all inbound traffic.
     if (!isForAll && walk.direction.startsWith("in") && end !== "accept") continue;
     if (end !== undefined || verdict === "goto") return end;
   }
@@ -115,7 +122,7 @@ function readRule(message: Buffer, interfaces: string): Rule {
   for (const expression of elements(findAttribute(message, headerBytes, 4))) {
     const data = findAttribute(expression, 0, 2) ?? Buffer.alloc(0);
     const kind = text(findAttribute(expression, 0, 1));
-    // What iptables has no own expression for is a match or a target, by name.
+    // iptables extensions without a native expression appear as a named match or target.
     const name = kind === "match" || kind === "target" ? text(findAttribute(data, 0, 1)) : kind;
     const verdictData = kind === "immediate" ? verdictOf(data) : undefined;
     if (name === "reject" || name === "REJECT") verdict = "drop";
@@ -123,14 +130,14 @@ function readRule(message: Buffer, interfaces: string): Rule {
     else if (!harmless.has(name)) isForAll = false;
     if (kind === "meta") about.add(`meta ${findAttribute(data, 0, 2)?.readUInt32BE(0)}`);
     if (name === "ct" || name === "conntrack" || name === "state") about.add("answers");
-    // A set to be in, or a map with a verdict for each value.
+    // A lookup tests set membership or applies a verdict map.
     if (kind === "lookup") about.add("values");
     if (kind === "cmp" && data.includes(interfaces)) about.add("ours");
     if (isChoosing(kind, name, data)) about.add("some");
   }
   const isFrom = about.has("ours") && about.has(`meta ${metaInputName}`);
   const isToOurs = about.has("ours") && about.has(`meta ${metaOutputName}`);
-  // What leaves by an interface that is named and not ours, such as docker0, is for no replica.
+  // Traffic that leaves through another named interface, such as docker0, is not for a replica.
   const isIn = isToOurs || (about.has("some") && !about.has(`meta ${metaOutputName}`));
   if (about.has("values") && about.has("answers")) verdict ??= "accept";
   const concerns: Direction[] = isFrom ? ["from"] : [];
@@ -140,10 +147,10 @@ function readRule(message: Buffer, interfaces: string): Rule {
   return { isForAll, verdict, chain, concerns };
 }
 
-/** Whether an expression may choose some of the connections that are new: by port, address or translation. */
+/** Returns true if an expression may select some new connections by port, address or DNAT status. */
 function isChoosing(kind: string, name: string, data: Buffer): boolean {
   const number = (type: number): number | undefined => findAttribute(data, 0, type)?.readUInt32BE(0);
-  // One byte is a protocol, or a kind of ICMP.
+  // A one-byte match is a protocol number or an ICMP type.
   if (kind === "payload") return (number(2) ?? 0) >= payloadOfNetwork && (number(4) ?? 0) > 1;
   if (kind === "ct") return number(2) !== ctState;
   if (name !== "conntrack") return xtChoosing.has(name);
@@ -164,7 +171,7 @@ function verdictOf(data: Buffer): Pick<Rule, "verdict" | "chain"> | undefined {
   return { verdict: code === verdictReturn ? "return" : undefined, chain };
 }
 
-/** Of a list of the kernel (NFTA_LIST_ELEM). */
+/** Splits a netlink list into its elements (NFTA_LIST_ELEM). */
 function elements(list: Buffer | undefined): readonly Buffer[] {
   const found: Buffer[] = [];
   for (let rest = list ?? Buffer.alloc(0); rest.length >= 4;) {
@@ -176,7 +183,7 @@ function elements(list: Buffer | undefined): readonly Buffer[] {
   return found;
 }
 
-/** Family, table and chain; the chain's name is in another attribute of each kind of message. */
+/** Returns "family table chain". The attribute that holds the chain name depends on the message type. */
 function placeOf(message: Buffer, chainAttribute: number): string {
   const family = families.get(message.readUInt8(16)) ?? "other";
   const [table, chain] = [1, chainAttribute].map((type) => text(findAttribute(message, headerBytes, type)));

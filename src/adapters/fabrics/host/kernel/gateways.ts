@@ -1,6 +1,7 @@
 /**
- * Whether the machine's way out answers. A machine that hears nobody any more may be the one that is cut off: then its gateway is silent, too.
- * The kernel knows by its table of neighbours, and asks when it is told to. Of IPv4 alone; a gateway that nobody has talked to is not judged.
+ * Reachability of the default gateways. A machine that hears from no peer may itself be disconnected, in
+ * which case its gateway is unresponsive too. The state comes from the kernel's neighbour table, and ARP
+ * probes are sent on request. IPv4 only. A gateway without a neighbour entry is not evaluated.
  */
 import type { NetworkCalls } from "./network-calls.ts";
 import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
@@ -14,11 +15,13 @@ const toDestination = 1;
 
 export interface Gateway {
   readonly link: string;
-  /** In the kernel's order of bytes. */
+  /** The address in network byte order. */
   readonly address: Buffer;
 }
 
-/** Of /proc/net/route (proc_net(5)): numbers are as they lie in memory. */
+/**
+ * Parses the default gateways from /proc/net/route (proc_net(5)), which prints addresses in host byte order.
+ */
 export function parseGateways(table: string): readonly Gateway[] {
   return table
     .split("\n")
@@ -31,7 +34,7 @@ export function parseGateways(table: string): readonly Gateway[] {
     .map(([link = "", , gateway = ""]) => ({ link, address: Buffer.from(gateway, "hex").reverse() }));
 }
 
-/** Of /proc/net/arp: a neighbour that did not answer has no flags. */
+/** Returns true if the gateway's entry in /proc/net/arp has no flags, which means that it did not reply. */
 export function isSilent({ link, address }: Gateway, table: string): boolean {
   const fields = table
     .split("\n")
@@ -40,7 +43,7 @@ export function isSilent({ link, address }: Gateway, table: string): boolean {
   return fields?.[2] === "0x0";
 }
 
-/** Has the kernel ask all of them; what comes of it is known three seconds later. */
+/** Makes the kernel probe all gateways. The result is available three seconds later. */
 export function askGateways(libc: NetworkCalls): void {
   const socket = new NetlinkSocket(libc);
   try {
@@ -52,7 +55,8 @@ export function askGateways(libc: NetworkCalls): void {
       const header = Buffer.alloc(12);
       header.writeUInt8(familyIpv4, 0);
       header.writeInt32LE(index, 4);
-      // A probe goes to the device that answered last. Without one the kernel has to ask all, as it does before a packet.
+      // NUD_PROBE is unicast to the last known MAC address. Without one, NTF_USE triggers a broadcast, as
+      // sending a packet would.
       if (isSilent(gateway, neighbours)) header.writeUInt8(flagUse, 10);
       else header.writeUInt16LE(stateProbe, 8);
       try {
@@ -64,7 +68,7 @@ export function askGateways(libc: NetworkCalls): void {
           attribute(toDestination, address),
         );
       } catch {
-        // Nobody has talked to it: there is nothing to compare its silence with.
+        // The gateway has no neighbour entry, so a missing reply would prove nothing.
       }
     }
   } finally {
@@ -72,7 +76,7 @@ export function askGateways(libc: NetworkCalls): void {
   }
 }
 
-/** All that are known are silent. */
+/** Returns true if there are gateways and all of them are unresponsive. */
 export function areGatewaysSilent(): boolean {
   const gateways = parseGateways(tableText("route"));
   const neighbours = tableText("arp");

@@ -1,4 +1,4 @@
-/** Pairs of virtual interfaces: what goes into one end comes out of the other, in another network namespace. */
+/** Creation of veth pairs whose ends are in different network namespaces. */
 import { closeSync, openSync } from "node:fs";
 import { cString } from "../../../../linux/libc.ts";
 import { addLink, linkAttribute, linkHeader } from "./links.ts";
@@ -10,14 +10,14 @@ export interface LinkPair {
   readonly mtuBytes: number;
   readonly peer: {
     readonly name: string;
-    /** The file that holds its namespace. */
+    /** Path of the peer's namespace file. */
     readonly namespace: string;
   };
 }
 
 const dataPeer = 1;
 
-/** The end `name` is made in the namespace of the socket. */
+/** Creates a veth pair. The end called `name` is created in the socket's namespace. */
 export function addLinkPair(socket: NetlinkSocket, { name, group, mtuBytes, peer }: LinkPair): void {
   const namespace = openSync(peer.namespace, "r");
   const mtu = attribute(linkAttribute.mtu, uint32(mtuBytes));
@@ -42,8 +42,9 @@ export function addLinkPair(socket: NetlinkSocket, { name, group, mtuBytes, peer
 }
 
 /**
- * Local and for one card (IEEE 802: the two lowest bits of the first byte). One that the kernel chose is
- * changed by systemd's udev a moment later, when neighbours already know it.
+ * Derives a locally administered unicast MAC address (IEEE 802: the two lowest bits of the first byte). If
+ * the kernel chose the address, systemd-udevd would replace it a moment later, after neighbours have cached
+ * it.
  */
 function hardwareAddress(name: string): Buffer {
   const bytes = Buffer.from(new Bun.CryptoHasher("sha256").update(name).digest().subarray(0, 6));

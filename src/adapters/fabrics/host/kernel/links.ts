@@ -1,22 +1,22 @@
-/** Links of a network namespace, whatever their kind, as the kernel is asked for them (rtnetlink(7), if_link.h). */
+/** Netlink requests for links of any kind (rtnetlink(7), if_link.h). */
 import { closeSync, openSync } from "node:fs";
 import { cString } from "../../../../linux/libc.ts";
 import { attribute, netlinkFlag, netlinkType, uint32, type NetlinkSocket } from "./netlink.ts";
 
 export const linkAttribute = { mac: 1, name: 3, mtu: 4, info: 18, group: 27, namespace: 28 } as const;
-/** Attributes inside of `info`. */
+/** Attributes nested in IFLA_LINKINFO. */
 export const linkInfo = { kind: 1, data: 2 } as const;
 export const linkIsUp = 1;
 
 export interface LinkKind {
   readonly name: string;
-  /** Such as `veth`. */
+  /** The link type, such as `veth`. */
   readonly kind: string;
-  /** What only links of this kind have. */
+  /** Type-specific attributes. */
   readonly data?: readonly Buffer[];
 }
 
-/** Throws when there is one of that name. */
+/** Creates a link. Throws if the name is in use. */
 export function addLink(
   socket: NetlinkSocket,
   { name, kind, data = [] }: LinkKind,
@@ -34,7 +34,7 @@ export function addLink(
   );
 }
 
-/** Brings it up, with what else is to change of it. */
+/** Brings a link up and applies `attributes`. */
 export function setUp(
   socket: NetlinkSocket,
   link: number,
@@ -45,7 +45,10 @@ export function setUp(
   socket.change(`bring up link ${name}`, netlinkType.newLink, 0, header, ...attributes);
 }
 
-/** It arrives down, without addresses and routes, and keeps its name, its hardware address and its other end. */
+/**
+ * Moves a link to another namespace. The link goes down and loses its addresses and routes, but keeps its
+ * name, MAC address and peer.
+ */
 export function moveLink(socket: NetlinkSocket, link: number, path: string): void {
   const namespace = openSync(path, "r");
   try {
@@ -56,12 +59,12 @@ export function moveLink(socket: NetlinkSocket, link: number, path: string): voi
   }
 }
 
-/** The kernel makes the caller wait some 40 ms. */
+/** Deletes a link. Blocks for about 40 ms. */
 export function deleteLink(socket: NetlinkSocket, link: number, name = String(link)): void {
   socket.change(`delete link ${name}`, netlinkType.deleteLink, 0, linkHeader(link));
 }
 
-/** Which link a request is about; 0 where an attribute names it. */
+/** Builds an ifinfomsg header. `link` is 0 if an attribute names the link. */
 export function linkHeader(link = 0, flags = 0): Buffer {
   const header = Buffer.alloc(16);
   header.writeInt32LE(link, 4);

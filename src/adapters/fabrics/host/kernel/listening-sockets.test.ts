@@ -9,7 +9,7 @@ const udp6 = `  sl  local_address                         remote_address        
   9: 00000000000000000000000000000000:0035 00000000000000000000000000000000:0000 07 0:0 00:0 0 0 0 333 2 0 0
 `;
 
-test("who listens holds a port, who is only connected does not", () => {
+test("a listening socket holds a port, but a connected socket does not", () => {
   expect(findListeners(tcp, { port: 8080, protocol: "tcp" })).toEqual(["111"]);
   expect(findListeners(tcp, { port: 8081, protocol: "tcp" })).toEqual([]);
   expect(findListeners(tcp, { port: 80, protocol: "tcp" })).toEqual([]);
@@ -17,7 +17,7 @@ test("who listens holds a port, who is only connected does not", () => {
   expect(findListeners("", { port: 53, protocol: "udp" })).toEqual([]);
 });
 
-test("a port of one address is held by who listens there or everywhere", () => {
+test("a port on one address is held by a listener on that address or on the wildcard address", () => {
   const on = (address: string) => findListeners(tcp, { port: 8080, protocol: "tcp", address });
   expect(on("127.0.0.1")).toEqual(["111"]);
   expect(on("10.0.0.1")).toEqual([]);

@@ -1,4 +1,4 @@
-/** Who listens on a port of this machine, from the tables in /proc/net (proc_net(5)). */
+/** Lookup of the process that listens on a host port, using the tables in /proc/net (proc_net(5)). */
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
@@ -10,7 +10,10 @@ const closeOnExec = 0o2_000_000;
 const listening = "0A";
 const unconnected = "07";
 
-/** The inodes of the sockets that hold the port. `table` is a file such as /proc/net/tcp6. */
+/**
+ * Returns the inodes of the sockets that hold the port. `table` is the content of a file such as
+ * /proc/net/tcp6.
+ */
 export function findListeners(table: string, { port, protocol, address }: PortPlace): readonly string[] {
   const inodes: string[] = [];
   const wanted = port.toString(16).toUpperCase().padStart(4, "0");
@@ -25,15 +28,18 @@ export function findListeners(table: string, { port, protocol, address }: PortPl
   return inodes;
 }
 
-/** As the tables have it: each four bytes are a number of the machine. */
+/** Formats an address as /proc/net does: 32-bit words in host byte order. */
 function printed(address: string): string {
   return addressBytes(address).swap32().toString("hex").toUpperCase();
 }
 
-/** Words for whoever has the port in this network namespace; undefined when it is free. Programs of the endpoint `except` do not count. */
+/**
+ * Returns a description of the process that holds the port in this network namespace, or undefined if the
+ * port is free. Processes of the endpoint `except` are ignored.
+ */
 export function listenerName(libc: NetworkCalls, place: PortPlace, except?: string): string | undefined {
-  // The tables take the kernel milliseconds to print, so they are read only when the port may be taken:
-  // a connection that is closing holds it too, and is no reason to refuse.
+  // Reading the tables takes milliseconds, so try bind(2) first. A failed bind is not conclusive: a closing
+  // connection also causes one, and is not a conflict.
   if (isBindable(libc, place)) return undefined;
   for (const version of ["", "6"])
     for (const inode of findListeners(tableText(`/proc/net/${place.protocol}${version}`), place)) {
@@ -44,7 +50,10 @@ export function listenerName(libc: NetworkCalls, place: PortPlace, except?: stri
   return undefined;
 }
 
-/** Whether a socket could have the port: on all addresses of both families, or on the one that is named. */
+/**
+ * Returns true if the port can be bound on the given address, or else on the wildcard addresses of both
+ * families.
+ */
 function isBindable(libc: NetworkCalls, { port, protocol, address }: PortPlace): boolean {
   const type = (protocol === "tcp" ? 1 : 2) | closeOnExec;
   const hosts = address === undefined ? ["0.0.0.0", "::"] : [address];
@@ -53,14 +62,14 @@ function isBindable(libc: NetworkCalls, { port, protocol, address }: PortPlace):
     const fd = libc.symbols.socket(name.readUInt16LE(0), type, 0);
     if (fd < 0) return false;
     const isBound = libc.symbols.bind(fd, ptr(name), name.length) === 0;
-    // Nobody has a port of an address that the machine does not have.
+    // A port cannot be in use on an address that the machine does not have.
     const isFree = isBound || libc.errno() === constants.errno.EADDRNOTAVAIL;
     libc.symbols.close(fd);
     return isFree;
   });
 }
 
-/** As bind(2) takes it (ip(7), ipv6(7)). */
+/** Builds a sockaddr for bind(2) (ip(7), ipv6(7)). */
 function socketAddress(host: string, port: number): Buffer {
   const bytes = addressBytes(host);
   const [family, size, at] = bytes.length === 4 ? [2, 16, 4] : [10, 28, 8];
@@ -71,7 +80,10 @@ function socketAddress(host: string, port: number): Buffer {
   return name;
 }
 
-/** Reads every process's open files: only for a refusal, where a name saves a search. */
+/**
+ * Finds the process that owns a socket. This scans the open files of all processes, so it runs only to name
+ * the holder in a conflict.
+ */
 function socketOwner(inode: string): { readonly name: string; readonly groups: string } | undefined {
   for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name)))
     try {
@@ -83,7 +95,7 @@ function socketOwner(inode: string): { readonly name: string; readonly groups: s
             groups: readFileSync(`/proc/${pid}/cgroup`, "utf8"),
           };
     } catch {
-      // It ended meanwhile, or is not ours to look into: then it stays without a name.
+      // The process has exited or cannot be inspected, so it stays unnamed.
     }
   return undefined;
 }
@@ -96,7 +108,7 @@ function readLink(path: string): string | undefined {
   }
 }
 
-/** Empty without that table: a kernel without IPv6 has no sockets of it. */
+/** Returns an empty string if the table is missing, as on a kernel without IPv6. */
 function tableText(path: string): string {
   try {
     return readFileSync(path, "utf8");

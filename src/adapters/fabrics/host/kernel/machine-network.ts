@@ -1,14 +1,14 @@
-/** Settings of the kernel's network, above all those without which no packet passes between the machine's interfaces. */
+/** Network sysctls, mainly the ones that enable IP forwarding. */
 import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 
 const settings = "/proc/sys/net";
 
-/** Of the network namespace that this thread is in. */
+/** Writes a sysctl in this thread's network namespace. */
 export function writeSetting(name: string, value: string): void {
   writeFileSync(`${settings}/${name}`, value);
 }
 
-/** Writes those that are otherwise, in their order, and answers them as `ipv4/ip_forward=1`. */
+/** Writes the sysctls that differ, in order. Returns them in the form `ipv4/ip_forward=1`. */
 export function restoreSettings(
   wanted: readonly (readonly [name: string, value: string])[],
 ): readonly string[] {
@@ -20,8 +20,8 @@ export function restoreSettings(
 }
 
 /**
- * Makes the machine forward; what it learned from router advertisements stays. The settings that were
- * changed, such as `ipv4/ip_forward=1`. Throws when the machine has no IPv6 at all.
+ * Enables IP forwarding, keeping routes learned from router advertisements. Returns the changed sysctls, such
+ * as `ipv4/ip_forward=1`. Throws if the kernel has no IPv6.
  */
 export function enableForwarding(): readonly string[] {
   if (!existsSync(`${settings}/ipv6/conf/all/forwarding`))
@@ -35,8 +35,8 @@ export function enableForwarding(): readonly string[] {
   };
   if (!isSet("ipv4/ip_forward")) set("ipv4/ip_forward", "1");
   if (isSet("ipv6/conf/all/forwarding")) return changed;
-  // A machine that forwards drops its advertised default route unless it is told to go on listening (2).
-  // Not so `default`: what a new interface believes is for whoever makes it to say.
+  // With forwarding enabled, the kernel drops advertised default routes unless `accept_ra` is 2. `default` is
+  // skipped, because the creator of a new interface should decide its setting.
   for (const link of readdirSync(`${settings}/ipv6/conf`))
     if (!["all", "default", "lo"].includes(link) && isSet(`ipv6/conf/${link}/accept_ra`))
       set(`ipv6/conf/${link}/accept_ra`, "2");

@@ -1,4 +1,7 @@
-/** Lasting entries that pair a hardware address with an IP address on a link, as values (rtnetlink(7)). */
+/**
+ * Permanent neighbour and FDB entries, which associate a MAC address with an IP address on a link
+ * (rtnetlink(7)).
+ */
 import { addressBytes, addressText } from "./addresses.ts";
 import { attribute, findAttribute, netlinkFlag, netlinkType, type NetlinkSocket } from "./netlink.ts";
 import { familyOf, ignoringGone } from "./routing.ts";
@@ -7,16 +10,19 @@ const headerBytes = 16;
 const neighbourHeaderBytes = 12;
 const familyBridge = 7;
 const permanent = 0x80;
-/** The device's own table of forwarding, not that of a bridge it may be in. */
+/** NTF_SELF: the device's own FDB, as opposed to the FDB of its bridge. */
 const ofDevice = 2;
 
 export interface Neighbour {
-  /** `neighbour`: packets to the address go to `mac`. `forwarding`: a VXLAN device sends frames for `mac` to the address. */
+  /**
+   * A `neighbour` entry resolves `address` to `mac`. A `forwarding` (FDB) entry makes a VXLAN device send
+   * frames for `mac` to `address`.
+   */
   readonly kind: "neighbour" | "forwarding";
   /** Index of the interface. */
   readonly link: number;
   readonly address: string;
-  /** In hexadecimal digits. */
+  /** MAC address in hexadecimal. */
   readonly mac: string;
 }
 
@@ -25,14 +31,14 @@ export function replaceNeighbour(socket: NetlinkSocket, neighbour: Neighbour): v
   socket.change(`add ${textOf(neighbour)}`, netlinkType.newNeighbour, flags, ...messageOf(neighbour));
 }
 
-/** Harmless when there is none. */
+/** Deletes an entry if it exists. */
 export function deleteNeighbour(socket: NetlinkSocket, neighbour: Neighbour): void {
   ignoringGone(() =>
     socket.change(`delete ${textOf(neighbour)}`, netlinkType.deleteNeighbour, 0, ...messageOf(neighbour)),
   );
 }
 
-/** The permanent neighbours of all links, and the forwarding entries of these. */
+/** Returns the permanent neighbour entries of all links, and the FDB entries of `links`. */
 export function listNeighbours(socket: NetlinkSocket, links: readonly number[]): readonly Neighbour[] {
   const headers = [headerOf(0, 0), ...links.map((link) => headerOf(familyBridge, link))];
   const messages = headers.flatMap((header) =>

@@ -1,9 +1,9 @@
 /**
- * Requests to the kernel's routing tables (rtnetlink(7)) and to its packet filter through a raw socket:
- * an endpoint takes a dozen changes of some 50 us each, where one spawned `ip` alone costs 2 ms.
+ * A raw netlink socket for routing (rtnetlink(7)) and netfilter. An endpoint needs a dozen changes of about
+ * 50 us each, while spawning `ip` once costs 2 ms.
  *
- * A socket stays in the network namespace in which it was opened. Requests are answered before
- * `send` returns, so nothing here waits.
+ * A socket stays in the network namespace in which it was opened. The kernel responds before `send` returns,
+ * so nothing here waits.
  */
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
@@ -14,7 +14,9 @@ const addressFamilyNetlink = 16;
 const rawCloseOnExec = 3 | 0o2_000_000;
 const dontWait = 0x40;
 const optionsOfNetlink = 270;
-/** Links, and addresses, routes and rules of both families (rtnetlink.h, RTMGRP_). */
+/**
+ * Multicast groups for links, and for addresses, routes and rules of both families (rtnetlink.h, RTMGRP_).
+ */
 const changesOfRouting = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
 /** NETLINK_GET_STRICT_CHK */
 const exactLists = 12;
@@ -22,12 +24,12 @@ const replyBytesMax = 32 * 1024;
 const headerBytes = 16;
 const typeError = 2;
 const typeDone = 3;
-/** Around requests that are one (nfnetlink): the packet filter's are the only ones of that kind. */
+/** Delimiters of an atomic batch. Only nfnetlink supports batches. */
 const batchBegin = 16;
 const batchEnd = 17;
 const ofPacketFilter = Buffer.from([0, 0, 0, 10]);
 
-/** Families of the kernel's side: routing, or the packet filter (nfnetlink). */
+/** Netlink families: routing and netfilter. */
 export const netlinkFamily = { route: 0, netfilter: 12 } as const;
 export const netlinkType = {
   newLink: 16,
@@ -51,7 +53,7 @@ const flagAck = 0x4;
 const flagDump = 0x300;
 export const netlinkFlag = { replace: 0x100, exclusive: 0x200, create: 0x400, append: 0x800 } as const;
 
-/** One attribute: type, length, payload, padded to four bytes. */
+/** Encodes an attribute: length, type and payload, padded to four bytes. */
 export function attribute(type: number, ...payload: readonly Uint8Array[]): Buffer {
   const body = Buffer.concat(payload);
   const whole = Buffer.alloc((4 + body.length + 3) & ~3);
@@ -67,20 +69,20 @@ export function uint32(value: number): Buffer {
   return bytes;
 }
 
-/** Big-endian, as numbers of the network are. */
+/** Encodes a 16-bit number in network byte order. */
 export function netUint16(value: number): Buffer {
   const bytes = Buffer.alloc(2);
   bytes.writeUInt16BE(value);
   return bytes;
 }
 
-/** The payload of the first attribute of a type; `from` is where the attributes begin. */
+/** Returns the payload of the first attribute of `type`. The attributes start at offset `from`. */
 export function findAttribute(message: Buffer, from: number, type: number): Buffer | undefined {
   let at = from;
   while (at + 4 <= message.length) {
     const length = message.readUInt16LE(at);
     if (length < 4 || at + length > message.length) return undefined;
-    // The two highest bits say how the payload is ordered, not what it is.
+    // The two highest bits are flags (nested, byte order) and not part of the type.
     if ((message.readUInt16LE(at + 2) & 0x3fff) === type) return message.subarray(at + 4, at + length);
     at += (length + 3) & ~3;
   }
@@ -100,7 +102,7 @@ export interface NetlinkRequest {
 
 export class NetlinkSocket {
   readonly #libc: NetworkCalls;
-  /** -1 once it is closed: the kernel gives its number to the next file. */
+  /** Set to -1 on close, because the kernel reuses descriptor numbers. */
   #fd: number;
   readonly #reply = Buffer.alloc(replyBytesMax);
   #sequence = 0;
@@ -111,7 +113,7 @@ export class NetlinkSocket {
     if (this.#fd < 0) throw new SystemCallError("open a netlink socket", libc.errno());
   }
 
-  /** Lists are of what was asked for from then on: the kernel else leaves out the conditions of a question. */
+  /** Enables strict checking. Without it, the kernel ignores the filters in dump requests. */
   beExact(): void {
     const yes = uint32(1);
     const { setsockopt } = this.#libc.symbols;
@@ -119,7 +121,10 @@ export class NetlinkSocket {
       throw new SystemCallError("ask the kernel for exact lists", this.#libc.errno());
   }
 
-  /** Is told from now on of every change of links, addresses, routes and rules; for nothing else then. */
+  /**
+   * Subscribes to changes of links, addresses, routes and rules. The socket cannot be used for requests
+   * afterwards.
+   */
   listen(): void {
     const address = Buffer.alloc(12);
     address.writeUInt16LE(addressFamilyNetlink, 0);
@@ -128,32 +133,32 @@ export class NetlinkSocket {
       throw new SystemCallError("listen to the kernel's changes", this.#libc.errno());
   }
 
-  /** Whether it was told of any since it was asked last. */
+  /** Drains the notifications, and returns true if any arrived since the last call. */
   hasHeard(): boolean {
     let isTold = false;
     while (this.#receiveNow() !== undefined) isTold = true;
-    // More was said than a socket holds.
+    // ENOBUFS means that notifications overflowed the socket buffer.
     return isTold || this.#libc.errno() === constants.errno.ENOBUFS;
   }
 
-  /** Makes one change; `what` names it in errors. */
+  /** Sends one change request. `what` names the operation in errors. */
   change(what: string, type: number, flags: number, ...body: readonly Uint8Array[]): void {
     const reply = this.#exchange(what, type, flags | flagAck, body);
     const code = -reply.readInt32LE(headerBytes);
     if (code !== 0) throw new SystemCallError(what, code);
   }
 
-  /** The answer to a question, its header included; undefined when the kernel knows no such thing. */
+  /** Sends a query. Returns the response with its header, or undefined if the object does not exist. */
   ask(what: string, type: number, ...body: readonly Uint8Array[]): Buffer | undefined {
     const reply = this.#exchange(what, type, 0, body);
-    // The next answer comes into the same memory, and who asked may still be reading this one.
+    // Copy the response, because the next one overwrites the buffer while the caller may still read this one.
     if (reply.readUInt16LE(4) !== typeError) return Buffer.from(reply);
     const code = -reply.readInt32LE(headerBytes);
     if (code === constants.errno.ENOENT || code === constants.errno.ENODEV) return undefined;
     throw new SystemCallError(what, code);
   }
 
-  /** All the kernel has of a kind, a message each, headers included. */
+  /** Dumps all objects of a type. Returns one message for each, with its header. */
   list(what: string, type: number, ...body: readonly Uint8Array[]): readonly Buffer[] {
     const messages: Buffer[] = [];
     for (const page of this.pages(what, type, ...body))
@@ -162,8 +167,8 @@ export class NetlinkSocket {
   }
 
   /**
-   * As `list`, some at a time and each good until the next ones: what is long need not hold up the caller. The socket is good for nothing
-   * else until the last.
+   * Like `list`, but yields pages, so that the caller can pause during a long dump. A page is valid until the
+   * next one is read. The socket must not be used for anything else until the dump ends.
    */
   *pages(what: string, type: number, ...body: readonly Uint8Array[]): Generator<readonly Buffer[], void> {
     let datagram = this.#exchange(what, type, flagDump, body);
@@ -186,17 +191,18 @@ export class NetlinkSocket {
     }
   }
 
-  /** Makes changes, each for itself. Why some were refused is the answer: numbers as of SystemCallError. */
+  /** Sends independent change requests. Returns the errno of each one that failed. */
   changeEach(what: string, requests: readonly NetlinkRequest[]): readonly number[] {
     if (requests.length === 0) return [];
     this.#send(what, Buffer.concat(requests.map((request) => this.#message(request))));
     return this.#codes();
   }
 
-  /** Changes the packet filter's tables: all that is asked for at the same moment, or nothing when one part is refused. */
+  /** Sends nftables changes as one transaction: either all of them apply or none does. */
   transact(what: string, requests: readonly NetlinkRequest[]): void {
     const around = (type: number): Buffer => this.#message({ type, flags: 0, body: [ofPacketFilter] });
-    // Each refusal is answered, and of what is done only the last: then all of it is.
+    // Errors are always reported. Only the last request needs an ack, because its success implies that all
+    // succeeded.
     const messages = requests.map((request, index) =>
       this.#message(index + 1 < requests.length ? request : { ...request, flags: request.flags | flagAck }),
     );
@@ -207,7 +213,7 @@ export class NetlinkSocket {
     if (codes.length === 0) throw new Error(`${what}: the kernel did not answer`);
   }
 
-  /** Undefined when there is none of that name. */
+  /** Returns the link called `name`, or undefined if there is none. */
   link(name: string): Link | undefined {
     const body = [Buffer.alloc(16), attribute(3, cString(name))];
     const reply = this.ask(`find link ${name}`, netlinkType.getLink, ...body);
@@ -243,7 +249,7 @@ export class NetlinkSocket {
       throw new SystemCallError(what, this.#libc.errno());
   }
 
-  /** Of all answers that wait: 0 for what is done. */
+  /** Returns the error codes of all pending responses. 0 means success. */
   #codes(): readonly number[] {
     const codes: number[] = [];
     for (let reply = this.#receiveNow(); reply !== undefined; reply = this.#receiveNow())
@@ -251,14 +257,14 @@ export class NetlinkSocket {
     return codes;
   }
 
-  /** One datagram; it is good until the next. */
+  /** Receives one datagram, which is valid until the next receive. */
   #receive(what: string): Buffer {
     const reply = this.#receiveNow();
     if (reply === undefined) throw new SystemCallError(what, this.#libc.errno());
     return reply;
   }
 
-  /** Undefined when no answer waits. */
+  /** Returns undefined if no response is pending. */
   #receiveNow(): Buffer | undefined {
     const { recv } = this.#libc.symbols;
     const bytes = Number(recv(this.#fd, ptr(this.#reply), replyBytesMax, dontWait));

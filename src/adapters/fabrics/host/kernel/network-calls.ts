@@ -1,4 +1,4 @@
-/** The system calls that a replica's network takes and for which neither Bun nor a file in /proc is a way. */
+/** FFI bindings for the network system calls that neither Bun nor /proc provides. */
 import { FFIType } from "bun:ffi";
 import { openLibc } from "../../../../linux/libc.ts";
 

@@ -1,4 +1,4 @@
-/** Network namespaces with a name: each is held by a file that it is mounted on, in a directory of ours. */
+/** Named network namespaces. Each is kept alive by a bind mount in Muster's state directory. */
 import { closeSync, mkdirSync, openSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
@@ -14,7 +14,7 @@ const ownNamespace = "/proc/thread-self/ns/net";
 
 export class NetworkNamespaces {
   readonly #libc: NetworkCalls;
-  /** -1 once it is closed. */
+  /** Descriptor of the agent's own namespace, or -1 after `close`. */
   #home: number;
 
   constructor(libc: NetworkCalls) {
@@ -23,8 +23,8 @@ export class NetworkNamespaces {
   }
 
   /**
-   * Makes a namespace, names it `path`, and calls `inside` in it. This thread is in the new namespace
-   * for the length of the call, which is therefore synchronous: nothing else of the agent can run there.
+   * Creates a namespace, mounts it on `path` and calls `inside` in it. `inside` must be synchronous, so that
+   * no other agent code runs while the thread is in that namespace.
    */
   create<T>(path: string, inside: () => T): T {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -44,8 +44,8 @@ export class NetworkNamespaces {
   }
 
   /**
-   * Calls `inside` in the namespace that `path` holds, for the length of the call. Netlink sockets that it opens stay
-   * there, and programs that it starts (`runNft`) run there.
+   * Calls `inside` in the namespace at `path`. Netlink sockets that it opens and processes that it starts
+   * (`runNft`) stay in that namespace.
    */
   within<T>(path: string, inside: () => T): T {
     const namespace = openSync(path, "r");
@@ -61,7 +61,9 @@ export class NetworkNamespaces {
     }
   }
 
-  /** Harmless when there is none. The namespace itself ends with the last process in it. */
+  /**
+   * Unmounts and deletes `path` if it exists. The kernel destroys the namespace when its last process exits.
+   */
   remove(path: string): void {
     const target = cString(path);
     while (this.#libc.symbols.umount2(ptr(target), detach) === 0);
@@ -71,7 +73,10 @@ export class NetworkNamespaces {
     rmSync(path, { force: true });
   }
 
-  /** Whether `path` holds a namespace: then it is on the kernel's own file system. */
+  /**
+   * Returns true if a namespace is mounted on `path`, which is then on a different device (nsfs) than its
+   * directory.
+   */
   exists(path: string): boolean {
     const file = statSync(path, { throwIfNoEntry: false });
     return file !== undefined && file.dev !== statSync(dirname(path)).dev;
@@ -82,7 +87,10 @@ export class NetworkNamespaces {
     this.#home = -1;
   }
 
-  /** An agent in a replica's network could neither be reached nor repair anything. */
+  /**
+   * Returns to the agent's namespace. Failure is fatal: an agent stuck in a replica's namespace would be
+   * unreachable and could repair nothing.
+   */
   #goHome(): void {
     const { setns } = this.#libc.symbols;
     assert(setns(this.#home, newNetworkNamespace) === 0, "return to the own network namespace");

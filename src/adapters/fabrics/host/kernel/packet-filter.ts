@@ -1,6 +1,6 @@
 /**
- * Questions to the kernel's packet filter, and connections it should forget (nfnetlink):
- * each a few dozen microseconds, where `nft` is a process.
+ * nftables queries and conntrack deletions through nfnetlink. Each takes a few dozen microseconds and avoids
+ * spawning `nft`.
  */
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
@@ -30,7 +30,7 @@ const getElement = (tables << 8) | 13;
 const tupleOfOriginal = 1;
 const tupleOfReply = 2;
 const connectionStatus = 3;
-/** IPS_DST_NAT, as of all that comes by a published port. */
+/** IPS_DST_NAT, which is set on all connections through a published port. */
 const destinationTranslated = 0x20;
 const familyInet = 1;
 const familyUnspecified = 0;
@@ -38,25 +38,25 @@ const familyV4 = 2;
 const familyV6 = 10;
 const headerBytes = 16 + 4;
 const protocolNumbers = { tcp: 6, udp: 17 } as const;
-/** CTA_FILTER; the kernel reads it only when it is marked as nested. */
+/** CTA_FILTER. The kernel reads it only if the nested flag is set. */
 const nestedFilter = 25 | 0x8000;
 const filterOfOriginal = 1;
 const filterOfReply = 2;
-/** Which parts of a tuple count. */
+/** Flags that select the tuple fields to match. */
 const matchSource = 1 << 0;
 const matchProtocol = 1 << 3;
 const matchDestinationPort = 1 << 5;
 
 export class PacketFilter {
   readonly #socket: NetlinkSocket;
-  /** The answer to the last question for chains, and the state of all tables that it was true for. */
+  /** Cached result of `stoppingChains`, with the ruleset generation for which it is valid. */
   #stopping: { readonly generation: string; readonly chains: readonly StoppingChain[] } | undefined;
 
   constructor(libc: NetworkCalls) {
     this.#socket = new NetlinkSocket(libc, netlinkFamily.netfilter);
   }
 
-  /** Names of all tables of the family `inet`. */
+  /** Returns the names of all tables in the `inet` family. */
   tables(): readonly string[] {
     return this.#socket
       .list("list packet filter tables", getTable, family(familyInet))
@@ -64,8 +64,8 @@ export class PacketFilter {
   }
 
   /**
-   * Chains of others that keep from replicas what the machine forwards.
-   * `interfaces` is what the names of replicas' interfaces begin with.
+   * Returns the chains of other software that block forwarded replica traffic. `interfaces` is the name
+   * prefix of replica interfaces.
    */
   stoppingChains(interfaces: string): readonly StoppingChain[] {
     const answer = this.#socket.ask("ask for the state of tables", getGeneration, family(familyUnspecified));
@@ -88,7 +88,10 @@ export class PacketFilter {
     return this.#socket.ask(`find table ${table}`, getTable, family(familyInet), name) !== undefined;
   }
 
-  /** Whether a map of another fleet's table leads this port somewhere: on all addresses, or on the one that the map's keys begin with. */
+  /**
+   * Returns true if a map in another fleet's table has an entry for this port. The key starts with the
+   * address if one is given, otherwise with the protocol.
+   */
   publishes(table: string, map: string, { port, protocol, address }: PortPlace): boolean {
     const first =
       address === undefined ? Buffer.from([protocolNumbers[protocol], 0, 0, 0]) : addressBytes(address);
@@ -102,7 +105,10 @@ export class PacketFilter {
     );
   }
 
-  /** Forgets connections to a replica: what comes next is led where the tables say by then, or refused. */
+  /**
+   * Deletes the conntrack entries of connections to a replica. Later packets follow the current rules or are
+   * rejected.
+   */
   forgetReplica(ipv4: string, ipv6: string): void {
     const source = attribute(tupleOfReply, attribute(1, attribute(1, ipv4Bytes(ipv4))));
     const filter = attribute(nestedFilter, attribute(filterOfReply, uint32(matchSource)));
@@ -110,15 +116,16 @@ export class PacketFilter {
     try {
       this.#socket.change(what, deleteConnection, 0, family(familyV4), source, filter);
     } catch (error) {
-      // Linux before 6.11 deletes one connection, or all there are.
+      // Before Linux 6.11, a delete request has no filter: it removes one entry or all of them.
       if (!(error instanceof SystemCallError) || error.errno !== constants.errno.EINVAL) throw error;
       this.forgetSingly(familyV4, ipv4Bytes(ipv4));
     }
-    // The kernel's filter takes an IPv6 address for all others (ctnetlink_filter_match_tuple, seen with 6.18).
+    // The kernel's filter inverts the comparison of IPv6 addresses (ctnetlink_filter_match_tuple, observed in
+    // 6.18).
     this.forgetSingly(familyV6, ipv6Bytes(ipv6));
   }
 
-  /** Forgets the connections that were led to a replica's address, one by one. */
+  /** Deletes, one by one, the conntrack entries with DNAT to a replica's address. */
   forgetSingly(version: typeof familyV4 | typeof familyV6, address: Uint8Array): void {
     const what = "find connections to a replica";
     const replica = Buffer.from(address).toString("hex");
@@ -128,9 +135,9 @@ export class PacketFilter {
   }
 
   /**
-   * Forgets what datagrams to a port of this very machine have been to the kernel, such as attempts while
-   * nobody published it: a sender that never pauses would go on to be led there for ever. Connections through this
-   * machine to the same port elsewhere are left alone, for their translation lives only there.
+   * Deletes the conntrack entries of UDP flows to a local port, such as flows that began before the port was
+   * published. A sender that never pauses would otherwise keep its old destination forever. Forwarded flows
+   * to the same port on other hosts are kept, because conntrack holds their only NAT state.
    */
   forgetDatagrams(port: number, ownAddresses: ReadonlySet<string>): void {
     const number = attribute(1, Buffer.from([protocolNumbers.udp]));
@@ -142,20 +149,20 @@ export class PacketFilter {
     for (const version of [familyV4, familyV6]) {
       const what = `find datagrams to port ${port}`;
       const found = this.#socket.list(what, getConnection, family(version), wanted, filter);
-      // Older kernels do not know the filters of a list, and tell all connections.
+      // Older kernels ignore dump filters and return all entries.
       for (const message of found)
         if (isOfDatagrams(message) && askedPortOf(message) === port && ownAddresses.has(askedOf(message)))
           this.#delete(`forget datagrams to port ${port}`, message);
     }
   }
 
-  /** `connection` is a message of the kernel about it. */
+  /** Deletes a conntrack entry. `connection` is its message from a dump. */
   #delete(what: string, connection: Buffer): void {
     const { type, flags, body } = forgetting(connection);
     try {
       this.#socket.change(what, type, flags, ...body);
     } catch (error) {
-      // It ended by itself meanwhile.
+      // The entry has expired in the meantime.
       if (!(error instanceof SystemCallError) || error.errno !== constants.errno.ENOENT) throw error;
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Addresses, routes and rules of a network namespace, as values: the same value is made, found again in the kernel's
- * list, and removed (rtnetlink(7)).
+ * Addresses, routes and routing rules of a network namespace (rtnetlink(7)). The same plain value is used to
+ * add an object, find it in a dump and delete it.
  */
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
@@ -12,7 +12,7 @@ const familyV6 = 10;
 const families = { 4: familyV4, 6: familyV6 } as const;
 const headerBytes = 16;
 const addressHeaderBytes = 8;
-/** Of rules, too. */
+/** Rule headers have the same size. */
 const routeHeaderBytes = 12;
 const scopeUniverse = 0;
 const scopeLink = 253;
@@ -26,7 +26,7 @@ const ruleActions = { table: 1, goto: 2, nothing: 3 } as const;
 const onLink = 4;
 export const tableMain = 254;
 export const tableLocal = 255;
-/** What a route of IPv6 has that says nothing about it. */
+/** Default metric of IPv6 routes. */
 const metricV6 = 1_024;
 const noDuplicateDetection = 2;
 const create = netlinkFlag.create | netlinkFlag.exclusive;
@@ -34,48 +34,51 @@ const { EACCES, EADDRNOTAVAIL, EEXIST, EHOSTUNREACH, EINVAL, ENETUNREACH, ENODEV
   constants.errno;
 
 export interface Address {
-  /** With the length of its network, such as `fe80::1/64`. */
+  /** Address with prefix length, such as `fe80::1/64`. */
   readonly address: string;
   /** Index of the interface. */
   readonly link: number;
 }
 
 export interface Route {
-  /** Such as `10.208.4.0/23`; `0.0.0.0/0` and `::/0` are the default. */
+  /** Destination, such as `10.208.4.0/23`. The default routes are `0.0.0.0/0` and `::/0`. */
   readonly to: string;
-  /** Index of the interface; 0 for the types that lead to none. */
+  /** Interface index, or 0 for route types without an interface. */
   readonly link: number;
-  /** Next hop; one of IPv6 also leads to IPv4 addresses. */
+  /** Next hop. An IPv4 route may have an IPv6 next hop. */
   readonly via?: string;
-  /** The next hop is on that link, whatever the other routes say. */
+  /** Treats the next hop as on-link, regardless of other routes. */
   readonly isOnLink?: true;
-  /** What the machine's own packets have as their sender. */
+  /** Preferred source address for locally generated packets. */
   readonly source?: string;
   /**
-   * `local`: the address is one of this namespace, when packets come by that link. `blackhole`: packets are dropped without a word.
-   * `throw`: this table has no say.
+   * `local` delivers packets from that link locally. `blackhole` drops packets silently. `throw` continues
+   * with the next routing rule.
    */
   readonly type?: keyof typeof routeTypes;
-  /** The greater the later it is used. */
+  /** Routes with a lower metric are preferred. */
   readonly metric?: number;
-  /** As a rule the main one, for `local` the local one. */
+  /** Defaults to the main table, or to the local table for type `local`. */
   readonly table?: number;
 }
 
-/** Where packets find their way that meet all its conditions. Without `table` and `goto` it is only a place to go to. */
+/**
+ * A policy routing rule, which applies to packets that meet all its conditions. Without `table` and `goto`,
+ * it is a no-op that serves as a goto target.
+ */
 export interface RoutingRule {
   readonly version: 4 | 6;
-  /** Rules are asked in this order; the main table comes at 32766. */
+  /** Rules are evaluated in ascending order. The main table's rule has 32766. */
   readonly preference: number;
-  /** The packet's mark, in the bits of `mask`; without a mask, these bits are set. */
+  /** Matches the fwmark under `mask`. Without a mask, matches if these bits are set. */
   readonly mark?: number;
   readonly mask?: number;
-  /** The name of the interface that it came by; `lo` for what the namespace itself sends. */
+  /** Name of the incoming interface, or `lo` for locally generated packets. */
   readonly arrivedBy?: string;
-  /** Its sender is in this network. */
+  /** Source prefix. */
   readonly from?: string;
   readonly table?: number;
-  /** The preference of a later rule. */
+  /** Preference of the later rule to jump to. */
   readonly goto?: number;
 }
 
@@ -83,7 +86,7 @@ export function addAddress(socket: NetlinkSocket, address: Address): void {
   socket.change(`add address ${address.address}`, netlinkType.newAddress, create, ...addressMessage(address));
 }
 
-/** Harmless when there is none. */
+/** Deletes an address if it exists. */
 export function deleteAddress(socket: NetlinkSocket, address: Address): void {
   ignoringGone(() =>
     socket.change(
@@ -95,12 +98,12 @@ export function deleteAddress(socket: NetlinkSocket, address: Address): void {
   );
 }
 
-/** Of all links, in both families. */
+/** Returns the IPv4 and IPv6 addresses of all links. */
 export function listAddresses(socket: NetlinkSocket): readonly Address[] {
   const messages = socket.list("list addresses", netlinkType.getAddress, Buffer.alloc(addressHeaderBytes));
   return messages.flatMap((message) => {
     const from = headerBytes + addressHeaderBytes;
-    // A point-to-point link has its own end in IFA_LOCAL; IPv6 knows only IFA_ADDRESS.
+    // On a point-to-point link, the local address is in IFA_LOCAL. IPv6 has only IFA_ADDRESS.
     const bytes = findAttribute(message, from, 2) ?? findAttribute(message, from, 1);
     if (bytes === undefined || familyOf(bytes) !== message.readUInt8(headerBytes)) return [];
     const address = `${addressText(bytes)}/${message.readUInt8(headerBytes + 1)}`;
@@ -108,7 +111,7 @@ export function listAddresses(socket: NetlinkSocket): readonly Address[] {
   });
 }
 
-/** Those of `listAddresses`, each as hexadecimal bytes. */
+/** Returns the addresses from `listAddresses` as hexadecimal bytes. */
 export function heldAddresses(socket: NetlinkSocket): ReadonlySet<string> {
   return new Set(listAddresses(socket).map(({ address }) => parsePrefix(address)[0].toString("hex")));
 }
@@ -118,14 +121,18 @@ function addressMessage({ address, link }: Address): readonly Buffer[] {
   const header = Buffer.alloc(addressHeaderBytes);
   header.writeUInt8(familyOf(bytes), 0);
   header.writeUInt8(length, 1);
-  // Addresses are computed and unique; a route that names one as its source must not wait for a search.
+  // Skip duplicate address detection: addresses are computed and unique, and a route must be able to use one
+  // as its source immediately.
   header.writeUInt8(bytes.length === 16 ? noDuplicateDetection : 0, 2);
   header.writeUInt8(scopeUniverse, 3);
   header.writeUInt32LE(link, 4);
   return [header, attribute(2, bytes), attribute(1, bytes)];
 }
 
-/** Throws when there is one to the same place with the same metric: another's is not taken over. */
+/**
+ * Adds a route. By default, throws if a route with the same destination and metric exists, so that a foreign
+ * route is never replaced.
+ */
 export function addRoute(socket: NetlinkSocket, route: Route, flags: number = create): void {
   socket.change(`add route ${textOf(route)}`, netlinkType.newRoute, flags, ...routeMessage(route));
 }
@@ -134,7 +141,7 @@ export function replaceRoute(socket: NetlinkSocket, route: Route): void {
   addRoute(socket, route, netlinkFlag.create | netlinkFlag.replace);
 }
 
-/** Whoever made it. Harmless when there is none. */
+/** Deletes a route if it exists, regardless of its creator. */
 export function deleteRoute(socket: NetlinkSocket, route: Route): void {
   const [header, ...attributes] = routeMessage(route);
   header.writeUInt8(protocolAny, 5);
@@ -144,24 +151,26 @@ export function deleteRoute(socket: NetlinkSocket, route: Route): void {
   );
 }
 
-/** All routes of a family by a link, or all there are, in all tables. */
+/** Returns the routes of one family in all tables, optionally only for one link. */
 export function listRoutes(socket: NetlinkSocket, version: 4 | 6, link?: number): readonly ListedRoute[] {
-  // The kernel heeds it only where a socket was told to be exact (`NetlinkSocket.beExact`).
+  // The kernel applies this filter only with strict checking (`NetlinkSocket.beExact`).
   const ofLink = link === undefined ? [] : [attribute(4, uint32(link))];
   return socket
     .list("list routes", netlinkType.getRoute, headerOf(families[version]), ...ofLink)
     .filter((message) => link === undefined || numberIn(message, 4) === link);
 }
 
-/** A message of the kernel: `routeIn` reads it. */
+/** A route message from the kernel. `routeIn` parses it. */
 export type ListedRoute = Buffer;
 
-/** Not one that the kernel made by itself, nor one that a person made by `ip`. */
+/**
+ * Returns true for protocol `static`, which excludes routes added by the kernel or, by default, with `ip`.
+ */
 export function isOurs(listed: ListedRoute): boolean {
   return listed.readUInt8(headerBytes + 5) === protocolStatic;
 }
 
-/** Where it leads, and how. Undefined for one that the kernel made for an address: it comes and goes with that. */
+/** Parses a route message. Returns undefined for routes that the kernel manages for an address. */
 export function routeIn(
   listed: ListedRoute,
 ): (Route & { readonly table: number; readonly metric: number }) | undefined {
@@ -183,7 +192,7 @@ export function deleteListedRoute(socket: NetlinkSocket, listed: ListedRoute): v
   );
 }
 
-/** What makes a route another one: family, type, table, destination, metric, link, next hop. */
+/** Returns a route's identity: family, type, table, destination, metric, link and next hop. */
 export function listedKey(listed: ListedRoute): string {
   const at = (offset: number): number => listed.readUInt8(headerBytes + offset);
   const table = numberIn(listed, 15) ?? at(4);
@@ -193,7 +202,7 @@ export function listedKey(listed: ListedRoute): string {
   return [at(0), at(7), table, `${to}/${at(1)}`, metric, numberIn(listed, 4), via?.toString("hex")].join(" ");
 }
 
-/** The key that it has once it is listed. */
+/** Returns the key that `listedKey` gives this route once it is installed. */
 export function routeKey(route: Route): string {
   return listedKey(Buffer.concat([Buffer.alloc(headerBytes), ...routeMessage(route)]));
 }
@@ -201,15 +210,15 @@ export function routeKey(route: Route): string {
 export interface FoundRoute {
   /** Index of the interface. */
   readonly link: number;
-  /** The address is one of this namespace. */
+  /** True if the address is local to this namespace. */
   readonly isLocal: boolean;
-  /** The sender of packets that go there. */
+  /** Source address for packets on this route. */
   readonly source: Buffer | undefined;
-  /** Where the kernel has learned of a bound on the way. */
+  /** Path MTU, if the kernel has learned one. */
   readonly mtuBytes: number | undefined;
 }
 
-/** Where the kernel would send a packet; undefined when there is no way. */
+/** Looks up the route to an address, like `ip route get`. Returns undefined if it is unreachable. */
 export function findRoute(socket: NetlinkSocket, address: Buffer): FoundRoute | undefined {
   const question = [headerOf(familyOf(address), address.length * 8), attribute(1, address)];
   const route = ignoring([ENETUNREACH, EHOSTUNREACH, EACCES, EINVAL], () =>
@@ -231,14 +240,14 @@ export function addRule(socket: NetlinkSocket, rule: RoutingRule): void {
   socket.change(`add rule ${rule.preference}`, netlinkType.newRule, create, ...ruleMessage(rule));
 }
 
-/** Harmless when there is none. */
+/** Deletes a rule if it exists. */
 export function deleteRule(socket: NetlinkSocket, rule: RoutingRule): void {
   ignoringGone(() =>
     socket.change(`delete rule ${rule.preference}`, netlinkType.deleteRule, 0, ...ruleMessage(rule)),
   );
 }
 
-/** Those that name a table, go to another or do nothing; of their conditions, only the mark is read. */
+/** Returns the lookup, goto and no-op rules. The only condition that is parsed is the mark. */
 export function listRules(socket: NetlinkSocket, version: 4 | 6): readonly RoutingRule[] {
   return socket.list("list rules", netlinkType.getRule, headerOf(families[version])).flatMap((message) => {
     const number = (type: number): number => numberIn(message, type) ?? 0;
@@ -250,7 +259,7 @@ export function listRules(socket: NetlinkSocket, version: 4 | 6): readonly Routi
   });
 }
 
-/** Makes sure of something that is added; whether it was missing. */
+/** Calls `add`, ignoring EEXIST. Returns true if the object was missing. */
 export function isAdded(add: () => void): boolean {
   const isNew = ignoring([EEXIST], () => {
     add();
@@ -269,7 +278,7 @@ function routeMessage(route: Route): readonly [Buffer, ...Buffer[]] {
   const [to, length] = parsePrefix(route.to);
   const isV6 = to.length === 16;
   const header = headerOf(familyOf(to), length);
-  // Greater ones are in an attribute.
+  // Table IDs above 255 fit only in the attribute.
   header.writeUInt8(table < 256 ? table : 0, 4);
   header.writeUInt8(protocolStatic, 5);
   const scopeV4 = type === "local" ? scopeHost : via === undefined ? scopeLink : scopeUniverse;
@@ -301,7 +310,7 @@ function numberIn(message: Buffer, type: number): number | undefined {
   return valueIn(message, type)?.readUInt32LE(0);
 }
 
-/** Of a route or a rule; `length` is that of the destination's prefix. */
+/** Builds a route or rule header. `length` is the destination prefix length. */
 function headerOf(family: number, length = 0): Buffer {
   const header = Buffer.alloc(routeHeaderBytes);
   header.writeUInt8(family, 0);
@@ -335,7 +344,7 @@ export function familyOf(address: Buffer): number {
   return address.length === 16 ? familyV6 : familyV4;
 }
 
-/** For a deletion, which may find gone what it is about. */
+/** Calls `remove`, ignoring errors that mean the object is already gone. */
 export function ignoringGone(remove: () => void): void {
   ignoring([ESRCH, ENOENT, ENODEV, EADDRNOTAVAIL], remove);
 }

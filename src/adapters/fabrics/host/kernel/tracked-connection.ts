@@ -1,28 +1,35 @@
-/** A connection as the kernel lists it (nfnetlink_conntrack.h), and what its time left says of it (nf_conntrack_proto_tcp.c). */
+/**
+ * Parsing of conntrack entries (nfnetlink_conntrack.h), and interpretation of their remaining timeout
+ * (nf_conntrack_proto_tcp.c).
+ */
 import { attribute, findAttribute, type NetlinkRequest } from "./netlink.ts";
 
 export const getConnection = (1 << 8) | 1;
 export const deleteConnection = (1 << 8) | 2;
 const headerBytes = 16 + 4;
 const attributes = { original: 1, reply: 2, status: 3, protocol: 4, timeout: 7 } as const;
-/** Inside what TCP tells. */
+/** Attributes nested in CTA_PROTOINFO_TCP. */
 const tcpParts = { state: 1, callerFlags: 4 } as const;
 const states = { synSent: 1, established: 3, timeWait: 7, close: 8 } as const;
 const seenReply = 0x2;
 const dataUnacknowledged = 0x10;
 const udp = 17;
 /**
- * What is left of a connection's time when it waits in vain, by its state. SYN_SENT has 120 s. ESTABLISHED has five days, but 300 s
- * while something is unacknowledged, and less after three attempts (`patienceWithAnswers`); both numbers are renewed by each packet.
+ * Remaining timeout, by TCP state, at or below which a connection counts as stalled. SYN_SENT starts at 120
+ * s. ESTABLISHED starts at five days, but at 300 s while data is unacknowledged, and lower after three
+ * retransmissions (`patienceWithAnswers`). Each packet resets the timeout.
  */
 const inVainSeconds: Readonly<Record<number, number>> = { [states.synSent]: 118, [states.established]: 298 };
-/** Where the addresses of a tuple are, by the family that a message begins with. */
+/** Attribute types of a tuple's addresses, by the address family in the message header. */
 const addressParts: Readonly<Record<number, { readonly source: number; readonly destination: number }>> = {
   2: { source: 1, destination: 2 },
   10: { source: 3, destination: 4 },
 };
 
-/** Of an attribute, such as a tuple: a group, such as its addresses (1) or its protocol with ports (2), and of that one part. */
+/**
+ * Returns a doubly nested attribute. In a tuple, group 1 holds the addresses, and group 2 the protocol and
+ * ports.
+ */
 function partOf(connection: Buffer, type: number, group: number, part: number): Buffer | undefined {
   const whole = findAttribute(connection, headerBytes, type);
   const parts = whole === undefined ? undefined : findAttribute(whole, 0, group);
@@ -36,14 +43,14 @@ function addressOf(connection: Buffer, tuple: number, end: "source" | "destinati
   return partOf(connection, tuple, 1, part)?.toString("hex") ?? "";
 }
 
-/** The address that was asked for, in hexadecimal digits. */
+/** Returns the original destination address, in hexadecimal. */
 export const askedOf = (connection: Buffer): string =>
   addressOf(connection, attributes.original, "destination");
 
 export const askedPortOf = (connection: Buffer): number | undefined =>
   partOf(connection, attributes.original, 2, 3)?.readUInt16BE(0);
 
-/** The address that it was led to. */
+/** Returns the destination after DNAT, in hexadecimal. */
 export const replicaOf = (connection: Buffer): string => addressOf(connection, attributes.reply, "source");
 
 const numberOf = (connection: Buffer, type: number): number =>
@@ -55,19 +62,23 @@ const ofTcp = (connection: Buffer, part: number): number =>
 export const isOfDatagrams = (connection: Buffer): boolean =>
   partOf(connection, attributes.original, 2, 1)?.readUInt8(0) === udp;
 
-/** Asked for, and nobody has answered yet. */
+/** Returns true if a SYN was sent and has no reply yet. */
 export const isUnanswered = (connection: Buffer): boolean =>
   ofTcp(connection, tcpParts.state) === states.synSent;
 
-/** The kernel still lists it for a while, and puts the next one from the same port in its place. */
+/**
+ * Returns true if the connection is closed. The kernel keeps the entry for a while, and replaces it with the
+ * next connection from the same port.
+ */
 export function isOver(connection: Buffer): boolean {
   const state = ofTcp(connection, tcpParts.state);
   return state === states.timeWait || state === states.close;
 }
 
 /**
- * The replica owes an acknowledgement, and none comes. The time alone does not tell: it is as short while the caller owes one, and
- * while either side reads slowly and has closed its window.
+ * Returns true if the replica has failed to acknowledge data. The timeout alone is not enough: it is equally
+ * short while the client has data to acknowledge, or while a slow reader on either side has closed its
+ * window.
  */
 export function waitsInVain(connection: Buffer): boolean {
   const isOwed =
@@ -78,8 +89,9 @@ export function waitsInVain(connection: Buffer): boolean {
 }
 
 /**
- * The ends of its answers, of which one is the replica. The caller's two ends will not do for a name: by the time of a request they may
- * be those of a new connection with another replica. Nor will the kernel's id, which is a digest of them and a place in memory.
+ * Returns the reply tuple, which contains the replica's address and identifies the entry. The original tuple
+ * would not do: by the time of a delete request, it may belong to a new connection to another replica. Nor
+ * would the conntrack ID, which is a hash of that tuple and a memory address.
  */
 export const nameOf = (connection: Buffer): Buffer =>
   findAttribute(connection, headerBytes, attributes.reply) ?? Buffer.alloc(0);

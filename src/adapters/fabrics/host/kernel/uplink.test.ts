@@ -10,7 +10,7 @@ const table = [
 ].join("\n");
 const routes = parseIpv4Routes(table);
 
-test("routes have their first address and their size", () => {
+test("routes are parsed into a base address and a size", () => {
   expect(routes).toEqual([
     { link: "eth0", base: 0, size: 2 ** 32 },
     { link: "eth0", base: 0x0a00_0200, size: 256 },
@@ -19,7 +19,7 @@ test("routes have their first address and their size", () => {
   expect(parseIpv4Routes("")).toEqual([]);
 });
 
-test("a route to one address is found, and no other taken for it", () => {
+test("ipv4HostRoutes matches only addresses that have a host route", () => {
   const isRouted = ipv4HostRoutes(table);
   expect(["10.210.0.5", "10.210.0.6", "10.0.2.0", "0.0.0.0"].map(isRouted)).toEqual([
     true,
@@ -29,14 +29,14 @@ test("a route to one address is found, and no other taken for it", () => {
   ]);
 });
 
-test("a range is free when no network overlaps it; the default route and single addresses are none", () => {
+test("a range is free if no network overlaps it, ignoring default and host routes", () => {
   expect(freeRange(["10.210.0.0/16", "172.30.0.0/16"], routes)).toBe("10.210.0.0/16");
   expect(freeRange(["10.0.0.0/16", "172.30.0.0/16"], routes)).toBe("172.30.0.0/16");
   expect(freeRange(["10.0.2.128/25", "10.0.3.0/24"], routes)).toBe("10.0.3.0/24");
   expect(freeRange(["10.0.2.0/24"], routes)).toBe("10.0.2.0/24");
 });
 
-test("the links of IPv6 default routes, without the one that refuses", () => {
+test("parseIpv6DefaultLinks skips the unreachable default route on lo", () => {
   const line = (destination: string, bits: string, link: string) =>
     `${destination} ${bits} ${"0".repeat(32)} 00 ${"0".repeat(32)} 00000400 00000001 00000000 00000003     ${link}`;
   const table = [

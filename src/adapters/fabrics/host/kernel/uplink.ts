@@ -1,20 +1,23 @@
-/** The machine's own ways out, from the tables in /proc/net (proc_net(5)): what our addresses and packet sizes must fit. */
+/**
+ * The machine's uplinks and routes, read from /proc/net (proc_net(5)). They constrain Muster's address ranges
+ * and MTU.
+ */
 import { readFileSync } from "node:fs";
 import { parseIpv4Range, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
 import { ipv4Bytes } from "./addresses.ts";
 import type { NetlinkSocket } from "./netlink.ts";
 
-/** IPv6 asks for this much of every link (RFC 8200, 5). */
+/** Minimum MTU for IPv6 (RFC 8200, section 5). */
 const mtuMinBytes = 1_280;
 const mtuMaxBytes = 65_535;
-/** Of Ethernet: for a machine that has no way out. */
+/** Ethernet's MTU, used if the machine has no default route. */
 const mtuOfNoUplinkBytes = 1_500;
 
 export interface Ipv4Route extends Ipv4Range {
   readonly link: string;
 }
 
-/** Of /proc/net/route: the main table, a default route with the size of all addresses. */
+/** Parses /proc/net/route, which lists the main table. A default route has size 2^32. */
 export function parseIpv4Routes(table: string): readonly Ipv4Route[] {
   const routes: Ipv4Route[] = [];
   for (const line of table.split("\n").slice(1)) {
@@ -26,7 +29,7 @@ export function parseIpv4Routes(table: string): readonly Ipv4Route[] {
   return routes;
 }
 
-/** The links of default routes in /proc/net/ipv6_route. */
+/** Returns the links of the default routes in /proc/net/ipv6_route. */
 export function parseIpv6DefaultLinks(table: string): readonly string[] {
   return table
     .split("\n")
@@ -36,7 +39,7 @@ export function parseIpv6DefaultLinks(table: string): readonly string[] {
     .filter((link) => link !== "lo");
 }
 
-/** The smallest packet size of the links by which packets leave this machine. */
+/** Returns the smallest MTU among the links that have a default route. */
 export function uplinkMtuBytes(node: NetlinkSocket): number {
   const links = new Set([
     ...readIpv4Routes()
@@ -54,8 +57,8 @@ export function readIpv4Routes(): readonly Ipv4Route[] {
 }
 
 /**
- * Whether the machine has a route to an address alone. Asked for one address at a time, of a table that grows with the
- * replicas of the machine: so it is searched and not parsed.
+ * Returns a function that tests whether an address has a host route. It searches the text instead of parsing
+ * it, because the table grows with the replica count and few addresses are tested.
  */
 export function ipv4HostRoutes(table = tableText("route")): (address: string) => boolean {
   return (address) => {
@@ -65,8 +68,8 @@ export function ipv4HostRoutes(table = tableText("route")): (address: string) =>
 }
 
 /**
- * The first of `ranges` that the machine's networks leave alone; the first of all when none is. Routes to one
- * address are no network: those are ours, or another agent's, and are avoided one by one.
+ * Returns the first of `ranges` that overlaps no network of the machine, or the first range if all overlap.
+ * Host routes are ignored: they belong to this or another agent, and are avoided per address.
  */
 export function freeRange(ranges: readonly string[], routes: readonly Ipv4Route[]): string | undefined {
   const networks = routes.filter((route) => route.size > 1 && route.size < 2 ** 32);
@@ -80,7 +83,10 @@ export function freeRange(ranges: readonly string[], routes: readonly Ipv4Route[
   return ranges.find(isFree) ?? ranges[0];
 }
 
-/** The first resolver on IPv4 loopback in a resolv.conf; undefined when there is none, or no such file. */
+/**
+ * Returns the first IPv4 loopback nameserver in a resolv.conf, or undefined if there is none or the file is
+ * missing.
+ */
 export function loopbackResolver(path: string): string | undefined {
   try {
     return /^\s*nameserver\s+(127(?:\.\d{1,3}){3})\s*$/m.exec(readFileSync(path, "utf8"))?.[1];
@@ -93,7 +99,7 @@ function littleEndian(hex: string): number {
   return Buffer.from(hex, "hex").readUInt32LE(0);
 }
 
-/** Of the namespace this thread is in; empty where the kernel has no such table. */
+/** Reads a /proc/net table of this thread's namespace. Returns an empty string if the kernel lacks it. */
 export function tableText(name: string): string {
   try {
     return readFileSync(`/proc/thread-self/net/${name}`, "utf8");

@@ -1,8 +1,9 @@
 /**
- * The fabric forwards nothing while its packet filter is gone. Routes alone would lead every replica to every other one, so they are
- * used only for packets that a table has marked, and that table is written after those that say who reaches whom.
+ * A fail-closed gate: the fabric forwards nothing while its nftables rules are missing. Routes alone would
+ * connect every replica to every other, so they apply only to packets marked by the gate's table, which is
+ * written after the isolation tables.
  *
- * Until then packets are dropped without a word: connections wait, and go on when their addresses are translated again.
+ * Until then, packets are dropped silently. Connections stall, and resume once NAT is back.
  */
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
@@ -11,32 +12,34 @@ import { rulesAnew } from "../nft-table.ts";
 import { KeptTable, type FilterSide } from "../services/kept-table.ts";
 import { refusingChain } from "./rule-table.ts";
 
-/** Set only while a packet's route is looked for. */
+/** The mark is set only during the route lookup. */
 const passMark = 0x2000_0000;
 const closedTable = 99;
 const preferences = { marked: 900, own: 901, closed: 902, passed: 903 } as const;
 
-/** Whether a routing rule of this preference is the gate's. */
+/** Returns true if a routing rule with this preference belongs to the gate. */
 export function isOfGate(preference: number): boolean {
   return preference >= preferences.marked && preference <= preferences.passed;
 }
 
 const routes: readonly Route[] = [
-  // The fabric answers a replica's question for the gateway's hardware address by its routes, and no table sees that.
+  // Proxy ARP for the gateway address depends on a route lookup, and ARP bypasses the table that sets the
+  // mark.
   { to: `${replicaGateway.ipv4}/32`, link: 0, type: "throw", table: closedTable },
   { to: "0.0.0.0/0", link: 0, type: "blackhole", table: closedTable },
   { to: "::/0", link: 0, type: "blackhole", table: closedTable },
 ];
 
 /**
- * The one that closes is made last. It names a table and does not drop by itself: an agent of 0.1.0, which would not write
- * the gate's table again, removes such rules.
+ * The closing rule is added last. It uses a blackhole table instead of a drop action, because a 0.1.0 agent,
+ * which would not rewrite the gate's nftables table, deletes rules that refer to a table.
  */
 const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
   { version, preference: preferences.passed },
   { version, preference: preferences.marked, mark: passMark, goto: preferences.passed },
   { version, preference: preferences.own, arrivedBy: "lo", goto: preferences.passed },
-  // Replicas have addresses of fc00::/7. The kernel's own look for the next hop of a new route has no sender, and passes.
+  // Replica addresses are in fc00::/7. The kernel's next-hop lookup for a new route has no source address, so
+  // it passes.
   {
     version,
     preference: preferences.closed,
@@ -51,16 +54,17 @@ export class Gate {
   readonly #text: string;
   #isWanted = false;
 
-  /** `rules` is the table that says who reaches whom. */
+  /** `rules` is the name of the isolation table. */
   constructor(fabric: FilterSide, { table, rules }: { readonly table: string; readonly rules: string }) {
     this.#table = new KeptTable(fabric, { table, sets: [] });
     this.#routing = fabric.openNetlink(netlinkFamily.route);
-    // The first line changes nothing, and has all of it refused when the rules were flushed a moment ago.
+    // The first line changes nothing, but makes the whole script fail if the isolation table was just
+    // flushed.
     this.#text = `add chain inet ${rules} ${refusingChain}\n${rulesAnew(table, [
       "chain pass { type filter hook prerouting priority 300; policy accept;",
       `meta mark set meta mark or ${passMark}`,
       "}",
-      // What the tunnel unpacks would have the mark of the packet around it.
+      // Clear the mark, because decapsulated packets would inherit it from the outer packet.
       ...["forward", "input"].flatMap((hook) => [
         `chain passed_${hook} { type filter hook ${hook} priority -300; policy accept;`,
         `meta mark set meta mark and ${~passMark >>> 0}`,
@@ -69,13 +73,16 @@ export class Gate {
     ])}`;
   }
 
-  /** Once the rules are written. */
+  /** Opens the gate. Call this after the isolation rules are written. */
   async open(): Promise<void> {
     this.#isWanted = true;
     await this.repair();
   }
 
-  /** Once the rules are whole again. Says what was missing. */
+  /**
+   * Restores the gate and returns a description of each repair. Call this after the isolation rules are
+   * repaired.
+   */
   async repair(): Promise<readonly string[]> {
     if (!this.#isWanted) return [];
     const repairs = await this.#table.write(this.#text);
@@ -92,14 +99,14 @@ export class Gate {
     await this.#table.remove();
   }
 
-  /** It goes on as it is. */
+  /** Closes the sockets. The gate stays in effect. */
   close(): void {
     this.#table.close();
     this.#routing.close();
   }
 }
 
-/** The fabric forwards without a packet filter again. */
+/** Removes the gate's routing rules, so that the fabric forwards even without nftables rules. */
 export function removeGate(routing: NetlinkSocket): void {
   for (const rule of rules.toReversed()) deleteRule(routing, rule);
 }

@@ -1,4 +1,7 @@
-/** Keeps replicas of other namespaces out, in the fabric of one node. It is told who is there, and makes the kernel's table say it. */
+/**
+ * Isolation between Muster namespaces in one node's fabric. Keeps an nftables table in sync with the local
+ * replicas and the access settings.
+ */
 import type { DeploymentId, DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { ElementChange } from "../services/kept-elements.ts";
@@ -14,7 +17,7 @@ export class NamespaceRules {
   readonly #table: KeptTable;
   readonly #name: string;
   #guests: readonly Guest[] = [];
-  /** Undefined: what an earlier agent was told of it is still in force. */
+  /** While undefined, the setting from the previous agent run stays in effect. */
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: ReadonlySet<DeploymentName> = new Set();
   readonly #services = new Map<DeploymentId, OverlayService>();
@@ -27,7 +30,7 @@ export class NamespaceRules {
     this.#table = new KeptTable(fabric, { table: options.table, sets });
   }
 
-  /** `guests` are the replicas of this node. */
+  /** Writes the table. `guests` are this node's replicas. */
   async write(guests: readonly Guest[]): Promise<void> {
     this.#guests = guests;
     await this.#table.write(ruleTable(this.#name));
@@ -35,7 +38,7 @@ export class NamespaceRules {
     await this.#tell("who runs here");
   }
 
-  /** Before a replica has a link, and after its addresses changed. */
+  /** Call this before a replica gets its link, and after its addresses change. */
   async setGuests(guests: readonly Guest[]): Promise<void> {
     this.#guests = guests;
     await this.#tell("who runs here");
@@ -51,7 +54,7 @@ export class NamespaceRules {
     await this.#tell("which deployments are private");
   }
 
-  /** Whom a service allows is known before anybody is led there. */
+  /** Applies a service's `allow` list. Call this before the balancer routes to the service. */
   async setService(service: OverlayService): Promise<void> {
     const before = this.#services.get(service.deployment);
     this.#services.set(service.deployment, service);
@@ -65,19 +68,19 @@ export class NamespaceRules {
     if (this.#isSelective(before)) await this.#tell("who reaches a service");
   }
 
-  /** Whether it lets in some that are marked for it. */
+  /** Returns true if the service admits specific callers, whose packets must be marked. */
   #isSelective(service: OverlayService | undefined): boolean {
     if (service === undefined) return false;
     return (service.allow ?? []).length > 0 || this.#privateDeployments.has(service.name);
   }
 
-  /** All services have been told: what an earlier agent knew of others goes. */
+  /** Signals that all services have been set. Deletes leftover elements from the previous agent run. */
   async settled(): Promise<void> {
     this.#isSettled = true;
     await this.#tell("who reaches whom");
   }
 
-  /** What somebody else had changed and is as it was again, in words for people. */
+  /** Undoes external changes, and returns a human-readable description of each. */
   async repair(): Promise<readonly string[]> {
     return this.#isWritten ? this.#table.repair() : [];
   }
@@ -87,7 +90,7 @@ export class NamespaceRules {
     await this.#table.remove();
   }
 
-  /** The rules go on as they are. */
+  /** Closes the socket. The rules stay in effect. */
   close(): void {
     this.#table.close();
   }
@@ -115,7 +118,10 @@ export class NamespaceRules {
     ]);
   }
 
-  /** All that belongs into it has been told; else the rest is from an earlier agent, and still in force. */
+  /**
+   * Returns true if the set's desired contents are fully known. Until then, elements from the previous agent
+   * run stay in effect.
+   */
   #isKnown(set: string): boolean {
     if (allowedSets.has(set)) return this.#isSettled;
     return !openSets.has(set) || this.#openNamespaces !== undefined;

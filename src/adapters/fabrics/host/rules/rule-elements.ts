@@ -1,4 +1,4 @@
-/** Who reaches whom on one node, as elements of its table's sets. Addresses and marks are in hexadecimal, as the kernel has them. */
+/** One node's isolation policy as nftables set elements. Addresses and marks are hexadecimal kernel bytes. */
 import { isCaller } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
@@ -9,14 +9,14 @@ import { markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-tabl
 /** A replica of this node. */
 export interface Guest {
   readonly deployment: DeploymentName;
-  /** As a caller it is this one, too. */
+  /** Another deployment whose access this replica also has as a caller. */
   readonly countsAs?: DeploymentName | undefined;
   readonly ipv6: string;
-  /** It has two when it ran before its node had a block. */
+  /** A replica has two addresses if it started before its node had a block. */
   readonly ipv4: readonly string[];
 }
 
-/** By set, then by key. In a set that is no map each value is empty. */
+/** Elements by set, then by key. Values are empty in sets that are not maps. */
 export type RuleElements = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
 export function ruleElements(wanted: {
@@ -63,7 +63,7 @@ export function ruleElements(wanted: {
 
 interface Address {
   readonly address: string;
-  /** Index of the sets' names. */
+  /** Index into the pairs of set names: 0 for IPv4, 1 for IPv6. */
   readonly version: 0 | 1;
 }
 
@@ -74,7 +74,7 @@ function addressesOf({ ipv4, ipv6 }: Pick<Guest, "ipv4" | "ipv6">): readonly Add
   ];
 }
 
-/** A mark is a number of the machine, and not of the network as addresses are. */
+/** Marks are in host byte order, unlike addresses. */
 function hexMark(namespace: string, more = 0): string {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32LE(markOfNamespace(namespace) | more);

@@ -1,9 +1,12 @@
 /**
- * Who reaches whom, as text for `nft`: rules that are the same whatever runs. Replicas and namespaces are elements of the sets.
+ * The isolation table, as an `nft` script. The rules are static, and replicas and namespaces are set
+ * elements.
  *
- * A packet that opens a connection is marked with the number of its sender's namespace. The tunnel takes the number along (VXLAN's group
- * policy), so that the node of the replica that is asked can decide alone, whatever address was asked for: it knows its own replicas,
- * and need not know others. Whom a deployment allows, the sender's node marks for it. What comes by a published port, and from machines, has no mark and is let through.
+ * The first packet of a connection is marked with the number of the sender's namespace. The tunnel carries
+ * the number in the VXLAN group policy field, so the destination node can decide alone, whichever address the
+ * client used, and needs to know only its own replicas. If a deployment allows the sender explicitly, the
+ * sender's node marks the packet as allowed. Traffic from published ports and from hosts has no mark and is
+ * accepted.
  */
 import type { DeploymentName } from "../../../../model/ids.ts";
 import { namespaceNumberOf } from "../../../../wire/digest.ts";
@@ -13,24 +16,24 @@ import { interfacePrefix } from "../own-names.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import { allowedMark, senderMark } from "./sender-mark.ts";
 
-/** Of VXLAN's header: a number, and whether the receiver allows the sender. */
+/** The mark bits that the VXLAN header carries: the namespace number and the allowed flag. */
 const headerMask = 0xffff | allowedMark;
 
-/** One for each family, IPv4 first. */
+/** Set names, one for each address family, IPv4 first. */
 export const ruleSets = {
-  /** Replicas of this node: the mark of what they send. */
+  /** Maps each local replica to the mark for its packets. */
   sender: ["rule_sender4", "rule_sender6"],
-  /** Replicas of this node. */
+  /** The local replicas. */
   guarded: ["rule_guarded4", "rule_guarded6"],
-  /** Senders' marks with replicas of this node that they reach. */
+  /** Pairs of a sender mark and a local replica that the sender may reach. */
   reached: ["rule_reached4", "rule_reached6"],
-  /** Senders of this node with replicas anywhere that allow them: what marks them as such there. */
+  /** Maps a local sender and a replica on any node that allows it to the mark that grants access. */
   allowed: ["rule_allowed4", "rule_allowed6"],
-  /** Replicas of namespaces that are open. */
+  /** The replicas in open namespaces. */
   open: ["rule_open4", "rule_open6"],
 } as const;
 
-/** Marks of what replicas of open namespaces send. */
+/** The sender marks of open namespaces. */
 export const openSenders = "rule_open_senders";
 
 export const refusingChain = "rule_refuse";
@@ -69,20 +72,20 @@ export function ruleTable(table: string): string {
     "}",
     "chain rule_forward { type filter hook forward priority -5; policy accept;",
     "ct state established,related accept",
-    // What the machine has led comes by a published port, whoever sent it.
+    // Traffic that the host forwarded came through a published port, regardless of its sender.
     `iifname "${interfacePrefix}*" ct mark != ${machineMark} jump rule_sender`,
     `meta mark and ${senderMark} == 0 accept`,
-    // Elsewhere the other end decides.
+    // For remote destinations, the destination node decides.
     `oifname != "${interfacePrefix}*" accept`,
     ...forEach((ip, version) => `meta mark . ${ip} daddr @${ruleSets.reached[version]} accept`),
     ...forEach((ip, version) => `meta mark @${openSenders} ${ip} daddr @${ruleSets.open[version]} accept`),
-    // An agent that has just written these rules has yet to say who runs here.
+    // Reject only known replicas, because the sets may not be filled yet right after the table is written.
     ...forEach((ip, version) => `${ip} daddr @${ruleSets.guarded[version]} goto ${refusingChain}`),
     "}",
     `chain ${refusingChain} {`,
-    // Back by the machine that it came from.
+    // Route the rejection back through the node that the packet came from.
     "meta mark set ct mark",
-    // A reset counts at once, an ICMP error only after the sender has tried again.
+    // A TCP reset takes effect immediately, but an ICMP error only after the sender has retried.
     "meta l4proto tcp reject with tcp reset",
     "reject",
     "}",

@@ -1,11 +1,12 @@
 /**
- * Set in the mark of a packet that opens a connection between replicas; the lower half then has the number of the sender's namespace.
- * Without it, the lower bits belong to the balancer and to the way back.
+ * Mark bit for the first packet of a connection between replicas. If it is set, the lower 16 bits hold the
+ * number of the sender's namespace. Otherwise the lower bits belong to the balancer and the return path.
  */
 export const senderMark = 0x4000_0000;
 
 /**
- * Beside it: the receiver allows the sender, as the sender's node has found, and the number is that of the receiver's own namespace. The tunnel takes
- * it along as the flag that a policy was applied.
+ * Mark bit, used with `senderMark`, by which the sender's node states that the receiver allows the sender.
+ * The number is then that of the receiver's namespace. The tunnel carries this bit as the VXLAN "policy
+ * applied" flag.
  */
 export const allowedMark = 0x8_0000;

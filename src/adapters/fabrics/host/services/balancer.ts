@@ -1,9 +1,10 @@
 /**
- * Services on one node: connections to a service's address, or to a port that it publishes, go to one of its replicas.
+ * The service load balancer of one node. Connections to a service's address or published port go to one of
+ * its replicas.
  *
- * It keeps a table in the fabric's network namespace and one in the machine's, both its own: whoever writes others anew leaves the
- * services alone. What changes with deployments are elements, by netlink. An agent that starts finds those of the one before, and
- * until `settled` leaves alone what it was not told of.
+ * The balancer has its own nftables tables, one in the fabric and one in the host namespace, so rewriting
+ * other tables does not affect services. Deployment changes update only set elements, through netlink. A
+ * restarted agent adopts the existing elements, and keeps unknown ones until `settled`.
  */
 import { join } from "node:path";
 import { defined } from "../../../../model/assert.ts";
@@ -30,26 +31,28 @@ export interface BalancerPorts {
 }
 
 export interface BalancerOptions {
-  /** A directory of the balancer alone. */
+  /** State directory, used by the balancer only. */
   readonly statePath: string;
-  /** The name of both tables; no other table of the machine has it. */
+  /** Name of both tables, unique on the machine. */
   readonly table: string;
-  /** Service addresses are from the first of these that no network of the machine has. */
+  /**
+   * Candidate ranges for service addresses. The first one that overlaps no network of the machine is used.
+   */
   readonly ranges: readonly string[];
-  /** In place of that, and of what an earlier agent had. */
+  /** Overrides both `ranges` and the range stored by a previous agent run. */
   readonly range?: string | undefined;
 }
 
 export const serviceRanges = ["10.223.0.0/16", "172.29.0.0/16", "192.168.224.0/20", "100.127.0.0/16"];
 
-/** Where the node stands, and how its machine and its fabric are joined. */
+/** The node's identity and addresses, and the link between its host and fabric. */
 export interface BalancerPlace {
   readonly node: NodeId;
-  /** The fleet's, as `fleetPrefix` makes it. */
+  /** The fleet's prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
   /** The machine's end of the link to the fabric. */
   readonly link: string;
-  /** The machine's own address of the node's block; its IPv6 address is computed (`nodeAddress`). */
+  /** The host's address in the node's block. Its IPv6 address is computed (`nodeAddress`). */
   readonly ipv4: string;
 }
 
@@ -60,7 +63,7 @@ export class Balancer {
   readonly #options: BalancerOptions;
   readonly #connections: ServiceConnections;
   readonly #services = new Map<DeploymentId, OverlayService>();
-  /** Replicas by each address of their service, all in hexadecimal. */
+  /** The backend replicas for each service address, all in hexadecimal. */
   readonly #led = new Map<string, ReadonlySet<string>>();
   #place: BalancerPlace | undefined;
   #isSettled = false;
@@ -84,12 +87,12 @@ export class Balancer {
     );
   }
 
-  /** All IPv4 addresses of services, such as `10.223.0.0/16`: the machine's way to them leads into the fabric. */
+  /** The IPv4 service range, such as `10.223.0.0/16`. The host routes it into the fabric. */
   get range(): string {
     return this.#addresses.range;
   }
 
-  /** Comes first, and again when something of it is another. */
+  /** Writes both tables. Call this first, and again whenever `place` changes. */
   async join(place: BalancerPlace): Promise<void> {
     const options = { ...place, table: this.#options.table, range: this.range };
     this.#place = place;
@@ -134,7 +137,7 @@ export class Balancer {
     for (const address of hexPair({ ...service, ipv4 })) this.#led.delete(address);
   }
 
-  /** To whom the kernel leads by a service's IPv6 address at the moment, in hexadecimal digits. */
+  /** Reads the current backends of a service's IPv6 address from the kernel. Addresses are in hexadecimal. */
   ledBy(service: string): readonly string[] {
     const sets = [fabricSets.count[1], fabricSets.slot[1]];
     const found = new Map<string, ReadonlyMap<string, string>>(
@@ -143,19 +146,24 @@ export class Balancer {
     return slotsIn((set) => found.get(set) ?? new Map(), service);
   }
 
-  /** These left their services and will not answer any more, as when their machine is dead. Comes before the way to them goes. */
+  /**
+   * Abandons pending connections to removed replicas that will never respond, as when their machine is dead.
+   * Call this before their routes are removed.
+   */
   async giveUp(replicas: readonly OverlayReplica[]): Promise<void> {
     if (replicas.length > 0) await this.#connections.giveUp(new Set(replicas.flatMap(hexPair)));
   }
 
-  /** All services have been told: others go. */
+  /** Signals that all services have been set, and removes any others. */
   async settled(): Promise<void> {
     this.#isSettled = true;
     this.#connections.lookSoon();
     await this.#sweep();
   }
 
-  /** To be called every few seconds. What somebody else had changed and is as it was again, in words for people. */
+  /**
+   * Undoes external changes, and returns a human-readable description of each. Call this every few seconds.
+   */
   async reconcile(): Promise<readonly string[]> {
     if (this.#place === undefined) return [];
     const mendFabric = async (): Promise<readonly string[]> => {
@@ -167,12 +175,12 @@ export class Balancer {
     return mendEach([mendFabric, () => this.#ports.repair()]);
   }
 
-  /** Takes both tables away: for a node that leaves the fleet. */
+  /** Deletes both tables. Used when the node leaves the fleet. */
   async remove(): Promise<void> {
     await Promise.all([this.#fabric.remove(), this.#ports.remove()]);
   }
 
-  /** Services go on as they are. */
+  /** Closes the sockets. Services keep working. */
   close(): void {
     this.#connections.close();
     this.#fabric.close();
@@ -196,7 +204,7 @@ export class Balancer {
     return ipv6.startsWith(this.#place?.fleetPrefix ?? "-") && ipv6.endsWith("ffffffff");
   }
 
-  /** Removes what no service has. */
+  /** Removes the elements that belong to no service. */
   async #sweep(): Promise<void> {
     const slots = new Map<string, number>();
     const own = new Set<string>();

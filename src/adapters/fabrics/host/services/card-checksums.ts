@@ -1,13 +1,14 @@
 /**
- * Network cards that damage what they promise to complete.
+ * Detection and workaround for NICs with broken checksum offload.
  *
- * The kernel leaves checksums to the card, also those of packets inside the tunnel where a card claims to know its kind. Some compute
- * them wrong, in virtual machines above all. Then replicas of two nodes exchange echo requests, whose sums the kernel computes, but no
- * connection comes about; and where an answer has to be translated back, as from a service's address, it is not. The receiver drops
- * such packets without a word, so the sender has to ask: with a datagram to a port where nobody listens, which an intact one is refused
- * by, and with another whose sum is computed here.
+ * The kernel offloads checksums to the NIC, including those of tunnelled packets if the NIC claims to support
+ * the tunnel type. Some NICs compute them incorrectly, especially in virtual machines. ICMP echo between
+ * replicas then works, because the kernel computes its checksums, but connections fail, and replies that need
+ * reverse NAT, as from a service address, are not translated. The receiver drops such packets silently, so
+ * the sender must probe. It sends two UDP datagrams to a closed port, one with an offloaded checksum and one
+ * with a checksum computed here. Only an intact datagram causes an ICMP port unreachable.
  *
- * The cure costs half of the throughput between machines, so it is for nodes that need it.
+ * Disabling offload halves the throughput between machines, so it is done only on affected nodes.
  */
 import { FFIType, ptr } from "bun:ffi";
 import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
@@ -22,10 +23,12 @@ const udp = 17;
 const socketLevel = 1;
 const optionError = 4;
 const errorRefused = 111;
-/** Discard (RFC 863): no program of a fabric has it. */
+/** The discard port (RFC 863), on which nothing listens in a fabric. */
 const closedPort = 9;
 const addressBytes = 28;
-/** After each datagram. The kernel of the other side refuses six at once, and then one a second. */
+/**
+ * Wait after each datagram. The peer's kernel rate-limits ICMP errors to a burst of six, then one per second.
+ */
 const pausesMs = [20, 200, 1_000];
 const ethtoolRequest = 0x8946;
 const ethtoolGetChecksums = 0x16;
@@ -59,8 +62,8 @@ export class CardChecksums {
   }
 
   /**
-   * Whether packets to the fabric of another node, by its IPv6 address there, arrive damaged when the card completes them. Undefined
-   * when none arrives, or nothing comes back. An intact way takes one packet and its answer.
+   * Returns true if packets with offloaded checksums arrive corrupted at `peer`, the IPv6 address of another
+   * node's fabric. Returns undefined if no probe gets a response. A healthy path costs one round trip.
    */
   async areDamaged(peer: string): Promise<boolean | undefined> {
     const { socket, connect, send, sendto, close } = this.#libc.symbols;
@@ -79,18 +82,21 @@ export class CardChecksums {
       const sendByCard = () => send(asking, ptr(byCard), byCard.length, 0);
       if (await this.#isRefused(asking, sendByCard)) return false;
       const computed = withChecksum(this.#nameOf(asking), to, Buffer.from("kernel"));
-      // A raw socket takes the port from the datagram, and refuses an address that names one.
+      // A raw socket takes the port from the UDP header, and rejects a socket address that has one.
       to.writeUInt16BE(0, 2);
       const sendComputed = () => sendto(computing, ptr(computed), computed.length, 0, ptr(to), to.length);
       if (!(await this.#isRefused(asking, sendComputed))) return undefined;
-      // The way may have been closed until just now.
+      // Retry with offload, because the path may have been down until just now.
       return !(await this.#isRefused(asking, sendByCard));
     } finally {
       for (const fd of [asking, computing]) if (fd >= 0) close(fd);
     }
   }
 
-  /** Has the kernel compute all sums of a link of the fabric, such as the tunnel's. They stay so for as long as the link is there. */
+  /**
+   * Disables transmit checksum offload on a fabric link, such as the tunnel's. The setting lasts as long as
+   * the link.
+   */
   computeFor(link: string): void {
     this.#ethtool(link, ethtoolSetChecksums);
   }
@@ -103,7 +109,7 @@ export class CardChecksums {
     this.#libc.close();
   }
 
-  /** Answers for a link what it has of a setting, or sets it to 0 (linux/ethtool.h, struct ethtool_value). */
+  /** Reads an ethtool setting of a link, or sets it to 0 (linux/ethtool.h, struct ethtool_value). */
   #ethtool(link: string, command: number): number {
     const value = Buffer.alloc(8);
     value.writeUInt32LE(command, 0);
@@ -140,14 +146,15 @@ export class CardChecksums {
   }
 }
 
-/** A datagram with its header. `from` and `to` are as sockets have them (struct sockaddr_in6). */
+/** Builds a UDP datagram with header and checksum. `from` and `to` are struct sockaddr_in6. */
 function withChecksum(from: Buffer, to: Buffer, payload: Buffer): Buffer {
   const header = Buffer.alloc(8);
   from.copy(header, 0, 2, 4);
   to.copy(header, 2, 2, 4);
   const whole = Buffer.concat([header, payload]);
   whole.writeUInt16BE(whole.length, 4);
-  // RFC 8200, 8.1: both addresses, the length and the protocol count as well.
+  // The checksum covers a pseudo-header of both addresses, the length and the protocol (RFC 8200, section
+  // 8.1).
   const rest = Buffer.from([0, 0, 0, whole.length, 0, 0, 0, udp]);
   const summed = Buffer.concat([from.subarray(8, 24), to.subarray(8, 24), rest, whole]);
   let sum = 0;

@@ -1,6 +1,7 @@
 /**
- * The elements of one table's sets and maps, by netlink: a change of some of them is one transaction of the kernel,
- * whatever else the table holds. What they should be is kept here, so that what somebody else did is found and undone.
+ * The set and map elements of one nftables table, managed through netlink. A change is one kernel
+ * transaction, independent of the table's size. The desired state is kept in memory, so external changes can
+ * be detected and undone.
  */
 import { cString } from "../../../../linux/libc.ts";
 import { attribute, type NetlinkRequest, type NetlinkSocket, netlinkFlag } from "../kernel/netlink.ts";
@@ -11,12 +12,15 @@ const deleteElement = (10 << 8) | 14;
 const familyInet = Buffer.from([1, 0, 0, 0]);
 const headerBytes = 16 + 4;
 const nested = 0x8000;
-/** The length of an attribute is a 16-bit number; the longest element, IPv6 to IPv6, takes 64 bytes. */
+/** An attribute length has 16 bits, and the largest element (IPv6 to IPv6) takes 64 bytes. */
 const elementsPerRequest = 900;
-/** A socket refuses more than its buffer holds, some 200 KiB where nobody changed it. */
+/** A send must fit in the socket buffer, which is about 200 KiB by default. */
 const requestsPerTransaction = 3;
 
-/** Bytes in hexadecimal, as the kernel has them. Without a value: it is to go. In a set each value is empty. */
+/**
+ * Keys and values are hexadecimal kernel bytes. An undefined value deletes the element. Values are empty in
+ * sets that are not maps.
+ */
 export interface ElementChange {
   readonly set: string;
   readonly key: string;
@@ -39,14 +43,14 @@ export class KeptElements {
     this.#sets = new Map(options.sets.map((set) => [set, new Map()]));
   }
 
-  /** As they should be. */
+  /** Returns the desired elements of a set. */
   of(set: string): ReadonlyMap<string, string> {
     const elements = this.#sets.get(set);
     if (elements === undefined) throw new Error(`the table has no set ${set}`);
     return elements;
   }
 
-  /** Keeps what an earlier agent has left there, beside what is wanted here. */
+  /** Adds the elements that a previous agent run left in the kernel to the desired state. */
   adopt(): void {
     for (const [set, wanted] of this.#sets)
       for (const [key, value] of this.list(set)) if (!wanted.has(key)) wanted.set(key, value);
@@ -56,7 +60,7 @@ export class KeptElements {
     for (const wanted of this.#sets.values()) wanted.clear();
   }
 
-  /** They are wanted from now on, also when the kernel refuses them. What is so already is left out. */
+  /** Applies changes, skipping no-ops. The desired state is updated even if the kernel rejects them. */
   change(what: string, changes: readonly ElementChange[]): Changed {
     const due = changes.filter(({ set, key, value }) => this.of(set).get(key) !== value);
     const replaced = due.filter(({ set, key }) => this.of(set).has(key));
@@ -67,7 +71,7 @@ export class KeptElements {
     return this.#tell(what, due, replaced);
   }
 
-  /** Makes the kernel's as they should be. */
+  /** Updates the kernel to match the desired state. */
   restore(): Changed {
     const due: ElementChange[] = [];
     const replaced: ElementChange[] = [];
@@ -83,11 +87,14 @@ export class KeptElements {
     return this.#tell("put elements back", due, replaced);
   }
 
-  /** `replaced` are those of `due` that the kernel has. As many as one request can name for each set are changed at the same moment. */
+  /**
+   * Sends changes to the kernel. `replaced` is the subset of `due` that already exists there. Up to
+   * `elementsPerRequest` changes are applied atomically.
+   */
   #tell(what: string, due: readonly ElementChange[], replaced: readonly ElementChange[]): Changed {
     const added = due.filter(({ value }) => value !== undefined);
     const requests = [...this.#requests(deleteElement, replaced), ...this.#requests(newElement, added)];
-    // Many at once are a start or a repair, when it does not matter that one moment has them all.
+    // Large batches occur only at startup or in a repair, where atomicity does not matter.
     const isOne = due.length <= elementsPerRequest;
     const size = isOne ? Math.max(requests.length, 1) : requestsPerTransaction;
     let transactions = 0;
@@ -118,7 +125,7 @@ export class KeptElements {
     return requests;
   }
 
-  /** As the kernel has it now. */
+  /** Reads a set's current elements from the kernel. */
   list(set: string): Map<string, string> {
     const name = attribute(2, cString(set));
     const found = new Map<string, string>();
@@ -129,16 +136,19 @@ export class KeptElements {
   }
 }
 
-/** There may be thousands, and parts of a text are cheaper than those of a buffer. */
+/**
+ * Parses elements into `found`. There may be thousands, and slicing a string is cheaper than slicing a
+ * buffer.
+ */
 function readElements(message: Buffer, found: Map<string, string>): void {
   const text = message.toString("hex");
   const endOf = (at: number): number => at + message.readUInt16LE(at);
-  /** Where an attribute of that type begins, among those from `at` on; `end` when there is none. */
+  /** Returns the offset of the first attribute of `type` at or after `at`, or `end` if there is none. */
   const find = (type: number, at: number, end: number): number => {
     while (at + 4 <= end && (message.readUInt16LE(at + 2) & 0x3fff) !== type) at += (endOf(at) - at + 3) & ~3;
     return Math.min(at, end);
   };
-  /** Key and data have their bytes in an attribute of their own. */
+  /** The bytes of a key or data are in a nested attribute. */
   const valueOfPart = (part: 1 | 2, from: number, end: number): string => {
     const at = find(part, from, end);
     return at + 8 > end ? "" : text.slice((at + 8) * 2, endOf(at + 4) * 2);
@@ -149,7 +159,7 @@ function readElements(message: Buffer, found: Map<string, string>): void {
     found.set(valueOfPart(1, at + 4, endOf(at)), valueOfPart(2, at + 4, endOf(at)));
 }
 
-/** Key (1) or data (2) of an element, with its bytes as a value. */
+/** Encodes an element's key (1) or data (2). */
 function valueOf(part: 1 | 2, hex: string): Buffer {
   return attribute(part | nested, attribute(1, Buffer.from(hex, "hex")));
 }

@@ -1,4 +1,7 @@
-/** One table of ours with its rules and elements, and what becomes of it when somebody else lays hands on it. */
+/**
+ * An nftables table that Muster owns. Writes its rules and elements, and restores them after external
+ * changes.
+ */
 import { cString } from "../../../../linux/libc.ts";
 import { attribute, findAttribute, netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
 import { dropTable } from "../nft-table.ts";
@@ -9,14 +12,14 @@ const getRule = (10 << 8) | 7;
 const getGeneration = (10 << 8) | 16;
 const familyInet = Buffer.from([1, 0, 0, 0]);
 const headerBytes = 16 + 4;
-/** How often something is begun again because somebody changes tables at the same time. */
+/** Maximum number of attempts when another process changes the ruleset concurrently. */
 const attemptsMax = 3;
 
-/** The packet filter of one network namespace. */
+/** Access to nftables in one network namespace. */
 export interface FilterSide {
-  /** Changes tables there: all of `script` or nothing. */
+  /** Applies an `nft` script atomically in the namespace. */
   readonly runNft: (script: string) => Promise<void>;
-  /** `family` is the kernel's side. The socket stays there. */
+  /** Opens a socket of the given netlink family in the namespace. */
   readonly openNetlink: (family: number) => NetlinkSocket;
 }
 
@@ -26,10 +29,13 @@ export class KeptTable {
   readonly #table: string;
   readonly #elements: KeptElements;
   #texts: readonly string[] = [];
-  /** As they were right after they were written; undefined when they have to be written. */
+  /** Hash of the rules right after they were written. Undefined if they must be written. */
   #rules: string | undefined;
   #hasAdopted = false;
-  /** Of all tables there, when this one was last known to be whole: as long as it is so, nobody else made a change. */
+  /**
+   * Ruleset generation at which this table was last known to be intact. While it is current, no external
+   * change has occurred.
+   */
   #generation: number | undefined;
 
   constructor(side: FilterSide, options: { readonly table: string; readonly sets: readonly string[] }) {
@@ -40,8 +46,8 @@ export class KeptTable {
   }
 
   /**
-   * The first of `texts` that this kernel can carry out; they leave elements that an earlier agent made as they are. What is written
-   * already is left alone: `nft` is a process. Answers as `repair`.
+   * Writes the first of `texts` that this kernel supports. The scripts keep the elements of a previous agent
+   * run. Unchanged rules are not rewritten, to avoid spawning `nft`. Returns the same as `repair`.
    */
   async write(...texts: readonly string[]): Promise<readonly string[]> {
     if (!Bun.deepEquals(texts, this.#texts)) {
@@ -56,12 +62,15 @@ export class KeptTable {
     return this.#elements.of(set);
   }
 
-  /** As the kernel has it now, whoever changed it. */
+  /** Reads a set from the kernel, including external changes. */
   list(set: string): ReadonlyMap<string, string> {
     return this.#elements.list(set);
   }
 
-  /** Repairs the table when the change does not fit it. Where that fails too, a later repair makes the change. */
+  /**
+   * Applies element changes, and repairs the table if they fail. If the repair fails too, a later repair
+   * applies them.
+   */
   async change(what: string, changes: readonly ElementChange[]): Promise<void> {
     try {
       const { transactions } = this.#elements.change(what, changes);
@@ -73,7 +82,10 @@ export class KeptTable {
     if (this.#generation === undefined) await this.repair();
   }
 
-  /** Puts back what somebody else removed or changed, and says in words for people what that was. After a failure all is looked at again. */
+  /**
+   * Undoes external changes, and returns a human-readable description of each. After a failure, the next call
+   * checks everything again.
+   */
   async repair(): Promise<readonly string[]> {
     if (this.#texts.length === 0 || this.#generationNow() === this.#generation) return [];
     this.#generation = undefined;
@@ -110,7 +122,8 @@ export class KeptTable {
   }
 
   async #writeRules(): Promise<void> {
-    // A table of another release, or made by somebody else, may have sets that are not of our kinds.
+    // If a script fails, retry after deleting the table: one from another release or program may have
+    // incompatible set types.
     const ways = this.#texts.flatMap((text) => [text, `${dropTable(this.#table)}\n${text}`]);
     for (const [index, way] of ways.entries())
       try {
@@ -121,7 +134,7 @@ export class KeptTable {
       }
   }
 
-  /** Says how many they were. `generation` is from before the rules were looked at. */
+  /** Returns the number of restored elements. `generation` was read before the rules were checked. */
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
       throw new Error(`somebody removes table ${this.#table} as soon as it is written`);
@@ -132,7 +145,10 @@ export class KeptTable {
     return elements;
   }
 
-  /** A list may have gaps when tables change while it is read. */
+  /**
+   * Retries `read` until the generation is stable, because a dump may skip entries if the ruleset changes
+   * during it.
+   */
   #steadily<T>(read: () => T): T {
     for (let attempt = 1; ; attempt += 1) {
       const generation = this.#generationNow();
@@ -143,11 +159,14 @@ export class KeptTable {
 
   #generationNow(): number {
     const answer = this.socket.ask("ask for the state of tables", getGeneration, Buffer.alloc(4));
-    // NFTA_GEN_ID is the first that is told.
+    // NFTA_GEN_ID is the first attribute.
     return answer?.readUInt32BE(headerBytes + 4) ?? 0;
   }
 
-  /** Chains and rules with their handles, so that one which was removed and made again counts as another. Undefined without rules. */
+  /**
+   * Returns a hash of the chains and rules, or undefined if there are no rules. It includes the handles, so a
+   * recreated rule counts as a change.
+   */
   #rulesNow(): string | undefined {
     const name = cString(this.#table);
     const table = attribute(1, name);
@@ -157,7 +176,7 @@ export class KeptTable {
     const rules = this.socket.list("list rules", getRule, familyInet, table);
     if (rules.length === 0) return undefined;
     const hash = new Bun.CryptoHasher("sha256");
-    // The header has a number of the question.
+    // Skip the header, which contains the request's sequence number.
     for (const part of [...chains, ...rules]) hash.update(part.subarray(headerBytes));
     return hash.digest("hex");
   }

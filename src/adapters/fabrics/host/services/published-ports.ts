@@ -1,6 +1,6 @@
 /**
- * Published ports of services: the machine's own table leads them to the service address, and the fabric from there to a replica.
- * So nothing in it changes when replicas do.
+ * Published ports of services. The host table applies DNAT to the service address, and the fabric then picks
+ * a replica, so this table does not change when replicas do.
  */
 import type { DeploymentId } from "../../../../model/ids.ts";
 import { placeOf } from "../../../../model/network/port-place.ts";
@@ -14,11 +14,11 @@ import { portElements, portKey } from "./service-elements.ts";
 import { machineSets } from "./service-tables.ts";
 
 export interface MachineSide extends FilterSide {
-  /** Forgets what datagrams to a port of the machine have been to the kernel (`PacketFilter`). */
+  /** Deletes the conntrack entries of UDP flows to a host port (see `PacketFilter`). */
   readonly forgetDatagrams: (port: number) => void;
 }
 
-/** What changes with the services alone. */
+/** The sets that depend only on the services. */
 const portSets = [...machineSets.port, ...Object.values(machineSets.at).flat(), machineSets.local];
 
 interface Publication {
@@ -39,7 +39,7 @@ export class PublishedPorts {
     this.#sockets = side.openNetlink(socketDiagnosis);
   }
 
-  /** As KeptTable. */
+  /** See `KeptTable.write`. */
   async write(...texts: readonly string[]): Promise<void> {
     await this.#table.write(...texts);
   }
@@ -58,7 +58,7 @@ export class PublishedPorts {
       return { set, key, value: wanted.get(`${set} ${key}`) };
     });
     await this.#table.change(`publish ports of ${name}`, [...touched, ...this.#held()]);
-    // A sender that never pauses would go on to be led where it was before.
+    // A UDP sender that never pauses would otherwise keep its old destination.
     const changed = [...without(before.ports, ports), ...without(ports, before.ports)];
     for (const port of udpPorts(changed)) this.#side.forgetDatagrams(port);
   }
@@ -66,7 +66,7 @@ export class PublishedPorts {
   async repair(): Promise<readonly string[]> {
     const repairs = await this.#table.repair();
     await this.#table.change("leave ports to programs of the machine", this.#held());
-    // What came by meanwhile was for the machine itself, and would go on to be.
+    // UDP flows that began while the table was broken went to the host itself, and would continue to.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())
         for (const port of udpPorts(ports)) this.#side.forgetDatagrams(port);
@@ -93,13 +93,15 @@ export class PublishedPorts {
     this.#sockets.close();
   }
 
-  /** Values by set and key. A port may go from one service to another: then it is the one's before it is no longer the other's. */
+  /**
+   * Returns the desired values by set and key. When a port moves between services, both briefly publish it.
+   */
   #wanted(): ReadonlyMap<string, string | undefined> {
     const elements = [...this.#publications.values()].flatMap((publication) => publication.elements);
     return new Map(elements.map(({ set, key, value }) => [`${set} ${key}`, value]));
   }
 
-  /** Published ports that programs of the machine listen on by now, and those where they stopped. */
+  /** Returns the changes to the set of published ports on which host processes currently listen. */
   #held(): readonly ElementChange[] {
     const set = machineSets.held;
     const published = [...this.#publications.values()].flatMap(({ ports }) => ports);
@@ -117,7 +119,7 @@ export class PublishedPorts {
   }
 }
 
-/** Those that none of the others has at the same place. */
+/** Returns the ports whose protocol, address and number match none of `others`. */
 function without(ports: readonly PortSpec[], others: readonly PortSpec[]): readonly PortSpec[] {
   return ports.filter((port) => !others.some((other) => Bun.deepEquals(placeOf(other), placeOf(port))));
 }

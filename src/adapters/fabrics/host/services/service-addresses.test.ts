@@ -17,7 +17,7 @@ const open = (range = "10.223.0.0/29"): ServiceAddresses =>
 const deployment = (digit: string): string => digit.repeat(32);
 const none = (): boolean => false;
 
-test("an address is a deployment's for ever, and so is the range", () => {
+test("addresses and the range persist across restarts", () => {
   const first = open();
   expect(first.of(deployment("a"), none)).toBe("10.223.0.1");
   expect(first.of(deployment("b"), none)).toBe("10.223.0.2");
@@ -27,18 +27,18 @@ test("an address is a deployment's for ever, and so is the range", () => {
   expect(next.of(deployment("a"), none)).toBe("10.223.0.1");
 });
 
-test("when all are given away, the one that rested longest has a new owner", () => {
+test("when the range is exhausted, the oldest unused address is reassigned", () => {
   const addresses = open();
   for (const digit of "abcdef") addresses.of(deployment(digit), none);
   const isUsed = (id: string): boolean => id === deployment("a");
   expect(addresses.of(deployment("1"), isUsed)).toBe("10.223.0.2");
   expect(addresses.of(deployment("2"), isUsed)).toBe("10.223.0.3");
   expect(() => addresses.of(deployment("3"), () => true)).toThrow("10.223.0.0/29");
-  // Its old address is another's by now.
+  // The deployment's old address has been reassigned.
   expect(open().of(deployment("b"), isUsed)).toBe("10.223.0.4");
 });
 
-test("half a line of a power cut harms none of the others", () => {
+test("a line truncated by a power failure does not affect other lines", () => {
   open().of(deployment("a"), none);
   appendFileSync(join(directory, "state/addresses"), "10.223.0.2 bbb");
   open().of(deployment("c"), none);

@@ -1,9 +1,10 @@
 /**
- * The IPv4 addresses of services on this node, on disk: a program that asked for a name once may keep the answer for as long as it
- * runs, also while the agent is away. Each line gives an address to a deployment, and the first one says from which range.
+ * On-disk allocation of this node's IPv4 service addresses. Addresses must be stable, because a client may
+ * cache a DNS response for as long as it runs, even across agent restarts. The first line of the file names
+ * the range, and each other line assigns an address to a deployment.
  *
- * An address stays with its deployment when that is gone, for it may come back. Only when all of the range are given away does the
- * one that was given first, and that no service has, get a new owner.
+ * A deleted deployment keeps its address, because it may come back. Only when the range is exhausted is the
+ * oldest address without a service reassigned.
  */
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -14,13 +15,16 @@ import { formatIpv4, parseIpv4Range, type Ipv4Range } from "../../../../model/ne
 export class ServiceAddresses {
   readonly #path: string;
   readonly #range: Ipv4Range;
-  /** Such as `10.223.0.0/16`. */
+  /** The range in CIDR notation, such as `10.223.0.0/16`. */
   readonly range: string;
   readonly #addresses = new Map<DeploymentId, string>();
   readonly #owners = new Map<string, DeploymentId>();
   #next = 0;
 
-  /** `chooseRange` is asked when there is nothing on disk yet. With a range that is `wanted`, what is on disk of another one is dropped. */
+  /**
+   * `chooseRange` is called if nothing is stored yet. If `wanted` differs from the stored range, the stored
+   * allocations are discarded.
+   */
   constructor(path: string, chooseRange: () => string, wanted?: string) {
     this.#path = path;
     const lines = readLines(path);
@@ -39,7 +43,10 @@ export class ServiceAddresses {
     }
   }
 
-  /** The same each time. `isUsed` says whether a deployment is a service of this node. */
+  /**
+   * Returns the deployment's address, allocating it on first use. `isUsed` tests whether a deployment has a
+   * service on this node.
+   */
   of(deployment: DeploymentId, isUsed: (deployment: DeploymentId) => boolean): string {
     const held = this.#addresses.get(deployment);
     if (held !== undefined) return held;
@@ -50,25 +57,25 @@ export class ServiceAddresses {
     return ipv4;
   }
 
-  /** Whether an address, in hexadecimal, is one that services may have. */
+  /** Returns true if a hexadecimal address is in the service range. */
   includes(hex: string): boolean {
     const offset = Number.parseInt(hex, 16) - this.#range.base;
     return offset >= 0 && offset < this.#range.size;
   }
 
   #take(line: string): void {
-    // A power cut may have left half a line; then the kernel has forgotten that service as well.
+    // A power failure may have truncated the line, in which case the kernel has lost that service too.
     const [, ipv4, deployment] = /^(\d+\.\d+\.\d+\.\d+) ([0-9a-f]{32})$/.exec(line) ?? [];
     if (ipv4 === undefined || deployment === undefined) return;
     const before = this.#owners.get(ipv4);
     if (before !== undefined) this.#addresses.delete(before);
-    // Whoever got an address last is the last to lose it.
+    // Reinsert the entry, so that the newest assignment is the last to be reclaimed.
     this.#owners.delete(ipv4);
     this.#owners.set(ipv4, deployment);
     this.#addresses.set(deployment, ipv4);
   }
 
-  /** First and last of the range are left out. */
+  /** Returns an address that was never assigned, skipping the first and last of the range. */
   #unused(): string | undefined {
     while (this.#next < this.#range.size - 2) {
       this.#next += 1;
@@ -84,7 +91,7 @@ export class ServiceAddresses {
   }
 }
 
-/** None without the file. */
+/** Returns an empty list if the file is missing. */
 function readLines(path: string): readonly string[] {
   try {
     return readFileSync(path, "utf8").split("\n");

@@ -3,7 +3,10 @@ import type { Logger } from "../../../../ports/logger.ts";
 import { attribute } from "../kernel/netlink.ts";
 import { ServiceConnections } from "./service-connections.ts";
 
-/** As the kernel lists it: established over IPv4 for five more days, with a replica that no service leads to. */
+/**
+ * A conntrack entry: an established IPv4 connection with five days left, to a replica that is not a backend
+ * of any service.
+ */
 const connection = Buffer.concat([
   Buffer.alloc(16),
   Buffer.from([2, 0, 0, 0]),
@@ -13,7 +16,7 @@ const connection = Buffer.concat([
 const fail = (message: string): never => expect.unreachable(message);
 const log: Logger = { error: fail, warn: fail, info: fail, debug: fail, child: () => log };
 
-/** The pauses after looks that take so long. */
+/** Returns the pauses that follow scans of the given durations. */
 async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[]> {
   let now = 0;
   const timers: { readonly when: number; readonly callback: () => void }[] = [];
@@ -36,7 +39,7 @@ async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[
     replicasOf: () => new Set(),
   });
   connections.lookSoon();
-  // It sets one timer at a time.
+  // The code under test sets one timer at a time.
   for (let next = timers.pop(); next !== undefined && looks.length <= looksMs.length; next = timers.pop()) {
     now = next.when;
     next.callback();
@@ -46,10 +49,10 @@ async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[
   return looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
 }
 
-test("a look during which the agent stood still does not put the next one off", async () => {
+test("one slow scan, as in an agent stall, does not delay the next scan", async () => {
   expect(await pausesAfter([1_000, 1, 1_000, 1])).toEqual([2_000, 2_000, 2_000, 2_000]);
 });
 
-test("looks that are all slow take a fiftieth of the time", async () => {
+test("consistently slow scans are limited to a fiftieth of the time", async () => {
   expect((await pausesAfter([300, 300, 300])).slice(1)).toEqual([15_000, 15_000]);
 });

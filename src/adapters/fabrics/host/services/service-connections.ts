@@ -1,14 +1,16 @@
 /**
- * Connections that came by a service's address and are with a replica that has left it. They are the fabric's, which translates
- * them; connections to the replica's own address are left alone.
+ * Conntrack cleanup for connections through a service address to replicas that have left the service. The
+ * entries are in the fabric, which performs the DNAT. Direct connections to a replica's address are not
+ * touched.
  *
- * Datagrams have no end that the kernel could see, so their senders are led to another replica at once. A TCP connection goes on
- * while its replica answers: it may be finishing its work. When it does not, the connection is forgotten. Then the next packet
- * reaches another replica, which has never heard of it and resets it, and nobody waits for an answer that never comes.
- * Nor is a connection forgotten that is just being made: the answer would come by the replica's own address, which nobody asked.
+ * The kernel cannot see the end of a UDP flow, so UDP entries are deleted immediately and the sender moves to
+ * another replica. A TCP connection continues while its replica responds, because the replica may be
+ * finishing a request. Otherwise the entry is deleted: the next packet reaches another replica, which resets
+ * the connection, so the client does not hang. An entry in the middle of its handshake is kept briefly,
+ * because without it the SYN-ACK would come from the replica's own address, which the client does not expect.
  *
- * Who left is not remembered but seen: the connection is with somebody whom the service does not lead to. So an agent that starts
- * finds what the one before left behind, and so are datagrams that came by while somebody had removed the rules.
+ * Removed replicas are not tracked. An entry is stale if its destination is not a current backend. This also
+ * catches entries from a previous agent run, and UDP flows that began while the rules were missing.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
@@ -26,36 +28,47 @@ import {
   waitsInVain,
 } from "../kernel/tracked-connection.ts";
 
-/** For how long an answer to the first packet may be under way. After a second it is sent again, and should reach another replica. */
+/**
+ * Time allowed for a SYN-ACK. The client retransmits the SYN after one second, and that attempt should reach
+ * another replica.
+ */
 const firstAnswerMs = 900;
 
 /**
- * One look costs the kernel milliseconds, for it walks through the connections of all namespaces: what leaves within this time is
- * one look.
+ * Debounce delay. A conntrack dump scans all namespaces and takes milliseconds, so removals within this delay
+ * share one dump.
  */
 const firstLookMs = 20;
-/** While connections with those who left go on. Where a look takes long, looks take this part of the time at most. */
+/**
+ * Scan interval while connections to removed replicas remain. Slow scans are spaced out to take at most
+ * `lookingShare` of the time.
+ */
 const nextLookMs = 2_000;
 const lookingShare = 1 / 50;
-/** A machine may have a hundred thousand connections, and the agent has other things to do while they are looked through. */
+/**
+ * A scan yields to the event loop after this long, because a machine may have a hundred thousand connections.
+ */
 const sliceMs = 4;
 const forgottenAtOnce = 100;
 
 export interface ServiceConnectionsPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** The fabric's packet filter, by a socket that nobody else uses. */
+  /** A dedicated netfilter socket in the fabric. */
   readonly socket: Pick<NetlinkSocket, "pages" | "changeEach" | "close">;
-  /** Those that a service leads to, all as hexadecimal addresses; undefined when it is none, or not known yet. */
+  /**
+   * Returns a service's backends, or undefined if the address is not a service or is not known yet. Addresses
+   * are in hexadecimal.
+   */
   readonly replicasOf: (service: string) => ReadonlySet<string> | undefined;
 }
 
 export class ServiceConnections {
   readonly #ports: ServiceConnectionsPorts;
-  /** When the next look is, and what cancels it. */
+  /** The next scheduled scan. */
   #next: { readonly at: number; readonly cancel: () => void } | undefined;
   #looking: Promise<void> = Promise.resolve();
-  /** Connections that the last look found without a first answer, and when they were found so. */
+  /** Connections without a SYN-ACK in the last scan, with the time when each was first seen. */
   #unanswered: ReadonlyMap<string, Instant> = new Map();
   #lastLookMs = 0;
   #isClosed = false;
@@ -64,27 +77,27 @@ export class ServiceConnections {
     this.#ports = ports;
   }
 
-  /** A replica may have left. */
+  /** Schedules a scan. Call this when a replica may have been removed. */
   lookSoon(): void {
     this.#lookIn(firstLookMs);
   }
 
   /**
-   * Nothing will come from these any more, by their hexadecimal addresses. Resolves when who waits for a first answer of theirs will
-   * reach another replica with the next attempt.
+   * Treats `replicas` (hexadecimal addresses) as dead. Resolves once clients that are connecting to them will
+   * reach another replica with their next SYN.
    */
   giveUp(replicas: ReadonlySet<string>): Promise<void> {
     return this.#lookInTurn(replicas);
   }
 
-  /** A look that is under way ends where it rests. */
+  /** Stops scanning. A running scan ends at its next yield. */
   close(): void {
     this.#isClosed = true;
     this.#next?.cancel();
     this.#ports.socket.close();
   }
 
-  /** The earliest that is asked for counts. */
+  /** Schedules a scan, unless an earlier one is already scheduled. */
   #lookIn(pauseMs: number): void {
     const { clock } = this.#ports;
     const at = clock.now() + pauseMs;
@@ -116,13 +129,16 @@ export class ServiceConnections {
     }
     const pauseMs = this.#unanswered.size > 0 ? firstAnswerMs : nextLookMs;
     const tookMs = clock.now() - began;
-    // The shorter of two: one slow look may only say that the agent stood still.
+    // Use the shorter of the last two scans, because a single slow one may only mean that the agent stalled.
     const costMs = Math.min(tookMs, this.#lastLookMs);
     this.#lastLookMs = tookMs;
     this.#lookIn(Math.max(pauseMs, costMs / lookingShare));
   }
 
-  /** Whether there is a reason to look again. Those who are `silent` will not answer. */
+  /**
+   * Scans conntrack and deletes stale entries. Returns true if another scan is needed. The `silent` replicas
+   * are known to be dead.
+   */
   async #look(silent: ReadonlySet<string>): Promise<boolean> {
     const { clock, socket } = this.#ports;
     let isAnyLeft = false;
@@ -138,7 +154,7 @@ export class ServiceConnections {
       return true;
     };
     let sliceEnd = clock.now() + sliceMs;
-    /** Whether the look goes on after it. */
+    /** Yields if the time slice is used up. Returns false if the scan must stop. */
     const rest = async (): Promise<boolean> => {
       if (clock.now() < sliceEnd) return true;
       await pause(clock, 0);
@@ -156,7 +172,7 @@ export class ServiceConnections {
       if (!(await rest())) return false;
     }
     this.#unanswered = unanswered;
-    // Refusals are of connections that ended by themselves meanwhile.
+    // Errors are ignored: they come from entries that expired in the meantime.
     for (let at = 0; at < due.length; at += forgottenAtOnce) {
       socket.changeEach(`forget ${what}`, due.slice(at, at + forgottenAtOnce));
       if (!(await rest())) return false;

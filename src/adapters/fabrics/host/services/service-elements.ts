@@ -1,4 +1,7 @@
-/** A service as elements of the tables. Addresses are in hexadecimal, as the kernel tells them: eight digits are IPv4. */
+/**
+ * Conversion of services to nftables set elements. Addresses are hexadecimal kernel bytes, so eight digits
+ * mean IPv4.
+ */
 import type { PortSpec, Protocol } from "../../../../model/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
@@ -12,12 +15,12 @@ interface AddressPair {
 
 type ElementsOf = (set: string) => ReadonlyMap<string, string>;
 
-/** In the order of the sets' names: IPv4, IPv6. */
+/** Returns the IPv4 and IPv6 address in hexadecimal, in the same order as the set names. */
 export function hexPair({ ipv4, ipv6 }: AddressPair): readonly [string, string] {
   return [ipv4Bytes(ipv4).toString("hex"), ipv6Bytes(ipv6).toString("hex")];
 }
 
-/** Those that a service has slots for, in their order, by one address each. */
+/** Returns the replica addresses in a service's slots, in slot order. */
 export function slotsIn(of: ElementsOf, service: string): readonly string[] {
   const version = service.length === 8 ? 0 : 1;
   const count = parseMark(of(fabricSets.count[version]).get(service) ?? "00000000");
@@ -27,10 +30,10 @@ export function slotsIn(of: ElementsOf, service: string): readonly string[] {
 }
 
 /**
- * What changes when a service is to have these replicas in its slots.
+ * Returns the element changes that put these replicas into a service's slots.
  *
- * A slot that is not needed any more stays until the next change. The kernel looks at the number of replicas and then at the slot:
- * between the two a change may have come, and the packet would find nobody.
+ * An unused slot stays until the next change. The kernel looks up the replica count and then the slot, so a
+ * change between the two lookups would otherwise leave a packet without a backend.
  */
 export function replicaChanges(
   of: ElementsOf,
@@ -62,7 +65,10 @@ export function replicaChanges(
   });
 }
 
-/** What changes when all that comes by the machine is to go to one replica; undefined: to any of them. */
+/**
+ * Returns the element changes that send all traffic from the host to `nearest`, or to any replica if it is
+ * undefined.
+ */
 export function nearestChanges(
   service: AddressPair,
   nearest: AddressPair | undefined,
@@ -74,7 +80,10 @@ export function nearestChanges(
   }));
 }
 
-/** What of the fabric's table belongs to no service. `slots` has the number of each service's slots, by both addresses. */
+/**
+ * Returns deletions for the fabric table's elements that belong to no service. `slots` maps both addresses of
+ * each service to its slot count.
+ */
 export function strayElements(
   of: ElementsOf,
   slots: ReadonlyMap<string, number>,
@@ -93,7 +102,7 @@ export function strayElements(
   return strays;
 }
 
-/** The elements that lead published ports to a service. */
+/** Returns the elements that forward published ports to a service. */
 export function portElements(service: AddressPair, ports: readonly PortSpec[]): readonly ElementChange[] {
   return ports.flatMap(({ protocol, published, container, local, address: at }): readonly ElementChange[] => {
     if (published === undefined) return [];
@@ -123,7 +132,7 @@ function netPort(port: number): string {
   return port.toString(16).padStart(4, "0") + "0000";
 }
 
-/** A mark is a number of the machine, and not of the network as all others here. */
+/** Marks are in host byte order, unlike all other values here. */
 function markOf(value: number): string {
   return value.toString(16).padStart(2, "0") + "000000";
 }

@@ -1,70 +1,78 @@
 /**
- * What the kernel does with connections to services, as text for `nft`: rules that are the same whatever is deployed.
- * Services, replicas and ports are elements of the sets and maps, which are left as they are when the rules are written again.
+ * The load balancer's nftables tables, as `nft` scripts. The rules are static. Services, replicas and ports
+ * are set and map elements, which survive a rewrite of the rules.
  *
- * In the fabric: the service's address gives the number of its replicas, the number a chain, and the chain one of the replicas at
- * random. The number is no verdict: the kernel looks through all verdicts of a map whenever one of them changes.
- * What the machine sends there goes to the service's nearest replica instead, where it has one.
+ * In the fabric, the service address maps to a replica count, the count selects a chain, and the chain picks
+ * a replica at random. The address does not map directly to a verdict, because the kernel revalidates all
+ * verdicts of a map whenever one changes. Traffic from the host goes to the service's nearest replica
+ * instead, if it has one.
  *
- * In the machine: a published port leads to the service address. A program of the machine that listens there keeps its port;
- * for connections from outside the kernel sees that itself, for the machine's own it has to be told (`service_held`).
+ * In the host, DNAT maps a published port to the service address. A host process that listens on the port
+ * keeps it. For external connections, a socket match detects that. For local connections, the agent maintains
+ * the set `service_held`.
  */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import { uplink } from "../fabric-table.ts";
-/** What one service is balanced over on one node. Slots are the lowest bits of a packet's mark, where nobody else has any. */
+/**
+ * Maximum number of backends per service on one node. The slot number uses the lowest bits of the packet
+ * mark, which nothing else uses at that point.
+ */
 export const slotsMax = 64;
 
 export const fabricSets = {
-  /** Service address: number of replicas. */
+  /** Maps a service address to its replica count. */
   count: ["service_count4", "service_count6"],
-  /** Service address and slot: replica. */
+  /** Maps a service address and slot to a replica. */
   slot: ["service_slot4", "service_slot6"],
-  /** Service address: the replica of this node that gets all that comes by the machine. */
+  /** Maps a service address to the local replica that receives all traffic from the host. */
   nearest: ["service_nearest4", "service_nearest6"],
-  /** Replicas of this node, each with itself: who asks himself is answered only when his address is hidden. */
+  /** Each local replica paired with itself. Hairpin connections work only with SNAT. */
   self: ["service_self4", "service_self6"],
 } as const;
 
 export const machineSets = {
-  /** Protocol and port of the machine: service address and port. */
+  /** Maps a host protocol and port to a service address and port. */
   port: ["service_port4", "service_port6"],
-  /** By protocol, address and port of the machine: service address and port. */
+  /** For each protocol, maps a host address and port to a service address and port. */
   at: { tcp: ["service_tcp4", "service_tcp6"], udp: ["service_udp4", "service_udp6"] },
-  /** Protocols and ports that only the machine itself is led from. */
+  /** Protocols and ports that are forwarded only for the host's own connections. */
   local: "service_local",
-  /** Protocols and ports that programs of the machine have. */
+  /** Protocols and ports on which host processes listen. */
   held: "service_held",
 } as const;
 
-/** Before other tables of ours, whichever is written last: the first that translates a connection has it. */
+/**
+ * These priorities run before Muster's other tables, regardless of write order. The first NAT rule that
+ * matches a connection wins.
+ */
 const hooks = {
   inbound: "nat hook prerouting priority -101",
   own: "nat hook output priority -101",
   outbound: "nat hook postrouting priority 99",
 } as const;
 
-/** First in chains that every packet comes through and only the first one of a connection concerns. */
+/** First rule of chains that see every packet but concern only the first packet of a connection. */
 const known = "ct state established,related accept";
 
 export interface FabricTableOptions {
   readonly table: string;
   readonly node: NodeId;
-  /** The fleet's, as `fleetPrefix` makes it. */
+  /** The fleet's prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
-  /** All IPv4 addresses that services may have. */
+  /** The IPv4 service range. */
   readonly range: string;
 }
 
 export interface MachineTableOptions extends FabricTableOptions {
-  /** By which the machine reaches the fabric. */
+  /** The host's link to the fabric. */
   readonly link: string;
-  /** The machine's own address as replicas of all nodes know it. */
+  /** The host's address, as seen by replicas on all nodes. */
   readonly ipv4: string;
 }
 
-/** Of the table of connections. */
+/** Conntrack zone for connections forwarded by the host. */
 const machineZone = 1;
 
 export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOptions): string {
@@ -96,14 +104,15 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
       ...chains,
       {
         name: "service_refuse",
-        // An ICMPv6 error counts for a program that is connecting only after a second or more; a reset counts at once.
+        // A connecting client acts on an ICMPv6 error only after a second or more, but on a TCP reset
+        // immediately.
         rules: ["meta l4proto tcp reject with tcp reset", "reject"],
       },
       {
         name: "service_zone",
         hook: "filter hook prerouting priority raw",
-        // A replica may ask a service by its address and by a published port from one port of its own: what the machine has led is
-        // another connection, whose answer the machine has to translate.
+        // A replica may use one source port to reach a service both by address and by published port. The
+        // connection through the host needs its own entry, because the host must reverse its NAT.
         rules: services.map(
           (service) => `iifname "${uplink}" ${service} ct original zone set ${machineZone}`,
         ),
@@ -112,7 +121,8 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         name: "service_inbound",
         hook: hooks.inbound,
         rules: [
-          // The fabric takes one that began before it for the machine's. By a service's address replicas never go there.
+          // The fabric table marks connections older than itself as coming from the host. Clear that mark: a
+          // replica's connection to a service address never passes through the host.
           ...services.map((service) => `iifname != "${uplink}" ${service} ct mark set 0`),
           `iifname "${uplink}" dnat ip to ip daddr map @${fabricSets.nearest[0]}`,
           `iifname "${uplink}" dnat ip6 to ip6 daddr map @${fabricSets.nearest[1]}`,
@@ -123,7 +133,7 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
       {
         name: "service_forward",
         hook: "filter hook forward priority -10",
-        // What still has a service's address found no replica.
+        // A packet that still has a service address here found no replica.
         rules: [known, ...services.map((service) => `${service} goto service_refuse`)],
       },
       {
@@ -141,12 +151,12 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
 export function machineTable(options: MachineTableOptions): string {
   const { table, node, fleetPrefix, range, link, ipv4 } = options;
   const ipv6 = nodeAddress(fleetPrefix, node, "machine");
-  // nft before 0.9.9 wants one known protocol in front of the map, and before 1.0.0 `addr . port`.
+  // Before 0.9.9, nft needs a single protocol match before the map. Before 1.0.0, it needs `addr . port`.
   const translate = ["tcp", "udp"].flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to meta l4proto . th dport map @${machineSets.port[0]}`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to meta l4proto . th dport map @${machineSets.port[1]}`,
   ]);
-  // And it takes only keys that have as many parts as the value.
+  // Old nft versions also require the key to have as many parts as the value.
   const translateAt = (["tcp", "udp"] as const).flatMap((protocol) => [
     `fib daddr type local meta nfproto ipv4 meta l4proto ${protocol} dnat ip addr . port to ip daddr . th dport map @${machineSets.at[protocol][0]}`,
     `fib daddr type local meta nfproto ipv6 meta l4proto ${protocol} dnat ip6 addr . port to ip6 daddr . th dport map @${machineSets.at[protocol][1]}`,
@@ -189,7 +199,8 @@ export function machineTable(options: MachineTableOptions): string {
       {
         name: "service_outbound",
         hook: hooks.outbound,
-        // Replicas of this node keep their addresses: the fabric leads answers back through the machine, which translates.
+        // Local replicas need no SNAT, because the fabric routes replies back through the host, which
+        // reverses the DNAT.
         rules: toServices.map(({ to, loopback, as }) => `oifname "${link}" ${to} ${loopback} snat ${as}`),
       },
     ],
@@ -198,15 +209,15 @@ export function machineTable(options: MachineTableOptions): string {
 
 const halfClosedSeconds = 86_400;
 /**
- * For how long the kernel keeps a connection when it has seen the same packet three times without an answer. Less than the 300 s for
- * one that is only waiting: so they can be told apart (`tracked-connection.ts`).
+ * Conntrack timeout after three unanswered retransmissions. It is below the 300 s for unacknowledged data, so
+ * that the two cases can be distinguished (see `waitsInVain`).
  */
 const unansweredSeconds = 200;
 
 /**
- * The kernel forgets a connection 60 s after one side has said all that it had to say, and its answer would then come from nowhere.
- * This lets the other side have a day for it. As text to follow the table's, of the fabric or of the machine; not every kernel has
- * been built with it.
+ * Returns a script that raises the conntrack timeout for half-closed connections to one day. By default the
+ * entry expires 60 s after one side's FIN, and a later response would not be translated. Append the script to
+ * the fabric's or the host's table. Not every kernel supports it.
  */
 export function patienceWithAnswers(
   { table, fleetPrefix, range }: FabricTableOptions,
@@ -218,7 +229,8 @@ export function patienceWithAnswers(
     { name: "service_patience6", version: "ip6", service: serviceAddressPattern(fleetPrefix) },
   ];
   const chain = "service_patience";
-  // In the machine the service is still the destination, in the fabric it was.
+  // In the host, the service address is still the destination. In the fabric, it is the original destination
+  // before DNAT.
   const original = where === "fabric" ? "ct original " : "";
   return [
     ...versions.map(
@@ -236,7 +248,10 @@ export function patienceWithAnswers(
   ].join("\n");
 }
 
-/** What every service address of a fleet has: its first 32 bits, and its last (`serviceAddress`). */
+/**
+ * Returns a match for all service addresses of a fleet, which share their first and last 32 bits
+ * (`serviceAddress`).
+ */
 function serviceAddressPattern(fleetPrefix: string): string {
   return `& ffff:ffff::ffff:ffff == ${fleetPrefix.slice(0, 4)}:${fleetPrefix.slice(4)}::ffff:ffff`;
 }
@@ -250,7 +265,7 @@ interface TableParts {
   }[];
 }
 
-/** Makes what is not there and writes all rules anew, at one moment; elements stay. */
+/** Returns a script that atomically creates missing objects and replaces all rules. Elements are kept. */
 function tableText(table: string, { sets, chains }: TableParts): string {
   return [
     `add table inet ${table}`,

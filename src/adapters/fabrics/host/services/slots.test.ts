@@ -6,7 +6,7 @@ const itself = (one: string): string => one;
 const arrange = (before: string, wanted: string): string =>
   arrangeSlots([...before], [...wanted], itself).join("");
 
-test("whoever has a slot keeps it, and the last ones fill the gaps", () => {
+test("replicas keep their slots, and the last ones move into gaps", () => {
   expect(arrange("", "abc")).toBe("abc");
   expect(arrange("abc", "cbad")).toBe("abcd");
   expect(arrange("abcd", "bcd")).toBe("dbc");
@@ -24,7 +24,7 @@ const replicaOn = (digit: string, replica: number): OverlayReplica => ({
   ipv4: `10.208.0.${replica}`,
 });
 
-test("a node that cannot lead to all replicas leads to its own, and to others than the next node does", () => {
+test("with more replicas than slots, a node picks its own and a different subset than other nodes", () => {
   const replicas = Array.from({ length: 200 }, (_, index) => replicaOn(index < 10 ? "a" : "c", index));
   const [chosen, others] = [replicasFor(node("a"), replicas), replicasFor(node("b"), replicas)];
   expect([chosen.length, others.length]).toEqual([64, 64]);
