@@ -1,4 +1,4 @@
-/** A fabric that only keeps the books: for the simulator and for tests. */
+/** An in-memory fake of the fabric, for the simulator and tests. */
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import type { MemoryRoutes } from "./memory-overlay.ts";
 import { areOne, placeOf, type PortPlace } from "../../model/network/port-place.ts";
@@ -13,26 +13,26 @@ import {
 
 interface Attachment {
   readonly spec: EndpointSpec;
-  /** It has another IPv4 address once its node has a block of them. */
+  /** The IPv4 address changes once the node has a block. */
   endpoint: Endpoint;
-  /** Which of its node's endpoints it is: the last part of its IPv4 address. */
+  /** Sequence number of the endpoint on its node, used as the host part of its IPv4 address. */
   readonly host: number;
 }
 
 /**
- * The network of a machine that exists only in memory. Endpoints outlive the agent: whoever plays the
- * machine keeps this object, and every agent that starts on it opens a `MemoryFabric` over it.
+ * The network state of a simulated machine. Endpoints outlive the agent, so the simulation keeps this object,
+ * and each agent run opens a `MemoryFabric` on it.
  */
 export class MemoryNetwork {
   readonly attachments = new Map<string, Attachment>();
-  /** `port/protocol` to who has it: programs of the machine that are not ours. */
+  /** Maps `port/protocol` to the name of a host process that holds it. */
   readonly foreignPorts = new Map<string, string>();
-  /** What programs listen on, by endpoint. */
+  /** Listening ports, by endpoint. */
   readonly listeners = new Map<string, readonly Listener[]>();
   nextHost = 2;
   nextChosenPort = 20_000;
 
-  /** The power went: no interface is left. */
+  /** Simulates a power failure, which removes all interfaces. */
   losePower(): void {
     this.attachments.clear();
   }
@@ -70,7 +70,9 @@ export class MemoryFabric implements Fabric {
     return this.#placed(made);
   }
 
-  /** The first address of a block that it gets stays, also when its node loses the block to another one. */
+  /**
+   * Assigns an address from the node's block. The endpoint keeps it even if the node later loses the block.
+   */
   #placed(attachment: Attachment): Endpoint {
     const { endpoint, host } = attachment;
     const { place } = this.#routes;
@@ -120,7 +122,7 @@ export class MemoryFabric implements Fabric {
         });
   }
 
-  /** In a fleet's network a port leads to all replicas of its deployment. */
+  /** In the overlay, replicas of one deployment may share a published port. */
   #refuseTakenPort(port: PortSpec, ipv6: string): void {
     const { published, protocol } = port;
     if (published === undefined) return;

@@ -1,4 +1,4 @@
-/** An overlay that only keeps the books: the simulator asks it where a connection would lead. */
+/** An in-memory fake of the overlay. The simulator queries it to find where a connection would go. */
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
 import type {
   Overlay,
@@ -10,21 +10,21 @@ import type {
 } from "../../ports/overlay.ts";
 import type { PacketQuestion, PacketStep } from "../../ports/overlay.ts";
 
-/** What a machine's kernel has: it outlives the agent, and goes with the machine's power. */
+/** Simulated kernel state. It survives an agent restart but not a power failure. */
 export class MemoryRoutes {
   place: OverlayPlace | undefined;
   peers: readonly OverlayPeer[] = [];
   openNamespaces: readonly string[] = [];
   privateDeployments: readonly DeploymentName[] = [];
   readonly services = new Map<DeploymentId, OverlayService & ServicePlace>();
-  /** Machines from which nothing comes back. */
+  /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
-  /** Of the agent that runs. */
+  /** Callback of the running agent. */
   waysChanged = (): void => {};
-  /** On disk: a name that was answered once leads to the same service for ever. */
+  /** Simulated disk state: a service keeps its address permanently. */
   readonly addresses = new Map<DeploymentId, string>();
 
-  /** The power goes, or the node leaves its fleet. */
+  /** Called on a power failure, or when the node leaves its fleet. */
   clear(): void {
     this.place = undefined;
     this.peers = [];

@@ -1,8 +1,8 @@
 /**
- * The name server of a machine's replicas: port 53 of an address that each of them reaches.
+ * The DNS server for a machine's replicas, on port 53 of an address that all of them can reach.
  *
- * It serves in the network namespace that the fabric has for the time that there are replicas, so it is the fabric that
- * says where, and when that ends.
+ * It listens in the fabric namespace, which exists only while there are replicas, so the fabric decides where
+ * and for how long it serves.
  */
 import { replicaGateway } from "../../ports/fabric.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
@@ -23,7 +23,7 @@ export interface HostNameServerPorts {
 }
 
 export interface HostNameServerOptions {
-  /** Survives the agent; names the process that keeps questions meanwhile. */
+  /** File that identifies the process that buffers queries during an agent restart. */
   readonly holderPath: string;
   readonly hostname: string;
   readonly port: number;
@@ -36,9 +36,9 @@ export const hostNameServerDefaults = {
   resolvers: machineResolversDefaults,
 } as const;
 
-/** Beyond it questions are dropped: who asks will ask again. */
+/** Queries beyond this limit are dropped. Clients will retry. */
 const questionsAtOnceMax = 4_096;
-/** An agent that ends answers first what it was asked. */
+/** Time allowed for pending queries when the agent stops. */
 const lastAnswersMs = 1_000;
 
 type Reply = (question: NameQuestion) => Promise<NameReply>;
@@ -67,14 +67,20 @@ export class HostNameServer implements NameServer {
     await this.#settle();
   }
 
-  /** Replicas ask there from now on. Says whether they are answered, which takes `start` too; harmless when all is as it was. */
+  /**
+   * Serves in the given namespace. Returns true if queries are being answered, which also requires `start`.
+   * Idempotent.
+   */
   async serveIn(within: Within): Promise<boolean> {
     this.#within = within;
     await this.#settle();
     return this.#served !== undefined;
   }
 
-  /** No replica is left: nothing stays in the namespace, or holds it. */
+  /**
+   * Called when no replica is left. Closes the sockets and stops the holder process, so that nothing keeps
+   * the namespace alive.
+   */
   async leave(): Promise<void> {
     this.#within = undefined;
     await this.#settle();
@@ -90,7 +96,7 @@ export class HostNameServer implements NameServer {
     this.#holder.close();
   }
 
-  /** One after the other, each by what is wanted then. */
+  /** Reconciles the sockets with the desired state. Calls run one at a time. */
   async #settle(): Promise<void> {
     const settling = this.#settling.then(
       async () => this.#open(),

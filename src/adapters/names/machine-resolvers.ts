@@ -1,6 +1,6 @@
 /**
- * Asks the resolvers of this machine, as its own programs do: those of /etc/resolv.conf, one after the other, also where
- * they listen on loopback. Its changes are noticed within a second.
+ * Forwards DNS queries to the resolvers in /etc/resolv.conf, in order, including those on loopback. Changes
+ * to the file are noticed within a second.
  */
 import { readIfThere } from "../../linux/files.ts";
 import { Permits } from "../../linux/permits.ts";
@@ -11,19 +11,21 @@ import { isCut, isFailure } from "./packet-head.ts";
 import { ResolverSockets } from "./resolver-sockets.ts";
 
 export interface MachineResolversOptions {
-  /** Of resolv.conf(5). */
+  /** Path of resolv.conf(5). */
   readonly file: string;
   readonly port: number;
 }
 
 export const machineResolversDefaults: MachineResolversOptions = { file: "/etc/resolv.conf", port: 53 };
 
-/** What a machine without the file asks (resolv.conf(5)). */
+/** The default if the file is missing (resolv.conf(5)). */
 const ownResolver = "127.0.0.1";
-/** As many as C libraries take; with the time for each, an answer is there before these ask again after 5 s. */
+/**
+ * The same limit as in C libraries. With the timeout below, a response arrives before they retry after 5 s.
+ */
 const resolversMax = 3;
 const answerTimeoutMs = 1_500;
-/** One that did not answer is asked last for so long. */
+/** How long an unresponsive resolver is tried last. */
 const silenceMs = 30_000;
 const questionsAtOnce = 1_024;
 const readAgainMs = 1_000;
@@ -44,8 +46,9 @@ export class MachineResolvers {
   }
 
   /**
-   * The answer to a packet with a question; undefined when there was none. A large one that came cut is asked for again by TCP
-   * when `isStream`: who asked by UDP gets it as it came, and does the same. `resolvers` are asked in place of the machine's.
+   * Returns the response to a query, or undefined if there is none. If `isStream`, a truncated response is
+   * retried over TCP. A UDP client gets the truncated response and retries by itself. `resolvers` overrides
+   * the machine's resolvers.
    */
   async ask(
     packet: Uint8Array,
@@ -57,7 +60,7 @@ export class MachineResolvers {
       for (const resolver of this.#inOrder(resolvers ?? this.#resolvers())) {
         const answer = await this.#askOne(resolver, packet, isStream);
         if (answer !== undefined && !isFailure(answer)) return answer;
-        // Another one may know; C libraries go on as well.
+        // Try the next resolver after an error response, as C libraries do.
         refusal ??= answer;
       }
       return refusal;
@@ -78,7 +81,7 @@ export class MachineResolvers {
 
   #inOrder(resolvers: readonly string[]): readonly string[] {
     const [only] = resolvers;
-    // A datagram may get lost.
+    // Try a single resolver twice, because a datagram may be lost.
     if (resolvers.length === 1 && only !== undefined) return [only, only];
     const isSilent = (one: string): boolean => (this.#silentUntil.get(one) ?? -Infinity) > this.#clock.now();
     return [...resolvers.filter((one) => !isSilent(one)), ...resolvers.filter(isSilent)];
@@ -90,7 +93,7 @@ export class MachineResolvers {
     const text = readIfThere(this.#options.file);
     if (text === this.#read.text) this.#read = { ...this.#read, atMs };
     else {
-      // One that names this server would have it ask itself.
+      // Skip this server's own address, which would cause a forwarding loop.
       const named = nameserversOf(text ?? "").filter((address) => address !== replicaGateway.ipv4);
       this.#read = { atMs, text, resolvers: named.slice(0, resolversMax) };
       this.#silentUntil.clear();

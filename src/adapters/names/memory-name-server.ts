@@ -1,15 +1,15 @@
-/** A name server without sockets: simulated replicas ask it, and tests. */
+/** An in-memory DNS server, for simulated replicas and tests. */
 import type { NameQuestion, NameReply, NameServer } from "../../ports/name-server.ts";
 import { failureOf } from "./packet-head.ts";
 
 type Reply = (question: NameQuestion) => Promise<NameReply>;
 
-/** Where the replicas of a machine ask: it outlives the agent. */
+/** The entry point for a simulated machine's DNS queries. It outlives the agent. */
 export class MemoryQuestions {
-  /** Settles when there is an agent. */
+  /** Resolves when an agent is running. */
   #server = Promise.withResolvers<Reply>();
 
-  /** What the replica gets, if anything. It waits while no agent is there. */
+  /** Returns the response, if any. Waits while no agent is running. */
   async ask(question: NameQuestion): Promise<Uint8Array | undefined> {
     const reply = await this.#server.promise;
     const replied = await reply(question);
@@ -27,7 +27,7 @@ export class MemoryQuestions {
 
 export interface MemoryNameServerPorts {
   readonly questions: MemoryQuestions;
-  /** The machine's resolvers; undefined when none answers. */
+  /** Queries the machine's resolvers. Returns undefined if none responds. */
   readonly outside: (packet: Uint8Array) => Promise<Uint8Array | undefined>;
 }
 

@@ -3,7 +3,7 @@ import { failureOf, framed, idOf, isAnswerTo, isFailure, unframed, withId } from
 
 const question = Uint8Array.of(1, 2, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1);
 
-test("packets come out of a stream as they went in, however it is cut", () => {
+test("framed packets are recovered wherever the stream is split", () => {
   const packets = [question, Uint8Array.of(), withId(question, 0xfffe)];
   const stream = Buffer.concat(packets.map(framed));
   for (let cut = 0; cut <= stream.length; cut += 1) {
@@ -16,7 +16,7 @@ test("packets come out of a stream as they went in, however it is cut", () => {
   }
 });
 
-test("a failure answers its question, and no other", () => {
+test("a SERVFAIL response matches only the transaction ID of its query", () => {
   const answer = failureOf(question);
   expect(idOf(answer)).toBe(0x0102);
   expect([isAnswerTo(answer, 0x0102), isAnswerTo(answer, 0x0103), isAnswerTo(question, 0x0102)]).toEqual([

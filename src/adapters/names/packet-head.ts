@@ -1,12 +1,12 @@
-/** What is looked at or changed in packets that pass: their first bytes (RFC 1035, 4.1.1 and 4.2.2). */
+/** Access to the DNS message header, and TCP framing (RFC 1035, sections 4.1.1 and 4.2.2). */
 
 const headBytes = 12;
 const responseBit = 0x80;
 const cutBit = 0x02;
-/** SERVFAIL, NOTIMP, REFUSED: this resolver cannot say, another one may. */
+/** SERVFAIL, NOTIMP and REFUSED: this resolver cannot answer, but another one may. */
 const failures: ReadonlySet<number> = new Set([2, 4, 5]);
 
-/** The number by which who asked knows the answer. */
+/** Returns the DNS transaction ID. */
 export function idOf(packet: Uint8Array): number {
   return ((packet[0] ?? 0) << 8) | (packet[1] ?? 0);
 }
@@ -21,7 +21,7 @@ export function isAnswerTo(packet: Uint8Array, id: number): boolean {
   return packet.length >= headBytes && idOf(packet) === id && ((packet[2] ?? 0) & responseBit) !== 0;
 }
 
-/** More did not fit into the datagram. */
+/** Returns true if the response is truncated (TC bit). */
 export function isCut(answer: Uint8Array): boolean {
   return ((answer[2] ?? 0) & cutBit) !== 0;
 }
@@ -30,14 +30,14 @@ export function isFailure(answer: Uint8Array): boolean {
   return failures.has((answer[3] ?? 0) & 15);
 }
 
-/** The question with the word that nobody could answer it. */
+/** Returns a SERVFAIL response to the query. */
 export function failureOf(question: Uint8Array): Uint8Array {
   const answer = Uint8Array.from(question);
   answer.set([(answer[2] ?? 0) | responseBit, 2], 2);
   return answer;
 }
 
-/** As TCP carries it: its length comes first. */
+/** Prefixes a message with its length, for TCP. */
 export function framed(packet: Uint8Array): Uint8Array {
   const frame = new Uint8Array(2 + packet.length);
   frame.set([packet.length >> 8, packet.length & 255]);
@@ -45,7 +45,7 @@ export function framed(packet: Uint8Array): Uint8Array {
   return frame;
 }
 
-/** Whole packets out of what TCP brought, and what is left of it. */
+/** Splits received TCP data into complete messages and the remaining bytes. */
 export function unframed(received: Uint8Array): {
   readonly packets: readonly Uint8Array[];
   readonly rest: Uint8Array;

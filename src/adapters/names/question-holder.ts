@@ -1,10 +1,10 @@
 /**
- * Keeps questions that arrive while no agent is there. Else the kernel would refuse them, and programs would be told that
- * a name does not exist.
+ * Buffers DNS queries while no agent is running. Otherwise the kernel would reject them, and clients would
+ * conclude that the name does not exist.
  *
- * A second socket is bound to the same port of all addresses, and a `sleep` that outlives the agent has it as its
- * standard input. The kernel gives a datagram to the socket that is bound most closely: to the agent's while there is one.
- * The next agent reads what has gathered, and answers by its own socket.
+ * A second socket is bound to the same port on the wildcard address, and a `sleep` process that outlives the
+ * agent holds it as its standard input. The kernel delivers each datagram to the most specific binding, which
+ * is the agent's while it runs. The next agent reads the buffered queries and responds from its own socket.
  */
 import { mkdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
@@ -20,20 +20,20 @@ export interface HeldQuestion {
 }
 
 export interface QuestionHolderOptions {
-  /** Says which process it is. */
+  /** File that identifies the holder process. */
   readonly recordPath: string;
   readonly port: number;
 }
 
-/** The network namespace where replicas ask: calls what it is given there. */
+/** Runs a function in the network namespace that receives the replicas' queries. */
 export type Within = <T>(open: () => T) => T;
 
-/** Says which network namespace it is called in. */
+/** Returns the identity of the calling thread's network namespace. */
 export function networkHere(): string {
   return readlinkSync("/proc/thread-self/ns/net");
 }
 
-/** The same on all machines that Bun runs on. */
+/** System call numbers, the same on all architectures that Bun supports. */
 const pidfdOpen = 434;
 const pidfdGetfd = 438;
 const internet = 2;
@@ -42,7 +42,7 @@ const closeOnExec = 0o2_000_000;
 const socketLevel = 1;
 const reuseAddress = 2;
 const receiveBufferForce = 33;
-/** Some 1,300 questions. */
+/** Enough for about 1,300 queries. */
 const bufferBytes = 1024 * 1024;
 const dontWait = 0x40;
 const addressBytes = 16;
@@ -67,7 +67,7 @@ export class QuestionHolder {
     this.#options = options;
   }
 
-  /** What has gathered since the last agent. From here on there is a holder. */
+  /** Returns the queries buffered since the last agent run. Starts a holder process if there is none. */
   take(within: Within): readonly HeldQuestion[] {
     const holder = this.#holder();
     if (holder === undefined || holder.network !== within(networkHere)) {
@@ -91,7 +91,7 @@ export class QuestionHolder {
     }
   }
 
-  /** For good: nobody is left who would ask. */
+  /** Kills the holder process. Called when no replica is left. */
   end(): void {
     const holder = this.#holder();
     if (holder !== undefined) process.kill(holder.pid, "SIGKILL");
@@ -107,7 +107,7 @@ export class QuestionHolder {
     return (this.#opened ??= openCalls());
   }
 
-  /** The process that an agent before this one left, when it still has the socket that it was given. */
+  /** Returns the holder process of a previous agent run, if it still has its socket. */
   #holder(): { readonly pid: number; readonly network: string } | undefined {
     const [pid = "", socket, network = ""] = (readIfThere(this.#options.recordPath) ?? "").split(" ");
     return /^\d+$/.test(pid) && socketOf(pid) === socket ? { pid: Number(pid), network } : undefined;
@@ -123,7 +123,7 @@ export class QuestionHolder {
       const set = (option: number, value: number): number =>
         symbols.setsockopt(socket, socketLevel, option, ptr(Int32Array.of(value)), 4);
       this.#check("share the port of names", set(reuseAddress, 1));
-      // With less, fewer questions wait.
+      // A failure is tolerated, because a smaller buffer only holds fewer queries.
       set(receiveBufferForce, bufferBytes);
       const address = Buffer.alloc(addressBytes);
       address.writeUInt16LE(internet);
@@ -135,7 +135,7 @@ export class QuestionHolder {
         stdin: socket,
         stdout: "ignore",
         stderr: "ignore",
-        // What ends a program in a terminal must not reach it.
+        // Terminal signals such as Ctrl-C must not reach the holder.
         detached: true,
       });
       holder.unref();
@@ -177,7 +177,7 @@ export class QuestionHolder {
   }
 }
 
-/** What a process has as its standard input, such as `socket:[4711]`. */
+/** Returns the target of a process's standard input, such as `socket:[4711]`. */
 function socketOf(pid: string): string | undefined {
   try {
     return readlinkSync(`/proc/${pid}/fd/0`);

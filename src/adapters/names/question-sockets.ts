@@ -1,4 +1,4 @@
-/** Port 53 of one network namespace, by UDP and TCP. */
+/** The UDP and TCP listeners on port 53 in one network namespace. */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -6,7 +6,7 @@ import type { TCPSocketListener } from "bun";
 import type { HeldQuestion, Within } from "./question-holder.ts";
 import { listenForStreams } from "./stream-questions.ts";
 
-/** Undefined: nothing is sent. Never rejects. */
+/** Handles a query. Resolves with undefined to send no response. Never rejects. */
 export type AnswerPacket = (
   packet: Uint8Array,
   from: string,
@@ -19,7 +19,7 @@ export interface QuestionSocketsOptions {
   readonly within: Within;
 }
 
-/** As much as the machine allows: for the moments in which the agent does something else. */
+/** Absorbs queries while the agent is busy. The kernel may cap this size. */
 const bufferBytes = 1024 * 1024;
 
 export class QuestionSockets {
@@ -32,10 +32,11 @@ export class QuestionSockets {
     this.#answer = answer;
     this.#datagrams = createSocket({
       type: "udp4",
-      // Beside the one that keeps questions for the next agent.
+      // The holder's socket is bound to the same port.
       reuseAddr: true,
       recvBufferSize: bufferBytes,
-      // Without it the socket would be bound a moment later, and in the machine's own network.
+      // A synchronous lookup makes `bind` run inside the namespace. Otherwise it would run later, in the host
+      // namespace.
       lookup: (address, _options, found) => found(null, address, 4),
     });
   }
@@ -47,12 +48,13 @@ export class QuestionSockets {
     datagrams.on("message", (packet, from) => sockets.take({ packet, ...from }));
     const listening = once(datagrams, "listening");
     within(() => {
-      // The address is given to the namespace when somebody listens: until then it leads on to the machine.
+      // The address is assigned to the namespace only after the server listens. Until then, it is routed to
+      // the host.
       writeFileSync("/proc/sys/net/ipv4/ip_nonlocal_bind", "1");
       datagrams.bind(port, hostname);
     });
     await listening;
-    // Such as that who asked has gone meanwhile.
+    // Ignore send errors, for example if the client has gone.
     datagrams.on("error", () => {});
     try {
       sockets.#streams = within(() =>
@@ -65,7 +67,7 @@ export class QuestionSockets {
     return sockets;
   }
 
-  /** Answers a question that came by UDP, here or elsewhere. */
+  /** Responds to a UDP query from this socket or from the holder's. */
   take({ packet, address, port }: HeldQuestion): void {
     void this.#answer(packet, address, false).then((answer) => {
       if (answer !== undefined && !this.#isClosed) this.#datagrams.send(answer, port, address);

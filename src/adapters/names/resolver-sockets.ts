@@ -1,4 +1,7 @@
-/** Sockets to resolvers: each has one question at a time, by a number and from a port that nobody can guess. */
+/**
+ * Client sockets for upstream resolvers. Each has one query in flight, with a random transaction ID and
+ * source port.
+ */
 import type { udp } from "bun";
 import type { Clock } from "../../ports/clock.ts";
 import { framed, idOf, isAnswerTo, unframed, withId } from "./packet-head.ts";
@@ -9,11 +12,11 @@ interface Line {
   readonly socket: Datagrams;
   readonly round: number;
   questions: number;
-  /** Undefined when nothing is asked. */
+  /** Receives the response. Undefined while no query is in flight. */
   take: ((answer: Uint8Array | undefined) => void) | undefined;
 }
 
-/** Then the socket gets another port. */
+/** After this many queries, the socket is replaced to get a new source port. */
 const questionsPerSocket = 100;
 const idleSocketsMax = 16;
 
@@ -21,7 +24,7 @@ export class ResolverSockets {
   readonly #clock: Clock;
   readonly #options: { readonly port: number; readonly answerTimeoutMs: number };
   readonly #idle = new Map<string, Line[]>();
-  /** Of the sockets that may be used again: those from before `close` are not. */
+  /** Generation of the reusable sockets. Sockets opened before `close` are not reused. */
   #round = 0;
 
   constructor(
@@ -32,7 +35,7 @@ export class ResolverSockets {
     this.#options = options;
   }
 
-  /** Undefined when nothing came in time, or nobody listens there. */
+  /** Sends a query over UDP. Returns undefined on timeout or if the port is closed. */
   async askByDatagram(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
     const line = this.#idle.get(resolver)?.pop() ?? (await this.#open(resolver));
     if (line === undefined) return undefined;
@@ -49,7 +52,7 @@ export class ResolverSockets {
       try {
         line.socket.send(withId(packet, id));
       } catch {
-        // The machine has no way there now.
+        // The machine currently has no route to the resolver.
         line.take(undefined);
       }
     });
@@ -58,7 +61,7 @@ export class ResolverSockets {
     return answer === undefined ? undefined : withId(answer, idOf(packet));
   }
 
-  /** The same by TCP, where each packet has its length before it. */
+  /** Sends a query over TCP, with a length prefix. */
   async askByStream(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
     const { port, answerTimeoutMs } = this.#options;
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
@@ -102,12 +105,12 @@ export class ResolverSockets {
     const told: { line?: Line } = {};
     try {
       const socket = await Bun.udpSocket({
-        // By itself it is a socket of IPv4.
+        // The default would be an IPv4 socket.
         hostname: resolver.includes(":") ? "::" : "0.0.0.0",
         connect: { hostname: resolver, port: this.#options.port },
         socket: {
           data: (_socket, answer) => told.line?.take?.(answer),
-          // Nobody listens there.
+          // The resolver's port is closed.
           error: () => told.line?.take?.(undefined),
         },
       });
@@ -120,7 +123,7 @@ export class ResolverSockets {
   #putBack(resolver: string, line: Line, hasAnswered: boolean): void {
     line.questions += 1;
     const idle = this.#idle.get(resolver) ?? [];
-    // An answer that comes late after all must not be taken for the next one's.
+    // Close the socket after a timeout, so that a late response cannot be mistaken for the next query's.
     const isSpent = line.questions >= questionsPerSocket || line.round !== this.#round;
     if (!hasAnswered || isSpent || idle.length >= idleSocketsMax) {
       line.socket.close();

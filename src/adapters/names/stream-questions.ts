@@ -1,19 +1,22 @@
-/** Questions by TCP: several on one connection, answered as soon as each is known (RFC 7766). */
+/** DNS over TCP, with pipelined queries and out-of-order responses (RFC 7766). */
 import type { Socket, TCPSocketListener } from "bun";
 import { framed, unframed } from "./packet-head.ts";
 
 interface Connection {
   received: Uint8Array;
-  /** Answers that the other end has not taken yet. */
+  /** Response bytes that could not be written yet. */
   unsent: Uint8Array;
 }
 
 const connectionsMax = 256;
 const idleSeconds = 10;
-/** Who does not read what it asked for is cut off. */
+/** A client that does not read its responses is disconnected at this limit. */
 const unsentBytesMax = 1024 * 1024;
 
-/** Binds before it returns. `reply` never rejects; without an answer the connection ends. */
+/**
+ * Listens for TCP queries, binding synchronously. `reply` must not reject. If it gives no response, the
+ * connection is closed.
+ */
 export function listenForStreams(
   address: { readonly hostname: string; readonly port: number },
   reply: (packet: Uint8Array, from: string) => Promise<Uint8Array | undefined>,
@@ -52,7 +55,7 @@ export function listenForStreams(
 function send(socket: Socket<Connection>, frame: Uint8Array): void {
   const bytes = Buffer.concat([socket.data.unsent, frame]);
   const sent = socket.write(bytes);
-  // Less than nothing: the other end has gone.
+  // A negative result means that the client has disconnected.
   socket.data.unsent = sent < 0 ? new Uint8Array() : bytes.subarray(sent);
   if (socket.data.unsent.length > unsentBytesMax) socket.terminate();
 }

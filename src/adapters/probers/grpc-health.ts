@@ -1,7 +1,7 @@
 /**
- * One call of the gRPC health checking protocol (grpc.health.v1.Health/Check) over HTTP/2 without TLS.
- * Its two messages have a field each, so they are read and written here by hand:
- * HealthCheckRequest { string service = 1; } and HealthCheckResponse { ServingStatus status = 1; }.
+ * A gRPC health check (grpc.health.v1.Health/Check) over HTTP/2 without TLS. Both messages have a single
+ * field, so they are encoded by hand: HealthCheckRequest { string service = 1; } and HealthCheckResponse {
+ * ServingStatus status = 1; }.
  */
 import { connect } from "node:http2";
 import type { NetworkAction, ProbeAnswer } from "../../ports/prober.ts";
@@ -49,7 +49,7 @@ export function askGrpcHealth(
     stream.on("trailers", note);
     stream.on("data", (chunk: Buffer) => {
       bytes += chunk.length;
-      // A longer answer is not this message.
+      // A longer response cannot be a HealthCheckResponse.
       if (bytes <= messageBytesMax) chunks.push(chunk);
     });
     stream.once("error", fail);
@@ -61,7 +61,7 @@ export function askGrpcHealth(
   });
 }
 
-/** Five bytes of gRPC framing (not compressed, length), then the message. */
+/** Encodes the request: five bytes of gRPC framing (compression flag and length), then the message. */
 function requestOf(service: string): Buffer {
   const name = Buffer.from(service);
   const message =
@@ -71,7 +71,7 @@ function requestOf(service: string): Buffer {
   return Buffer.concat([head, message]);
 }
 
-/** A protobuf varint. */
+/** Encodes the buffer's length as a protobuf varint. */
 function lengthOf({ length }: Buffer): Buffer {
   const bytes: number[] = [];
   let rest = length;

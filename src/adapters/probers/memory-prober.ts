@@ -1,6 +1,6 @@
 import type { NetworkAction, ProbeAnswer, Prober } from "../../ports/prober.ts";
 
-/** For the simulator and tests: whoever plays the machine says who is well. */
+/** A fake prober for the simulator and tests. A callback decides which replicas are healthy. */
 export class MemoryProber implements Prober {
   readonly #answer: (action: NetworkAction, addresses: readonly string[]) => ProbeAnswer;
 

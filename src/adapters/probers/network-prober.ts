@@ -1,10 +1,13 @@
-/** Probes over the machine's network. Certificates are not checked: a probe asks for health, not for identity. */
+/**
+ * HTTP, TCP and gRPC probes over the machine's network. Certificates are not verified, because a probe checks
+ * health and not identity.
+ */
 import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeAnswer, Prober } from "../../ports/prober.ts";
 import { askGrpcHealth } from "./grpc-health.ts";
 import { askTcp } from "./tcp-connect.ts";
 
-/** Of one address. `isRefused`: nobody listens there, so another address may answer. */
+/** The result for one address. If `isRefused`, nothing listens there, and the next address is tried. */
 interface Attempt extends ProbeAnswer {
   readonly isRefused?: boolean;
 }
@@ -39,7 +42,7 @@ function askOf(action: NetworkAction): Ask {
   }
 }
 
-/** Whatever an attempt waits for: the signal ends it. */
+/** Resolves with the attempt's result, or with a timeout result as soon as `signal` aborts. */
 function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<Attempt> {
   const timedOut: Attempt = { isWell: false, detail: "no answer in time" };
   return new Promise((resolve) => {
@@ -53,7 +56,10 @@ function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<A
   });
 }
 
-/** What the kubelet reads: a program that is cut off in an ordinary answer logs an error for each probe. */
+/**
+ * The kubelet's limit. The body is read because a server that is disconnected mid-response logs an error for
+ * each probe.
+ */
 const bodyBytesMax = 10 * 1024;
 
 async function askHttp(
@@ -65,7 +71,7 @@ async function askHttp(
     headers: { "user-agent": "muster-probe", connection: "close", ...headers },
     redirect: "manual",
     keepalive: false,
-    // The agent's proxy is its way to registries, and does not know the replicas of this machine.
+    // The agent's HTTP proxy is for registries, and cannot reach this machine's replicas.
     proxy: false,
     decompress: false,
     tls: { rejectUnauthorized: false },

@@ -1,4 +1,4 @@
-/** Whether somebody accepts connections at a port. */
+/** The TCP probe, which checks that a port accepts connections. */
 import { connect } from "node:net";
 import type { ProbeAnswer } from "../../ports/prober.ts";
 

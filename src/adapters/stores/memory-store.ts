@@ -1,17 +1,17 @@
-/** A store that forgets with the process: for the simulator and for tests. */
+/** An in-memory store, for the simulator and tests. */
 import { assert } from "../../model/assert.ts";
 import { StoreError, type Store, type StoreTable, type StoreWrite } from "../../ports/store.ts";
 
-/** The disk of a machine that exists only in memory; whoever plays the machine keeps it while agents come and go. */
+/** The disk of a simulated machine. The simulation keeps it across agent restarts. */
 export class MemoryDisk {
   readonly records = new Map<StoreTable, Map<string, Uint8Array>>();
   readonly logs = new Map<string, Map<number, Uint8Array>>();
-  /** While set, every commit is refused with `full`. */
+  /** While true, every commit fails with `full`. */
   isFull = false;
-  /** The store that has it open. */
+  /** The store that has this disk open. */
   holder: MemoryStore | undefined;
 
-  /** What is on it now, as a snapshot of a virtual machine's disk holds it. */
+  /** Returns a copy of the current contents, like a snapshot of a VM's disk. */
   image(): DiskImage {
     return {
       records: new Map([...this.records].map(([table, rows]) => [table, new Map(rows)])),
@@ -19,7 +19,7 @@ export class MemoryDisk {
     };
   }
 
-  /** Sets it back; nobody may have it open. */
+  /** Restores a snapshot. The disk must not be open. */
   restore(image: DiskImage): void {
     assert(this.holder === undefined, "a disk in use is not set back");
     this.records.clear();
@@ -35,7 +35,7 @@ export interface DiskImage {
 }
 
 export interface MemoryStoreOptions {
-  /** Calls `flush` once the commits of this turn are to be durable: how long a sync takes. */
+  /** Calls `flush` when this turn's commits should become durable. Models the fsync latency. */
   readonly schedule: (flush: () => void) => void;
 }
 
@@ -101,7 +101,7 @@ export class MemoryStore implements Store {
     this.#leave();
   }
 
-  /** The agent dies now: what is not durable yet is lost, and nobody hears of it. */
+  /** Simulates an agent crash. Pending commits are lost, and their promises never settle. */
   crash(): void {
     this.#pending = [];
     if (!this.#isClosed) this.#leave();

@@ -1,6 +1,6 @@
 /**
- * Looks every few seconds whether all is as it should be, and remembers what was not. Acts that see all there is come one after
- * the other.
+ * The reconciliation loop of the replica network. It runs every few seconds and keeps a history of repairs.
+ * Operations on the whole network run one at a time.
  */
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -10,7 +10,9 @@ import { PartlyMendedError } from "./mending.ts";
 export interface UpkeepPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Puts all right and says what was wrong; undefined when there is nothing to look after any more. */
+  /**
+   * Repairs everything and returns a description of each repair, or undefined if nothing is left to maintain.
+   */
   readonly mend: () => Promise<readonly string[] | undefined>;
 }
 
@@ -22,7 +24,7 @@ export class Upkeep {
   #repairs: OverlayView["repairs"] = [];
   #last: Promise<void> = Promise.resolve();
   #cancel = (): void => {};
-  /** Of the last look: what goes on failing is said once. */
+  /** The error of the last pass, so that a persistent failure is logged only once. */
   #failure: string | undefined;
   #isClosed = false;
 
@@ -30,12 +32,12 @@ export class Upkeep {
     this.#ports = ports;
   }
 
-  /** Newest last. */
+  /** Recent repairs, newest last. */
   get repairs(): OverlayView["repairs"] {
     return this.#repairs;
   }
 
-  /** After all that was begun before. */
+  /** Runs `act` after all earlier operations have finished. */
   async run(act: () => Promise<void>): Promise<void> {
     const before = this.#last;
     const running = (async () => {
@@ -50,7 +52,10 @@ export class Upkeep {
     await this.run(() => this.#look());
   }
 
-  /** After something else is wanted: what is missing then is nobody's doing. */
+  /**
+   * Reconciles after the desired state changed. The differences are expected, so they are not reported as
+   * repairs.
+   */
   async adapt(): Promise<void> {
     await this.run(async () => void (await this.#ports.mend()));
     this.lookLater();

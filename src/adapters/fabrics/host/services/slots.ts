@@ -1,11 +1,11 @@
-/** Which replicas of a service one node leads connections to, and in which slot each of them is. */
+/** Selection of a service's backends on one node, and their assignment to slots. */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { slotsMax } from "./service-tables.ts";
 
 /**
- * All replicas, or as many as there are slots: those of the node itself first,
- * then others that are not the same on every node, so that together they have work for all.
+ * Returns all replicas, or as many as there are slots. Local replicas come first. The rest differ from node
+ * to node, so that the load spreads over all replicas.
  */
 export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
   if (replicas.length <= slotsMax) return replicas;
@@ -19,8 +19,8 @@ export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): 
 }
 
 /**
- * The slots in their order. Who has one of them keeps it, but for the last ones when there are fewer: so one replica more or less
- * changes two slots at most. `before` has the keys of those who were there.
+ * Returns the new slot order. Replicas keep their slots, except that the last ones fill gaps, so adding or
+ * removing one replica changes at most two slots. `before` holds the keys of the previous order.
  */
 export function arrangeSlots<T>(
   before: readonly string[],

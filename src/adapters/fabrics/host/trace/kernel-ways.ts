@@ -1,4 +1,4 @@
-/** Where the kernel would send a packet, in the network namespace of a socket. */
+/** Route and link lookups in the network namespace of a netlink socket. */
 import { cString } from "../../../../linux/libc.ts";
 import { linkAttribute, linkHeader, linkIsUp } from "../kernel/links.ts";
 import { attribute, findAttribute, netlinkType, type NetlinkSocket } from "../kernel/netlink.ts";
@@ -6,7 +6,7 @@ import { findRoute } from "../kernel/routing.ts";
 
 const headerBytes = 16;
 
-/** The name of the interface that leads to an address; undefined where none does. */
+/** Returns the name of the outgoing interface for an address, or undefined if there is no route. */
 export function linkTowards(socket: NetlinkSocket, address: Buffer): string | undefined {
   const index = findRoute(socket, address)?.link;
   if (index === undefined) return undefined;
@@ -15,7 +15,7 @@ export function linkTowards(socket: NetlinkSocket, address: Buffer): string | un
   return name?.toString("latin1").replace(/\0$/, "");
 }
 
-/** Undefined when there is none of that name. */
+/** Returns undefined if the link does not exist. */
 export function isLinkUp(socket: NetlinkSocket, name: string): boolean | undefined {
   const reply = socket.ask(
     `find link ${name}`,

@@ -1,6 +1,6 @@
 /**
- * Follows a packet on its way from replica to replica, through what this machine's kernel has at the moment. Nothing is changed by it:
- * what it sends are echo requests, and one connection where a port is asked for.
+ * Traces the path of a packet between replicas through this machine's current kernel state. The trace changes
+ * nothing. It sends only ICMP echo requests, and a TCP connection attempt if a port is given.
  */
 import { advise } from "../../../../model/advice-words.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -20,12 +20,12 @@ import { ReplicaLook } from "./replica-look.ts";
 
 export interface PacketTracePorts {
   readonly clock: Clock;
-  /** This one. */
+  /** This node's ID. */
   readonly node: NodeId;
   readonly ground: Ground;
   readonly tunnel: Pick<Tunnel, "wayTo" | "hears" | "ways">;
   readonly balancer: Pick<Balancer, "ledBy">;
-  /** Why there is no tunnel, in words for people. */
+  /** Human-readable reason why the tunnel is unavailable. */
   readonly problem: string | undefined;
 }
 
@@ -38,7 +38,7 @@ const whenLed = stepAdvice(
 const dropped =
   "a rule on the way drops it: of a firewall, of the replica itself, or one that keeps other namespaces out";
 
-/** A replica in the machine's network sends as the machine does. */
+/** Treats a sender that uses host networking as the host itself. */
 function asSent(question: PacketQuestion): PacketQuestion {
   const isSender = question.part === "leaving" || question.part === "whole";
   return isSender && question.from?.networkMode === "host" ? { ...question, from: undefined } : question;
@@ -53,7 +53,7 @@ export class PacketTrace {
     this.#replica = new ReplicaLook(ports);
   }
 
-  /** The steps up to the first that does not let it pass. */
+  /** Returns the steps up to and including the first one that fails. */
   async follow(question: PacketQuestion): Promise<readonly PacketStep[]> {
     const steps: PacketStep[] = [];
     for (const look of this.#looks(asSent(question))) {
@@ -124,11 +124,14 @@ export class PacketTrace {
     };
   }
 
-  /** Why a service leads around a replica is mostly found on the way there; if not, it ends here. */
+  /**
+   * Fails if the service does not route to the replica. This runs last, because earlier steps usually show
+   * the cause.
+   */
   #isLedAround({ service, to }: Question<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
     const { led, isAmong } = this.#ledBy(service, to);
-    // With more replicas than it has room for, each node leads to others.
+    // If all slots are in use, each node routes to a different subset of the replicas.
     if (isAmong || led === slotsMax) return undefined;
     return { at: "service", passes: false, detail: "does not lead to this replica", ...whenLed };
   }
@@ -157,7 +160,7 @@ export class PacketTrace {
           advise`${{ kind: "look-at-network" }} shows how each machine stands, ${{ kind: "inspect" }} whether the replica is ready`,
         ),
       };
-    // That is looked at where the packet arrives.
+    // The `arriving` part of the trace checks a local replica.
     if (way.isReplica) return undefined;
     const only = way.address === to.ipv6 ? "" : ", by IPv4 only while the replica is not ready";
     return {

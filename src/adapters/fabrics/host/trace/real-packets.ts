@@ -1,4 +1,7 @@
-/** Real packets from within a network namespace: an echo request, or a connection that is ended as soon as it is there. */
+/**
+ * Probes sent from inside a network namespace: an ICMP echo request, or a TCP connection that is closed
+ * immediately.
+ */
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
 import { openLibc } from "../../../../linux/libc.ts";
@@ -14,11 +17,11 @@ const pausesMs = [0.2, 0.5, 1, 2, 5, 10, 20, 40, 80, 160, 320, 640, 720];
 
 export interface PacketSource {
   readonly clock: Clock;
-  /** Calls `open` in the namespace that it comes from. */
+  /** Calls `open` in the sender's network namespace. */
   within<T>(open: () => T): T;
 }
 
-/** Milliseconds until an echo request came back; undefined when none did. */
+/** Returns the round-trip time of an echo request in milliseconds, or undefined if there is no reply. */
 export async function askForEcho(source: PacketSource, ipv6: string): Promise<number | undefined> {
   const echo = new PeerEcho(source);
   try {
@@ -29,7 +32,7 @@ export async function askForEcho(source: PacketSource, ipv6: string): Promise<nu
   }
 }
 
-/** Milliseconds until it was taken, or why it was not. `address` has 4 or 16 bytes. */
+/** Returns the time to connect in milliseconds, or the reason for failure. `address` has 4 or 16 bytes. */
 export async function tryConnection(
   { clock, within }: PacketSource,
   address: Buffer,

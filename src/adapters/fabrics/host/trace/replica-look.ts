@@ -1,4 +1,4 @@
-/** A replica of this node as packets meet it: its interface, and the programs behind it. */
+/** Trace steps for a local replica: its interface and its listening sockets. */
 import { advise } from "../../../../model/advice-words.ts";
 import { stepAdvice, type PacketPort } from "../../../../model/network/network-views.ts";
 import type { Protocol } from "../../../../model/spec.ts";
@@ -27,7 +27,7 @@ export class ReplicaLook {
     this.#ground = ports.ground;
   }
 
-  /** Whether it can send to an address. */
+  /** Checks that the replica can send to an address. */
   sends(from: Endpoint, ipv6: string): PacketStep {
     return this.#inside(from, netlinkFamily.route, (socket) => {
       const fault = linkFault(socket, from);
@@ -43,7 +43,7 @@ export class ReplicaLook {
     });
   }
 
-  /** Whether the fabric leads to it. */
+  /** Checks that the fabric has a route to the replica. */
   isLedTo(to: Endpoint): PacketStep {
     const { space, wiring } = this.#ground;
     const link = space.routing && linkTowards(space.routing, ipv6Bytes(to.ipv6));
@@ -72,7 +72,7 @@ export class ReplicaLook {
     };
   }
 
-  /** Whether a program takes what comes to a port. */
+  /** Checks that a process in the replica listens on the port. */
   listens(to: Endpoint, { number, protocol }: PacketPort): PacketStep {
     const { open, isHeld } = this.#inside(to, socketDiagnosis, (socket) => ({
       open: listenersOf(socket, [protocol]),
@@ -109,7 +109,7 @@ export class ReplicaLook {
   ): T {
     const { machineSide, namespaces } = this.#ground;
     const open = (): NetlinkSocket => machineSide.openNetlink(family);
-    // Its addresses are here, and its programs may be in the machine's network.
+    // With host networking, the replica's addresses are in its namespace, but its sockets are in the host's.
     const isOfMachine = networkMode === "host" && family === socketDiagnosis;
     const socket = isOfMachine ? open() : namespaces.within(networkNamespace, open);
     try {

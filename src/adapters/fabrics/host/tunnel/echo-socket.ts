@@ -1,4 +1,4 @@
-/** A raw socket for echo messages of ICMPv6 (RFC 4443, 4), which never waits, and tells when each came. */
+/** A non-blocking raw socket for ICMPv6 echo messages (RFC 4443, section 4), with receive timestamps. */
 import { FFIType, ptr } from "bun:ffi";
 import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
 
@@ -9,17 +9,20 @@ const protocolIpv6 = 41;
 const optionFilter = 1;
 const optionNeverFragment = 62;
 const addressBytes = 28;
-/** SIOCGSTAMPNS: when the last packet that was read had arrived. */
+/** SIOCGSTAMPNS: the arrival time of the last packet that was read. */
 const arrivalTime = 0x8907;
 const wallClock = 0;
 
-/** Of the kernel's language for filters (linux/filter.h): the beginning of each step, and what the last ones answer. */
+/**
+ * Classic BPF (linux/filter.h): the opcode and jump offsets of each instruction, and the return value that
+ * accepts a packet.
+ */
 const load = [0x20, 0, 0] as const;
 const skipUnlessEqual = [0x15, 0, 1] as const;
 const finish = [0x06, 0, 0] as const;
 const filterStepBytes = 8;
 const wholeMessage = 0xffff;
-/** Behind type, code, checksum, identifier and number. */
+/** Offset of the payload, after type, code, checksum, identifier and sequence number. */
 const dataAt = 8;
 const optionsOfSocket = 1;
 const optionAttachFilter = 26;
@@ -45,25 +48,25 @@ export class EchoSocket {
   readonly #source = Buffer.alloc(addressBytes);
   readonly #sourceLength = Buffer.alloc(4);
 
-  /** In the network namespace that the thread is in. `type`: what it hears; all else is kept away. */
+  /** Opens the socket in the thread's current network namespace. It receives only messages of `type`. */
   constructor(type: keyof typeof echoTypes) {
     const { socket, setsockopt } = this.#libc.symbols;
     this.#fd = socket(familyV6, rawNotBlocking, protocolIcmp);
     if (this.#fd < 0) throw new SystemCallError("open a socket for echo messages", this.#libc.errno());
     const number = echoTypes[type];
-    // A set bit keeps messages of that type away.
+    // In ICMP6_FILTER, a set bit blocks that message type.
     const filter = Buffer.alloc(32, 0xff);
     filter.writeUInt32LE(~(1 << (number & 31)) >>> 0, (number >> 5) * 4);
     const yes = Buffer.from([1, 0, 0, 0]);
     setsockopt(this.#fd, protocolIcmp, optionFilter, ptr(filter), filter.length);
     setsockopt(this.#fd, protocolIpv6, optionNeverFragment, ptr(yes), yes.length);
-    // From the first question on the kernel notes when packets arrive.
+    // The first SIOCGSTAMPNS call enables timestamping.
     this.#arrivedAtMs();
   }
 
   /**
-   * Answers when it was sent, by the clock that `receive` goes by. What the kernel refuses is not answered either, and that is
-   * all that counts.
+   * Sends a message and returns the send time, on the same clock as `receive`. Send errors are ignored,
+   * because they show up as a missing reply.
    */
   send(message: Buffer, address: string): number {
     const destination = Buffer.alloc(addressBytes);
@@ -77,8 +80,8 @@ export class EchoSocket {
   }
 
   /**
-   * From now on only messages whose data begins with these four bytes are kept. Replicas may send what they like to their node, and
-   * would else fill the socket with it.
+   * Attaches a filter that keeps only messages whose payload begins with these four bytes. Otherwise replicas
+   * could flood the socket.
    */
   hearOnly(start: Buffer): void {
     const steps = Buffer.concat([
@@ -95,7 +98,10 @@ export class EchoSocket {
       throw new SystemCallError("choose which echo messages to hear", this.#libc.errno());
   }
 
-  /** Writes the beginning of the next message into `into`; undefined when there is none. The source is in hexadecimal digits. */
+  /**
+   * Reads the start of the next message into `into`, or returns undefined if none is pending. `source` is in
+   * hexadecimal.
+   */
   receive(into: Buffer): { readonly source: string; readonly atMs: number } | undefined {
     this.#sourceLength.writeUInt32LE(addressBytes);
     const length = this.#libc.symbols.recvfrom(
@@ -120,7 +126,7 @@ export class EchoSocket {
     return this.#milliseconds();
   }
 
-  /** Of a struct timespec. */
+  /** Converts the struct timespec in `#time` to milliseconds. */
   #milliseconds(): number {
     return Number(this.#time.readBigInt64LE(0)) * 1_000 + Number(this.#time.readBigInt64LE(8)) / 1e6;
   }

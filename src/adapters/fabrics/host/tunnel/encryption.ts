@@ -1,6 +1,7 @@
 /**
- * WireGuard beneath the tunnel, as far as this machine has it. A peer is sent to by it once both have each other's key
- * and an answer came back that way, so a fleet goes over to it one machine after the other, and no packet is lost.
+ * WireGuard encryption for the tunnel, if this machine supports it. Traffic to a peer switches to WireGuard
+ * once both have each other's key and a reply has arrived through it. A fleet therefore migrates one machine
+ * at a time, without packet loss.
  */
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -14,7 +15,7 @@ import { Wireguard, type WireguardOptions, type WireguardPorts } from "./wiregua
 import { keepWireguardKey, readToldKey, toldKey } from "./wireguard-key.ts";
 
 export interface EncryptionOptions extends WireguardOptions {
-  /** The file of the node's private key; made when it is not there. */
+  /** Path of the node's private key, which is created if missing. */
   readonly keyPath: string;
 }
 
@@ -23,7 +24,7 @@ export interface EncryptionPorts extends WireguardPorts {
 }
 
 const metric = 1_024;
-/** Each try asks the kernel to load its module. */
+/** Attempts are spaced out, because each one makes the kernel try to load its module. */
 const retryMs = 60_000;
 
 export class Encryption {
@@ -47,24 +48,24 @@ export class Encryption {
     this.#wireguard = new Wireguard(ports, options, key);
   }
 
-  /** The number of the device; undefined where the machine cannot encrypt. */
+  /** Interface index of the device, or undefined if the machine cannot encrypt. */
   get index(): number | undefined {
     return this.#index;
   }
 
-  /** For peers to know. */
+  /** The key to advertise to peers. */
   get key(): string | undefined {
     return this.#index === undefined ? undefined : toldKey(this.#publicKey, this.#wireguard.port);
   }
 
-  /** Why there is none, in words for people. */
+  /** Human-readable reason why encryption is unavailable. */
   get problem(): string | undefined {
     return this.#index === undefined ? this.#reason : undefined;
   }
 
   /**
-   * Makes the device when it is not there, and says so. `mtuBytes` is what the tunnel carries. Where it cannot be made, `key`
-   * is undefined, until a later call succeeds.
+   * Creates the device if it is missing, and returns true if it did. `mtuBytes` is the tunnel's MTU. After a
+   * failure, `key` is undefined until a later call succeeds.
    */
   async ensure(mtuBytes: number): Promise<boolean> {
     if (this.#use === "off") {
@@ -89,12 +90,12 @@ export class Encryption {
     }
   }
 
-  /** With the tunnel, whose packets it carries. */
+  /** Adjusts the device's MTU to that of the tunnel. */
   resize(mtuBytes: number): void {
     if (this.#index !== undefined) this.#wireguard.resize(this.#index, mtuBytes + overheadBytes[6]);
   }
 
-  /** Does nothing when they are the same. */
+  /** Configures the WireGuard peers. Does nothing if they are unchanged. */
   async setPeers(place: OverlayPlace, peers: readonly OverlayPeer[]): Promise<void> {
     if (this.#index === undefined) return;
     await this.#wireguard.setPeers(
@@ -107,7 +108,7 @@ export class Encryption {
     );
   }
 
-  /** What leads to the peers by it. */
+  /** Returns the WireGuard device's address and its routes to the peers. */
   entries({ fleetPrefix, node }: OverlayPlace, peers: readonly OverlayPeer[]): readonly KernelEntry[] {
     const link = this.#link;
     if (this.#index === undefined) return [];

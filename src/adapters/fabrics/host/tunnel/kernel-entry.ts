@@ -1,18 +1,18 @@
 /**
- * What the tunnel has in the kernel's tables, as values that can be compared: two entries of one `key` take each
- * other's place. Addresses are written as `addressText` writes them.
+ * The tunnel's kernel entries (addresses, routes, rules, neighbour and FDB entries) as comparable values.
+ * Entries with the same key replace each other. Addresses are in the format of `addressText`.
  */
 import type { Neighbour } from "../kernel/neighbours.ts";
 import { tableMain, type Address, type Route, type RoutingRule } from "../kernel/routing.ts";
 
 /**
- * One device for each family of the addresses at which machines are reached, for the kernel gives a device one of them; and one
- * for what is sent by WireGuard.
+ * The VXLAN devices: one for each underlay address family, because a device supports only one, and one for
+ * traffic over WireGuard.
  */
 export const tunnelLinks = { 4: "vx4", 6: "vx6", secured: "vxw" } as const;
 export type TunnelLink = string;
 
-/** A device that is made again keeps its name, and not its index. */
+/** Entries refer to links by name, because a recreated device gets a new index. */
 type ByName<Value> = Omit<Value, "link"> & { readonly link: TunnelLink };
 
 export type KernelEntry =
@@ -37,7 +37,7 @@ export function keyOf(entry: KernelEntry): string {
   }
 }
 
-/** Of two entries with one key. */
+/** Compares two entries that have the same key. */
 export function isSame(one: KernelEntry | undefined, other: KernelEntry): boolean {
   if (one === undefined) return false;
   if (one.kind === "route" && other.kind === "route") return one.link === other.link && one.via === other.via;
@@ -45,7 +45,7 @@ export function isSame(one: KernelEntry | undefined, other: KernelEntry): boolea
   return true;
 }
 
-/** For people, in the words of `ip` and `bridge`. */
+/** Returns a human-readable description, in the terms of `ip` and `bridge`. */
 export function describe(entry: KernelEntry): string {
   switch (entry.kind) {
     case "address":

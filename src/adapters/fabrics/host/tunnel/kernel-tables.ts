@@ -1,4 +1,4 @@
-/** Writes and reads the tunnel's entries in the tables of the fabric's namespace. */
+/** Reads and writes the tunnel's kernel entries in the fabric namespace. */
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { deleteNeighbour, listNeighbours, replaceNeighbour } from "../kernel/neighbours.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
@@ -18,26 +18,26 @@ import {
 import { isOfGate } from "../rules/gate.ts";
 import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
-/** From here on, and at 0, are the kernel's own rules. */
+/** The kernel's default rules have preference 0, and this value or higher. */
 const lastPreference = 32_766;
-/** The kernel gives each interface such addresses and routes by itself. */
+/** Link-local and multicast prefixes, which the kernel adds to each interface automatically. */
 const linkLocal = /^(fe[89ab]\w|ff\w\w):/;
 
 export class KernelTables {
   readonly #socket: NetlinkSocket;
   readonly #indexes = new Map<TunnelLink, number>();
 
-  /** `socket` is in the fabric's namespace. */
+  /** `socket` must be in the fabric namespace. */
   constructor(socket: NetlinkSocket) {
     this.#socket = socket;
   }
 
-  /** A device that was made again has another number. */
+  /** Records a link's index, which changes when the device is recreated. */
   setLink(link: TunnelLink, index: number): void {
     this.#indexes.set(link, index);
   }
 
-  /** Adds the entry, or puts it in place of the one of its key. */
+  /** Adds the entry, or replaces the one with the same key. */
   put(entry: KernelEntry): void {
     const socket = this.#socket;
     try {
@@ -46,14 +46,14 @@ export class KernelTables {
       else if (entry.kind === "route") replaceRoute(socket, this.#numbered(entry));
       else replaceNeighbour(socket, this.#numbered(entry));
     } catch (error) {
-      // People read it in the state of the network, and know a link by its name.
+      // Users see this error in the network status, so name the link instead of giving its index.
       throw error instanceof SystemCallError
         ? new SystemCallError(`add ${describe(entry)}`, error.errno)
         : error;
     }
   }
 
-  /** Harmless when there is none. */
+  /** Deletes an entry if it exists. */
   remove(entry: KernelEntry): void {
     const socket = this.#socket;
     if (entry.kind === "rule") deleteRule(socket, entry);
@@ -62,7 +62,10 @@ export class KernelTables {
     else deleteNeighbour(socket, this.#numbered(entry));
   }
 
-  /** All there are on the tunnel's devices, and all rules but the kernel's own and the gate's; by their keys. */
+  /**
+   * Returns, by key, all entries on the tunnel's devices, and all rules except the kernel's defaults and the
+   * gate's.
+   */
   list(): ReadonlyMap<string, KernelEntry> {
     const socket = this.#socket;
     const names = new Map([...this.#indexes].map(([name, index]) => [index, name]));
@@ -90,7 +93,10 @@ export class KernelTables {
     return found;
   }
 
-  /** No device has the number 0: the kernel refuses it by ENODEV, as it does when the device is gone. */
+  /**
+   * Replaces the link name with its index. An unknown link gets 0, which the kernel rejects with ENODEV, as
+   * for a deleted device.
+   */
   #numbered<Entry extends { readonly link: TunnelLink }>({ link, ...entry }: Entry) {
     return { ...entry, link: this.#indexes.get(link) ?? 0 };
   }

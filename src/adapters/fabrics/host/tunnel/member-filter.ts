@@ -1,4 +1,7 @@
-/** Who may speak to the tunnel, and how connections that come from a node are marked: two tables, and the elements of their sets. */
+/**
+ * Two nftables tables that restrict the tunnel to fleet members and mark each connection with the node it
+ * came from.
+ */
 import type { NodeId } from "../../../../model/ids.ts";
 import { uint32 } from "../kernel/netlink.ts";
 import { mendEach } from "../mending.ts";
@@ -29,7 +32,10 @@ export class MemberFilter {
     this.#fabric = new KeptTable(fabric, { table, sets: [entrySet, blockSet] });
   }
 
-  /** Comes first, and again when something of it is another. Members that an earlier agent has let in stay. */
+  /**
+   * Writes both tables. Call this first, and again whenever the options change. Members admitted by a
+   * previous agent run are kept.
+   */
   async write(options: TunnelTableOptions): Promise<void> {
     await Promise.all([
       this.#machine.write(machineTunnelTable(options)),
@@ -37,7 +43,10 @@ export class MemberFilter {
     ]);
   }
 
-  /** Where plain packets may come from, the numbers by which members' connections are marked, and the blocks of all other members. */
+  /**
+   * Sets the addresses that may send unencrypted packets, the peer numbers for connection marks, and the
+   * blocks of all other members.
+   */
   async setMembers(
     sources: readonly string[],
     numbers: ReadonlyMap<NodeId, number>,
@@ -59,12 +68,13 @@ export class MemberFilter {
       [blockSet]: new Map(blocks.map((block) => [networkBytes(block), ""])),
     };
     const what = "let members speak to the tunnel";
-    // Each time what is wanted by then: a later call may have overtaken this one while a table was repaired.
+    // Compute each diff just before it is applied, because a later call may overtake this one during a table
+    // repair.
     await this.#machine.change(what, this.#changes(this.#machine, Object.values(memberSets)));
     await this.#fabric.change(what, this.#changes(this.#fabric, [entrySet, blockSet]));
   }
 
-  /** What was wrong, in words for people. */
+  /** Repairs both tables, and returns a human-readable description of each repair. */
   async repair(): Promise<readonly string[]> {
     return mendEach([() => this.#machine.repair(), () => this.#fabric.repair()]);
   }

@@ -1,14 +1,17 @@
-/** What is wanted in the kernel's tables, by what it is wanted for; changed by differences alone, and repaired. */
+/** The desired kernel entries, grouped by owner. Applies only the differences, and repairs drift. */
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { describe, isSame, keyOf, type KernelEntry } from "./kernel-entry.ts";
 import type { KernelTables } from "./kernel-tables.ts";
 
 export class OwnedEntries {
   readonly #tables: KernelTables;
-  /** By key, then by owner: two may want one entry, as while two nodes have claimed the same addresses. The last one has it. */
+  /**
+   * Entries by key, then by owner. Two owners may want the same key, as when two nodes have claimed the same
+   * addresses. The last one wins.
+   */
   readonly #wanted = new Map<string, Map<string, KernelEntry>>();
   readonly #keys = new Map<string, readonly string[]>();
-  /** Why the kernel refused an entry, by key. One that is refused does not keep others from being set up. */
+  /** Errors for entries that the kernel rejected, by key. A rejected entry does not block the others. */
   readonly #refusals = new Map<string, string>();
 
   constructor(tables: KernelTables) {
@@ -20,8 +23,8 @@ export class OwnedEntries {
   }
 
   /**
-   * In place of what these owners had. All that is new comes first, in the given order, and what is old goes last, in the
-   * opposite one: no packet finds a route whose next hop is not there.
+   * Replaces the entries of these owners. New entries are added first, in order, and old ones are removed
+   * last, in reverse order, so that no route ever lacks its next hop.
    */
   setAll(wanted: readonly (readonly [owner: string, entries: readonly KernelEntry[]])[]): void {
     const stale: (readonly [string, string])[] = [];
@@ -36,7 +39,7 @@ export class OwnedEntries {
     for (const [owner, key] of stale.toReversed()) this.#release(owner, key);
   }
 
-  /** In words for people. `repair` tries them again. */
+  /** Returns the error messages of rejected entries. `repair` retries those entries. */
   refusals(): readonly string[] {
     return [...this.#refusals.values()];
   }
@@ -81,7 +84,10 @@ export class OwnedEntries {
     this.#tables.remove(entry);
   }
 
-  /** Corrects the kernel's tables both ways and says what was wrong. What `isOurs` denies is left where it is. */
+  /**
+   * Adds missing entries, removes unexpected ones, and returns a description of each repair. Entries for
+   * which `isOurs` is false are kept.
+   */
   repair(isOurs: (entry: KernelEntry) => boolean): readonly string[] {
     const found = this.#tables.list();
     const repairs: string[] = [];

@@ -1,10 +1,13 @@
 /**
- * Where packets for a peer are sent. A machine tells all addresses that it has, and some lead nowhere from here: that of a bridge
- * which each machine has for itself, or of a network that not all machines are in.
+ * Selection of a peer's underlay address. A machine advertises all its addresses, and some are unreachable
+ * from here, such as those of a local bridge or of a network that only some machines share.
  */
 import type { OverlayPeer } from "../../../../ports/overlay.ts";
 
-/** At the first of its addresses behind `last` that may lead to it, going round; as it is told when none does. */
+/**
+ * Returns the peer with the next usable address after `last`, wrapping around. Returns it unchanged if no
+ * address is usable.
+ */
 export function atNextAddress(
   told: OverlayPeer,
   last: string | undefined,

@@ -1,4 +1,4 @@
-/** The peers there are, and what is known of the way to each. */
+/** The table of tunnel peers, with the state of the path to each. */
 import type { Instant } from "../../../../core/machine.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayPeer, OverlayPlace, OverlayWay } from "../../../../ports/overlay.ts";
@@ -8,29 +8,35 @@ import { readToldKey } from "./wireguard-key.ts";
 import { addressBytes, macOf, type ReachedPeer } from "./tunnel-entries.ts";
 
 interface KnownPeer {
-  /** As the fleet tells it. */
+  /** The peer as the fleet advertises it. */
   readonly told: OverlayPeer;
-  /** The same, at the address that it is sent to. */
+  /** The same peer, with the address that is currently in use. */
   peer: OverlayPeer;
-  /** Since when it is sent to there, and whether it has ever answered. */
+  /** When the current address was chosen. */
   movedAt: Instant;
   hasAnswered: boolean;
   readonly sources: readonly string[];
   look: PathLook;
-  /** The largest packet that comes back, where larger ones are lost without a word; 0 where only small ones do. */
+  /**
+   * The largest packet that gets a reply, on a path that silently drops larger ones. 0 if even the minimum
+   * MTU fails.
+   */
   narrowBytes: number | undefined;
-  /** Since when nothing comes back from it; undefined while it answers, or was not asked yet. */
+  /** When the peer stopped replying. Undefined while it replies, or before the first probe. */
   silentSince: Instant | undefined;
-  /** Milliseconds to its fabric and back, as it answered last. */
+  /** The last round-trip time to the peer's fabric. */
   roundTripMs: number | undefined;
   askedAt: Instant;
-  /** When packets of its own arrived last. */
+  /** When a packet from the peer last arrived. */
   heardAt: Instant;
-  /** Since when its packets go by WireGuard. */
+  /** When traffic to the peer switched to WireGuard. */
   securedAt: Instant | undefined;
 }
 
-/** A peer may take a moment longer to send by WireGuard than this node; until then its plain packets are taken. */
+/**
+ * How long a peer's unencrypted packets are still accepted, because it may switch to WireGuard later than
+ * this node.
+ */
 const plainGraceMs = 60_000;
 
 const nothingKnown = {
@@ -42,15 +48,15 @@ const nothingKnown = {
   heardAt: -Infinity,
 } as const;
 
-/** How long an answer is waited for before the next address is tried. */
+/** How long to wait for a reply before trying the next address. */
 const triedMs = 3_000;
 
-/** A look at a peer's way takes two questions to the kernel. */
+/** Peers checked per round. Each check takes two netlink requests. */
 const looksAtOnce = 100;
 
 export class PeerBook {
   readonly #paths: PeerPaths;
-  /** A peer fell silent, or answers again. */
+  /** Called when a peer becomes unresponsive or recovers. */
   readonly #waysChanged: () => void;
   readonly #peers = new Map<NodeId, KnownPeer>();
   #nextLook = 0;
@@ -60,12 +66,12 @@ export class PeerBook {
     this.#waysChanged = waysChanged;
   }
 
-  /** In place of all that were known. Who left, and who is new or in another place, are the answer. */
+  /** Replaces all peers. Returns the removed ones, and the new or changed ones. */
   set(
     wanted: ReadonlyMap<NodeId, OverlayPeer>,
     place: OverlayPlace,
     now: Instant,
-    /** Hardware addresses of nodes that an earlier agent has sent to by WireGuard. */
+    /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
     earlier: ReadonlySet<string>,
   ): { readonly gone: readonly NodeId[]; readonly fresh: readonly OverlayPeer[] } {
     const silent = this.silent().length;
@@ -84,19 +90,19 @@ export class PeerBook {
       this.#peers.set(peer.node, { told, peer, sources, look, securedAt, movedAt: now, ...nothingKnown });
       return peer;
     });
-    // Who is new or elsewhere was not asked yet.
+    // New and changed peers have not been probed yet, so the set of unresponsive peers may have shrunk.
     if (this.silent().length !== silent) this.#waysChanged();
     return { gone, fresh };
   }
 
-  /** A peer that packets can be sent to. */
+  /** Returns the peer if packets can be sent to it. */
   reached(node: NodeId): ReachedPeer | undefined {
     const known = this.#peers.get(node);
     if (known === undefined || "problem" in known.look) return undefined;
     return { ...known.peer, isSecured: known.securedAt !== undefined };
   }
 
-  /** Peers that have a key, and are sent to without it yet. */
+  /** Returns the peers that have a key but are not reached over WireGuard yet. */
   unsecured(): readonly OverlayPeer[] {
     return [...this.#peers.values()]
       .filter(({ peer, securedAt }) => peer.key !== undefined && securedAt === undefined)
@@ -110,7 +116,7 @@ export class PeerBook {
     }
   }
 
-  /** Those who are sent to without WireGuard, and why. */
+  /** Returns the peers whose traffic is unencrypted, with the reason. */
   plain(): readonly { readonly peer: string; readonly reason: string }[] {
     return [...this.#peers.values()]
       .filter(({ securedAt }) => securedAt === undefined)
@@ -127,7 +133,7 @@ export class PeerBook {
       .map(({ peer }) => peer);
   }
 
-  /** Those who answer, and have not been asked since then; who has waited longest comes first. */
+  /** Returns the responsive peers that were last probed at or before `since`, oldest first. */
   due(since: Instant): readonly OverlayPeer[] {
     return [...this.#peers.values()]
       .filter(
@@ -147,7 +153,7 @@ export class PeerBook {
     this.#noteSilence(known, undefined);
   }
 
-  /** Nothing came back from it; says whether that is news. */
+  /** Records a failed probe. Returns true if the peer was not already unresponsive. */
   fellSilent(peer: OverlayPeer, askedAt: Instant): boolean {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return false;
@@ -158,7 +164,7 @@ export class PeerBook {
     return isNews;
   }
 
-  /** Packets of their own have arrived from these. */
+  /** Records that packets arrived from the peers that match `isHeard`. */
   heard(isHeard: (peer: OverlayPeer) => boolean, now: Instant): void {
     for (const known of this.#peers.values()) if (isHeard(known.peer)) known.heardAt = now;
   }
@@ -167,7 +173,7 @@ export class PeerBook {
     return (this.#peers.get(node)?.heardAt ?? -Infinity) > since;
   }
 
-  /** As peers answered last; without those that were not asked yet. `port` is the tunnel's own. */
+  /** Returns the last probe result of each peer that has been probed. `port` is the VXLAN port. */
   ways(port: number): readonly OverlayWay[] {
     return [...this.#peers.values()]
       .filter(({ roundTripMs, silentSince }) => roundTripMs !== undefined || silentSince !== undefined)
@@ -181,7 +187,7 @@ export class PeerBook {
       }));
   }
 
-  /** Addresses that plain packets may come from, in hexadecimal digits. */
+  /** Returns the addresses that may send unencrypted packets, in hexadecimal. */
   sources(now: Instant): readonly string[] {
     return [...this.#peers.values()]
       .filter(({ securedAt }) => securedAt === undefined || now - securedAt < plainGraceMs)
@@ -189,8 +195,8 @@ export class PeerBook {
   }
 
   /**
-   * A link may have got another packet size or address, and a way may be there that was not; and who never answered at one address
-   * is tried at the next one. Each time some of the peers are looked at; those to whom something changed are the answer.
+   * Rechecks the paths of the next batch of peers, because an MTU, address or route may have changed. A peer
+   * that has never replied moves to its next address. Returns the peers whose path changed.
    */
   lookAgain(place: OverlayPlace, now: Instant): readonly OverlayPeer[] {
     const round = [...this.#peers.values()].slice(this.#nextLook, this.#nextLook + looksAtOnce);
@@ -215,7 +221,7 @@ export class PeerBook {
     return !("problem" in look) && look.mtuBytes !== undefined;
   }
 
-  /** `found` is what came back of packets up to `mtuBytes`, as `PeerPaths.measure` tells it. */
+  /** Records the result of `PeerPaths.measure` for packets up to `mtuBytes`. */
   hear(found: ReadonlyMap<OverlayPeer, number | undefined>, mtuBytes: number, now: Instant): void {
     for (const [peer, bytes] of found) {
       const known = this.#peers.get(peer.node);
@@ -232,7 +238,7 @@ export class PeerBook {
     if (isNews) this.#waysChanged();
   }
 
-  /** The packet size that fits through the tunnel to every peer. */
+  /** Returns the largest MTU that works for all peers. */
   mtuBytes(): number | undefined {
     let least: number | undefined;
     for (const { look, narrowBytes } of this.#peers.values()) {
@@ -243,7 +249,7 @@ export class PeerBook {
     return least;
   }
 
-  /** For people. */
+  /** Returns human-readable descriptions of path problems. */
   problems(): readonly string[] {
     return [...this.#peers.values()].map(problemOf).filter((problem) => problem !== undefined);
   }

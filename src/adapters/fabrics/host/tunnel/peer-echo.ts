@@ -1,8 +1,9 @@
 /**
- * Echo requests (ICMPv6) through the tunnel to the fabrics of other nodes, which their kernels answer.
+ * ICMPv6 echo requests through the tunnel to the fabrics of other nodes, whose kernels reply.
  *
- * The first one is a greeting: machines and switches on the way learn where this one is, which otherwise takes many seconds after
- * a start or a new address. One of full size finds a way that loses large packets without a word, as the kernel never would.
+ * The first request also announces this node: machines and switches on the path learn its location, which
+ * otherwise takes many seconds after a start or an address change. A full-size request detects a path MTU
+ * black hole, which the kernel cannot.
  */
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { EchoSocket, echoTypes } from "./echo-socket.ts";
@@ -10,15 +11,15 @@ import { EchoSocket, echoTypes } from "./echo-socket.ts";
 const headersBytes = 40 + 8;
 const tokenBytes = 8;
 export const smallestBytes = headersBytes + tokenBytes;
-/** How long after each packet the next is sent to who has not answered. */
+/** Wait after each attempt, before unanswered requests are resent. */
 const pausesMs = [10, 40, 150, 400, 1_000];
-/** More answers at once than a socket keeps would look like a loss. */
+/** More simultaneous replies could overflow the socket buffer and look like packet loss. */
 const batchSize = 32;
 
 export interface Echo {
-  /** Where to, in hexadecimal digits. */
+  /** Destination, in hexadecimal. */
   readonly address: string;
-  /** The whole IP packet. */
+  /** Size of the whole IP packet. */
   readonly bytes: number;
 }
 
@@ -39,9 +40,10 @@ export class PeerEcho {
   }
 
   /**
-   * Sends them, again to who is silent, and resolves with those that came back and the milliseconds that it took. That takes some
-   * milliseconds for each batch, and two seconds more for every one of silent ones. `heard` is told of each answer as it comes.
-   * One exchange at a time: a second would take the first one's answers.
+   * Sends the requests with retries, and resolves with the round-trip time of each one that got a reply.
+   * Takes a few milliseconds per batch, and two more seconds for each batch without replies. `heard` is
+   * called for each reply as it arrives. Only one exchange may run at a time, because a second would consume
+   * the replies of the first.
    */
   async exchange(
     echoes: readonly Echo[],
@@ -50,7 +52,7 @@ export class PeerEcho {
     const answered = new Map<Echo, number>();
     const token = Buffer.from(crypto.getRandomValues(new Uint8Array(tokenBytes)));
     this.#socket.hearOnly(token);
-    /** By the number of the try and that of the echo: an answer may be one to an earlier try. */
+    /** Keyed by attempt and echo number, because a reply may belong to an earlier attempt. */
     const sent = new Map<string, { readonly echo: Echo; readonly atMs: number }>();
     let waiting = [...echoes.entries()];
     for (const [attempt, milliseconds] of pausesMs.entries()) {
@@ -88,7 +90,7 @@ export class PeerEcho {
     return this.#socket.send(message, address);
   }
 
-  /** Which requests were answered, and when. */
+  /** Returns the pending replies, with their arrival times. */
   #receive(token: Buffer): readonly { readonly key: string; readonly atMs: number }[] {
     const answers: { readonly key: string; readonly atMs: number }[] = [];
     const reply = Buffer.alloc(8 + tokenBytes);

@@ -1,6 +1,7 @@
 /**
- * Numbers by which this node knows its peers in marks. Connections carry them for as long as they last, so an agent that
- * starts learns them from the kernel, and one that is free again rests until all others were used.
+ * The numbers that identify peers in this node's connection marks. A connection keeps its mark for its
+ * lifetime, so a restarted agent recovers the numbers from the kernel, and a freed number is reused as late
+ * as possible.
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { KernelEntry } from "./kernel-entry.ts";
@@ -8,7 +9,7 @@ import { addressOf, numberOfTable, peersMax } from "./tunnel-entries.ts";
 
 export class PeerNumbers {
   readonly #numbers = new Map<NodeId, number>();
-  /** Numbers that an earlier agent gave, by the address of the fabric that they lead to. */
+  /** Numbers assigned by the previous agent run, by the peer's fabric address. */
   readonly #earlier = new Map<string, number>();
   #last = 0;
 
@@ -26,7 +27,7 @@ export class PeerNumbers {
     return this.#numbers;
   }
 
-  /** The number of a peer, the same each time; undefined when there are more peers than numbers. */
+  /** Returns a peer's stable number, or undefined if the numbers are exhausted. */
   take(fleetPrefix: string, node: NodeId): number | undefined {
     const known = this.#numbers.get(node) ?? this.#earlier.get(addressOf(fleetPrefix, node, "fabric"));
     const number = known ?? this.#free();
@@ -34,7 +35,7 @@ export class PeerNumbers {
     return number;
   }
 
-  /** Leaves the others to whoever comes. */
+  /** Frees the numbers of all peers that are not in `nodes`. */
   keepOnly(nodes: ReadonlyMap<NodeId, unknown>): void {
     this.#earlier.clear();
     for (const node of [...this.#numbers.keys()]) if (!nodes.has(node)) this.#numbers.delete(node);

@@ -1,4 +1,4 @@
-/** What fits through the tunnel to each peer: by the links of this machine, and by packets that were sent and came back. */
+/** Path MTU discovery for each peer, from the local routes and links and from echo probes. */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
@@ -6,18 +6,24 @@ import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-e
 import { addressBytes, familyOf, isWithin, securedAddress } from "./tunnel-entries.ts";
 import { overheadBytes, pathTo, securedBytes } from "./underlay.ts";
 
-/** IPv6 asks for this much of every link (RFC 8200, 5), and the kernel takes its addresses from one that has less. */
+/**
+ * Minimum MTU for IPv6 (RFC 8200, section 5). The kernel removes the IPv6 addresses of a link with a smaller
+ * MTU.
+ */
 export const mtuMinBytes = 1_280;
 const mtuMaxBytes = 65_535 - overheadBytes[6];
-/** How many sizes are tried at once where large packets are lost. */
+/** Number of packet sizes probed per round on a path that drops large packets. */
 const triesAtOnce = 16;
 
 export interface PeerPathsPorts extends PeerEchoPorts {
-  /** In the machine's namespace. */
+  /** Routing socket in the host namespace. */
   readonly machine: NetlinkSocket;
 }
 
-/** The largest packet inside the tunnel, or why there is none; neither while the machine has no way there. */
+/**
+ * The MTU inside the tunnel, or the reason why the peer is unusable. `mtuBytes` is undefined while the host
+ * has no route to the peer.
+ */
 export type PathLook =
   | { readonly mtuBytes: number | undefined; readonly source?: string | undefined }
   | { readonly problem: string };
@@ -34,12 +40,12 @@ export class PeerPaths {
 
   look(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathLook {
     const { name, address } = peer;
-    // One of the two is about to take another.
+    // One of the two nodes is about to choose another block.
     if (peer.block === block)
       return { problem: `${name} has claimed the IPv4 addresses of this node, ${block}` };
     const bytes = addressBytes(address);
     if (bytes === undefined) return { problem: `${name} has no IP address but ${address}` };
-    // Its packets would need the tunnel to reach the tunnel.
+    // The tunnel's own packets would be routed into the tunnel.
     if (bytes.startsWith(fleetPrefix) || (familyOf(bytes) === 4 && isWithin(bytes, peer.block)))
       return {
         problem: `${name} is said to be at ${address}, which is an address inside the fleet's network`,
@@ -53,13 +59,14 @@ export class PeerPaths {
       return {
         problem: `the way to ${name} (${address}) takes packets of ${path.mtuBytes} bytes, and the network between machines needs ${mtuMinBytes + overhead}`,
       };
-    // Inside WireGuard nodes have IPv6 addresses. Where its part does not fit as well, its packets are sent in fragments.
+    // Inside WireGuard, nodes use IPv6 addresses. If the WireGuard overhead does not fit as well, its packets
+    // are fragmented.
     const whole = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
     const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - whole, mtuMaxBytes));
     return { mtuBytes, source: path.source };
   }
 
-  /** Those who answer by WireGuard: they have this node's key as it has theirs. */
+  /** Returns the peers that reply over WireGuard, which proves that both sides have each other's key. */
   async secured(fleetPrefix: string, peers: readonly OverlayPeer[]): Promise<readonly OverlayPeer[]> {
     const echoes = new Map(
       peers.map((peer) => [peer, { address: securedAddress(fleetPrefix, peer.node), bytes: smallestBytes }]),
@@ -69,8 +76,8 @@ export class PeerPaths {
   }
 
   /**
-   * Greets the fabric of each peer, and resolves with the largest packets up to `mtuBytes` that came back;
-   * 0 where only small ones did, undefined where none.
+   * Probes each peer's fabric. Resolves with the largest packet size, up to `mtuBytes`, that got a reply: 0
+   * if only small packets did, and undefined if none did.
    */
   async measure(
     fleetPrefix: string,
@@ -86,7 +93,7 @@ export class PeerPaths {
     this.#echo?.close();
   }
 
-  /** Undefined after `close`. */
+  /** Runs exchanges one at a time. Resolves with undefined after `close`. */
   #inTurn<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
     const before = this.#last;
     const result = (async () => {
@@ -116,7 +123,8 @@ export class PeerPaths {
       if (answered.has(full)) found.set(peer, mtuBytes);
       else if (answered.has(small.get(peer) ?? full)) lossy.push(peer);
       else found.set(peer, undefined);
-    // One link of this machine may be why all lose them: what is found with the first is tried with the others.
+    // A single local link may be the cause for all peers, so the size found for the first is tried on the
+    // others.
     for (let bytes = mtuBytes; lossy[0] !== undefined;) {
       const passes = await this.#narrow(echo, { address: addressOf(lossy[0]), bytes });
       found.set(lossy[0], passes);
@@ -129,7 +137,10 @@ export class PeerPaths {
     return found;
   }
 
-  /** What is lost without a word may be any size, so sizes between are tried, and then sizes between those. */
+  /**
+   * Searches for the path MTU by probing evenly spaced sizes and narrowing the interval. A black hole gives
+   * no hint of its size.
+   */
   async #narrow(echo: PeerEcho, lost: Echo): Promise<number> {
     let passes = mtuMinBytes - 1;
     let fails = lost.bytes;

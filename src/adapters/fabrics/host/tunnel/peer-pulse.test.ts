@@ -6,7 +6,7 @@ import { PeerBook } from "./peer-book.ts";
 import { PeerPaths } from "./peer-paths.ts";
 import { PeerPulse } from "./peer-pulse.ts";
 
-test("a beat that gets no socket is logged, and does not end the agent", async () => {
+test("failing to open a socket is logged and does not crash the agent", async () => {
   const said: string[] = [];
   const say = (words: string): void => void said.push(words);
   const log: Logger = { debug: say, info: say, warn: say, error: say, child: () => log };

@@ -1,8 +1,9 @@
 /**
- * Whether peers still answer through the tunnel, and how fast. A few are asked at each beat, those first who have waited longest,
- * so that the packets do not grow with the fleet; who is silent is asked by the greetings (`peer-talk.ts`).
+ * Liveness and latency checks of peers through the tunnel. Each round probes a fixed number of peers, least
+ * recently probed first, so traffic does not grow with the fleet. `PeerTalk` retries unresponsive peers.
  *
- * What comes from a silent peer tells which way is closed: its requests arrive here, then ours do not arrive there.
+ * Incoming requests show which direction is blocked: if an unresponsive peer's requests arrive here, then
+ * this node's packets do not arrive there.
  */
 import type { Instant } from "../../../../core/machine.ts";
 import { commandName } from "../../../../model/advice-words.ts";
@@ -21,18 +22,18 @@ export interface PeerPulsePorts extends PeerEchoPorts {
   readonly peers: PeerBook;
 }
 
-/** Beats are some two seconds apart. */
+/** Peers probed per round. Rounds are about two seconds apart. */
 const askedAtOnce = 16;
 const restMs = 4_000;
-/** What is younger is not asked again for somebody who wants to see all. */
+/** `askAll` skips peers whose result is newer than this. */
 const freshMs = 2_000;
-/** How long that one waits: until it is known who has just fallen silent. */
+/** How long `askAll` waits, which is enough to detect a peer that just became unresponsive. */
 const patienceMs = 2_000;
-/** And for who was silent before. */
+/** How long `askAll` waits for peers that were already unresponsive. */
 const shortPatienceMs = 300;
 const namedMax = 5;
 const heardAtOnce = 2_000;
-/** Longer than an exchange sends packets. */
+/** Longer than the time during which an exchange sends packets. */
 const listenMs = 1_500;
 const lookMs = 20;
 
@@ -48,7 +49,7 @@ export class PeerPulse {
     this.#ports = ports;
   }
 
-  /** Nobody waits for it, so it never rejects. */
+  /** Runs one round of probes. Never rejects, because no caller awaits it. */
   async beat(fleetPrefix: string): Promise<void> {
     try {
       this.#listen(fleetPrefix);
@@ -61,8 +62,8 @@ export class PeerPulse {
   }
 
   /**
-   * All who have not been asked just now, and some who were silent: what kept them away may be gone. Who has not answered within two
-   * seconds is not waited for.
+   * Probes all peers without a fresh result, and some unresponsive ones, which may have recovered. Waits at
+   * most two seconds.
    */
   async askAll(fleetPrefix: string): Promise<void> {
     const { clock, peers } = this.#ports;
@@ -81,7 +82,7 @@ export class PeerPulse {
     late.abort();
   }
 
-  /** One of them, now, whoever else is asked at the time. */
+  /** Probes one peer immediately, concurrently with any other exchange. */
   async ask(fleetPrefix: string, peer: OverlayPeer): Promise<void> {
     this.#listen(fleetPrefix);
     const echo = new PeerEcho(this.#ports);
@@ -92,7 +93,7 @@ export class PeerPulse {
     }
   }
 
-  /** Whether packets of its own arrive while it is told to send some. */
+  /** Returns true if echo requests from `node` arrive while it has been instructed to send some. */
   async hears(fleetPrefix: string, node: NodeId): Promise<boolean> {
     const { clock, peers } = this.#ports;
     this.#listen(fleetPrefix);
@@ -111,7 +112,7 @@ export class PeerPulse {
     this.#ears?.close();
   }
 
-  /** One exchange at a time. */
+  /** Runs exchanges one at a time. */
   #inTurn(fleetPrefix: string, choose: (now: Instant) => readonly OverlayPeer[]): Promise<void> {
     const before = this.#last;
     const asking = (async () => {
@@ -153,14 +154,14 @@ export class PeerPulse {
     });
   }
 
-  /** Reads whose requests have come since it was asked last. */
+  /** Records the senders of the echo requests that arrived since the last call. */
   #listen(fleetPrefix: string): void {
     if (this.#isClosed) return;
     const { clock, peers, within } = this.#ports;
     const ears = (this.#ears ??= within(() => new EchoSocket("request")));
     const sources = new Set<string>();
     const type = Buffer.alloc(1);
-    // A replica may send faster than this reads.
+    // Bound the loop, because a replica may send faster than this reads.
     for (let count = 0; count < heardAtOnce; count += 1) {
       const heard = ears.receive(type);
       if (heard === undefined) break;

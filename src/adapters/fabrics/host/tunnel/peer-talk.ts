@@ -1,4 +1,6 @@
-/** Greetings to peers, which nothing waits for, and what follows from their answers. */
+/**
+ * Background discovery of peers: probes their path MTU and WireGuard connectivity, and applies the results.
+ */
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -14,11 +16,11 @@ export interface PeerTalkPorts {
 }
 
 export interface TalkingTunnel {
-  /** What it carries at this moment. */
+  /** Returns the tunnel's current prefix and MTU. */
   size(): { readonly fleetPrefix: string; readonly mtuBytes: number };
-  /** Something was learned of the ways to peers. */
+  /** Called when new path results are available. */
   heard(): void;
-  /** These are sent to by WireGuard from now on. */
+  /** Called when traffic to these nodes switches to WireGuard. */
   secured(nodes: readonly NodeId[]): void;
 }
 
@@ -50,7 +52,7 @@ export class PeerTalk {
       if (this.#isClosed) return;
       peers.secure(answered, clock.now());
       this.#tunnel.secured(answered.map(({ node }) => node));
-      // Their packets are larger now on the same way.
+      // Probe the MTU again, because WireGuard makes the packets larger on the same path.
       if (answered.length > 0) await this.greet(answered);
     } catch (error) {
       log.warn("could not greet other machines", { error: String(error) });
@@ -58,8 +60,8 @@ export class PeerTalk {
   }
 
   /**
-   * Those who have not answered, and one of the others in turn: a way may have got smaller since. One round at a time: where many are
-   * silent it takes longer than the pause between two repairs.
+   * Probes all unresponsive peers, and one other in rotation, because a path MTU may have shrunk. Rounds do
+   * not overlap: with many unresponsive peers, a round outlasts the repair interval.
    */
   async askAgain(): Promise<void> {
     if (this.#isAskingAgain) return;

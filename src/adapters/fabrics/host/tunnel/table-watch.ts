@@ -1,6 +1,6 @@
 /**
- * Notices when somebody else changes what the tunnel has in the kernel's tables: a fleet of a thousand nodes has
- * twelve thousand entries on each, too many to read all every few seconds for nothing.
+ * Detection of external changes to the tunnel's kernel entries, through netlink notifications. A fleet of a
+ * thousand nodes has twelve thousand entries on each node, too many to dump every few seconds.
  */
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
@@ -12,9 +12,15 @@ import { openNetworkCalls } from "../kernel/network-calls.ts";
 const addressFamilyNetlink = 16;
 const rawNotBlocking = 3 | 0o2_000_000 | 0o4_000;
 const headerBytes = 16;
-/** Links, neighbours, and addresses, routes and rules of both families (rtnetlink.h). */
+/**
+ * Multicast groups for links and neighbours, and for addresses, routes and rules of both families
+ * (rtnetlink.h).
+ */
 const groups = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
-/** What somebody else does while a change of our own is under way goes unseen, so all is compared now and then. */
+/**
+ * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
+ * agent.
+ */
 const sureMs = 120_000;
 const newRoute = 24;
 const deleteRoute = 25;
@@ -29,18 +35,18 @@ export class TableWatch {
   #isTouched = true;
   #comparedAt = -Infinity;
 
-  /** `within` calls what it is given in the namespace to watch. */
+  /** `within` runs a function in the namespace to watch. */
   constructor(clock: Clock, within: <T>(open: () => T) => T) {
     this.#clock = clock;
     this.#socket = within(() => this.#open());
   }
 
-  /** What is said of other links is nothing to us. */
+  /** Watches a link. Notifications about other links are ignored. */
   addLink(index: number): void {
     this.#links.add(index);
   }
 
-  /** Makes changes of our own, which are not noticed. */
+  /** Runs `change` and discards the notifications that it causes. */
   ignoring<T>(change: () => T): T {
     this.#isTouched = this.#drain() || this.#isTouched;
     try {
@@ -50,13 +56,13 @@ export class TableWatch {
     }
   }
 
-  /** Whether anything was touched since `settle` was called, or may have been. */
+  /** Returns true if anything changed, or may have changed, since `settle` was called. */
   isTouched(): boolean {
     this.#isTouched = this.#drain() || this.#isTouched;
     return this.#isTouched || this.#clock.now() - this.#comparedAt > sureMs;
   }
 
-  /** All was compared. */
+  /** Records that a full comparison has completed. */
   settle(): void {
     this.#isTouched = false;
     this.#comparedAt = this.#clock.now();
@@ -84,7 +90,7 @@ export class TableWatch {
         this.#libc.symbols.recv(this.#socket, ptr(this.#message), this.#message.length, 0),
       );
       if (bytes >= 0) isTouched ||= this.#isAboutUs(this.#message.subarray(0, bytes));
-      // More was said than the socket holds: the rest follows.
+      // The socket buffer overflowed, so assume a change and keep reading.
       else if (this.#libc.errno() === constants.errno.ENOBUFS) isTouched = true;
       else return isTouched;
     }

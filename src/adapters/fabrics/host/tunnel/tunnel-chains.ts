@@ -1,6 +1,6 @@
 /**
- * The tunnel's tables in the packet filter, in the words of `nft`: one in the fabric's namespace, one in the machine's.
- * Their rules are always the same; which nodes there are is in the sets.
+ * The tunnel's nftables tables, as `nft` scripts: one in the fabric and one in the host namespace. The rules
+ * are static, and the nodes are set elements.
  */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
@@ -8,12 +8,12 @@ import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
 import { machineIpv4, networkOf } from "./tunnel-entries.ts";
 
-/** From the hardware address of a node's tunnel to the mark of connections that come from there. */
+/** Maps a node's tunnel MAC address to the mark for connections from that node. */
 export const entrySet = "tunnel_entry";
-/** The first address of each other member's block. */
+/** The network address of each other member's block. */
 export const blockSet = "tunnel_blocks";
 const blockMask = "255.255.254.0";
-/** Where the tunnel's packets may come from. */
+/** The addresses that may send VXLAN packets. */
 export const memberSets = { 4: "tunnel_members4", 6: "tunnel_members6" } as const;
 
 const links = `{ ${Object.values(tunnelLinks)
@@ -24,9 +24,9 @@ export interface TunnelTableOptions {
   readonly table: string;
   readonly place: OverlayPlace;
   readonly port: number;
-  /** The link from the fabric to the machine. */
+  /** The fabric's link to the host. */
   readonly uplink: string;
-  /** The link of WireGuard in the fabric, where there is one. */
+  /** The WireGuard link in the fabric, if there is one. */
   readonly securedLink: string;
 }
 
@@ -42,37 +42,40 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       `set inet ${table} ${blockSet} { type ipv4_addr; }`,
     ],
     [
-      // In here only WireGuard brings packets of the tunnel; a replica that sends some would be taken for a machine.
+      // In the fabric, VXLAN packets may arrive only over WireGuard. Otherwise a replica could impersonate a
+      // machine.
       "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
       `iifname != "${securedLink}" ${ours} drop`,
       `${ours} notrack`,
-      // A client may ask several machines from one port, and be led to one replica by all of them. Each machine, known by the end
-      // of its hardware address, has a table of connections of its own; the replica sees another port where two are alike.
+      // A client may connect to several machines from one source port and reach the same replica through
+      // each. Each machine therefore gets its own conntrack zone, from the last two bytes of its MAC address.
+      // On a clash, the replica sees a different source port.
       `iifname ${links} ct original zone set @ll,80,16`,
       "}",
       "chain tunnel_out { type filter hook output priority raw; policy accept;",
       `${ours} notrack`,
       "}",
-      // Services mark packets with the lowest eight bits. Here is the whole connection.
+      // Services use the lowest eight bits of the packet mark. This chain marks the whole connection.
       "chain way_back { type filter hook prerouting priority mangle; policy accept;",
       `iifname ${links} ct state new ct mark set ether saddr map @${entrySet}`,
-      // Who is not in the map is no member, or not one any longer.
+      // A sender that is not in the map is not a current member.
       `iifname ${links} ct state new ct mark 0 drop`,
       "ct direction reply ct mark != 0 meta mark set ct mark",
       "}",
-      // A mark that stayed would lead the outer packet, too, where that is routed in this namespace. That of a sender leads nowhere.
+      // Clear the mark, or it would also route the outer packet if that is routed in this namespace. A sender
+      // mark does not affect routing.
       "chain unmark { type filter hook postrouting priority mangle; policy accept;",
       `oifname ${links} meta mark and ${senderMark} == 0 meta mark set 0`,
       "}",
       "chain nowhere {",
-      // An ICMP error counts for TCP only after it has tried again, a second or more later.
+      // TCP acts on an ICMP error only after a retransmission, a second or more later.
       "meta l4proto tcp reject with tcp reset",
       "reject with icmpx type port-unreachable",
       "}",
       "chain forward { type filter hook forward priority filter; policy accept;",
       `oifname ${links} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
-      // What the fleet does not have would wander to the machine and back until its hops are used up. Answers to replicas of this
-      // node go there where the machine has to translate them.
+      // Packets to unused fleet addresses would loop between fabric and host until their TTL expires. Replies
+      // to local replicas are exempt, because the host may have to reverse its NAT.
       `oifname "${uplink}" ct direction original ip daddr ${block} ip daddr != ${machineIpv4(block)} goto nowhere`,
       `oifname "${uplink}" ct direction original ip daddr & ${blockMask} == @${blockSet} goto nowhere`,
       `oifname "${uplink}" ct direction original ip6 daddr ${fleetIpv6} ip6 daddr != ${nodeAddress(fleetPrefix, node, "machine")} goto nowhere`,
@@ -89,10 +92,10 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
   ];
   return anew(options.table, sets, [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
-    // Replicas as well are no members: behind the machine's own address they would be taken for it elsewhere.
+    // This also blocks replicas, which other nodes would mistake for this machine after masquerading.
     `${ours} ip saddr != @${memberSets[4]} drop`,
     `${ours} ip6 saddr != @${memberSets[6]} drop`,
-    // Two entries for each connection inside would fill the table of connections for nothing.
+    // Tracking outer packets would waste two conntrack entries for each inner connection.
     `${ours} notrack`,
     "}",
     "chain tunnel_out { type filter hook output priority raw; policy accept;",
@@ -101,14 +104,17 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
   ]);
 }
 
-/** Behind the UDP header and four bytes of flags, VXLAN has the network's number: another fleet may share the port. */
+/**
+ * Returns a match for this fleet's VXLAN packets. It includes the VNI, which follows the UDP header and four
+ * bytes of flags, because another fleet may share the port.
+ */
 function outerPacket({ port, place }: TunnelTableOptions): string {
   return `udp dport ${port} @th,96,24 ${networkOf(place.fleetPrefix)}`;
 }
 
 /**
- * Takes the place of the rules that are there, at one moment; elements stay. Sets are apart from the rules, for nft 0.9.8 breaks
- * off when it finds both together after `flush`.
+ * Returns a script that atomically replaces the rules and keeps the elements. Sets are declared outside the
+ * table block, because nft 0.9.8 crashes if both are in one block after `flush`.
  */
 function anew(table: string, sets: readonly string[], rules: readonly string[]): string {
   return [

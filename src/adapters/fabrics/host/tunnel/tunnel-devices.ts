@@ -1,10 +1,9 @@
 /**
- * The VXLAN devices of a node: in the fabric's namespace, with their sockets in the machine's. So what they carry
- * takes the machine's routes, and what is in it never meets the machine's packet filter. That of WireGuard has its socket in
- * the fabric, where WireGuard's device is.
+ * A node's VXLAN devices. They are in the fabric namespace and their UDP sockets are in the host namespace,
+ * so outer packets use the host's routes and inner packets bypass the host firewall. The device for encrypted
+ * traffic has its socket in the fabric, next to the WireGuard device.
  *
- * They learn nothing from what arrives: who is where is told by the fleet, and an entry that was learned would hide that
- * a told one is missing.
+ * MAC learning is off. The fleet supplies all FDB entries, and a learned entry would hide a missing one.
  */
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
@@ -32,7 +31,7 @@ import { tunnelLinks, type TunnelLink } from "./kernel-entry.ts";
 const headerBytes = 16;
 const attributesFrom = headerBytes + 16;
 
-/** Attributes of links of this kind (if_link.h). */
+/** IFLA_VXLAN attributes (if_link.h). */
 const vxlan = {
   network: 1,
   learning: 7,
@@ -44,21 +43,24 @@ const vxlan = {
 } as const;
 
 export interface TunnelShape {
-  /** Hexadecimal digits. Given, for one that the kernel chose is changed by systemd's udev a moment later. */
+  /**
+   * MAC address in hexadecimal. It is set explicitly, because systemd-udevd replaces one that the kernel
+   * chose.
+   */
   readonly mac: string;
-  /** The number of the virtual network, 24 bits. */
+  /** The 24-bit VXLAN network identifier (VNI). */
   readonly network: number;
   readonly port: number;
   readonly mtuBytes: number;
-  /** There is WireGuard to send by. */
+  /** True if a WireGuard device is available. */
   readonly isSecured: boolean;
 }
 
 export interface TunnelDevicesPorts {
-  /** Sockets in both namespaces. */
+  /** Routing sockets in the host and the fabric namespace. */
   readonly machine: NetlinkSocket;
   readonly fabric: NetlinkSocket;
-  /** The file that holds the fabric's namespace. */
+  /** Path of the fabric's namespace file. */
   readonly namespace: string;
 }
 
@@ -76,7 +78,9 @@ export class TunnelDevices {
     this.#ports = ports;
   }
 
-  /** Makes them so, and says what was missing or different. Throws what people can act on. */
+  /**
+   * Creates or corrects the devices, and returns what changed for each. Throws errors that a user can act on.
+   */
   ensure(
     shape: TunnelShape,
   ): readonly { readonly link: TunnelLink; readonly index: number; readonly change: string | undefined }[] {
@@ -89,7 +93,7 @@ export class TunnelDevices {
     });
   }
 
-  /** Undefined when there are none yet. */
+  /** Returns undefined if the devices do not exist yet. */
   mtuBytes(): number | undefined {
     return this.#ports.fabric.link(tunnelLinks[6])?.mtuBytes;
   }
@@ -123,9 +127,9 @@ export class TunnelDevices {
       attribute(vxlan.network, uint32(shape.network)),
       attribute(vxlan.learning, Buffer.from([0])),
       attribute(vxlan.port, netUint16(shape.port)),
-      // Takes the lower half of a packet's mark along: whose replica opens a connection.
+      // VXLAN-GBP carries the lower 16 bits of the packet mark, which identify the sender's namespace.
       attribute(vxlan.groupPolicy),
-      // The unspecified address: the machine's routes choose, and this is what makes it a device for IPv6.
+      // An unspecified local address makes this an IPv6 device, and lets the host's routes choose the source.
       ...(isV6 ? [attribute(vxlan.local6, Buffer.alloc(16))] : []),
       ...(isV6 ? [attribute(vxlan.sendWithoutSum6, yes), attribute(vxlan.takeWithoutSum6, yes)] : []),
     ];
@@ -145,7 +149,7 @@ export class TunnelDevices {
     }
   }
 
-  /** Opens its socket in the machine. */
+  /** Brings the device up, which opens its UDP socket. */
   #bringUp(name: TunnelLink, index: number, { mtuBytes, port }: TunnelShape): void {
     try {
       setUp(this.#ports.fabric, index, name, attribute(linkAttribute.mtu, uint32(mtuBytes)));
@@ -175,7 +179,7 @@ export class TunnelDevices {
   }
 }
 
-/** What the kernel's refusal of such a device means here. */
+/** Translates a kernel error from a VXLAN request into a message for users. */
 function explained(error: unknown, port: number): unknown {
   if (!(error instanceof SystemCallError)) return error;
   const { EOPNOTSUPP, EEXIST, EADDRINUSE } = constants.errno;

@@ -20,12 +20,12 @@ const peer = {
   isSecured: false,
 };
 
-test("a node's hardware address is local and for one card, a fleet's network has its own number", () => {
+test("a node's MAC address is locally administered unicast, and the VNI comes from the fleet prefix", () => {
   expect(macOf(peer.node)).toBe("fe0203040506");
   expect(networkOf(fleetPrefix)).toBe(0x123456);
 });
 
-test("every number has a rule of its own, in the group that a jump leads to", () => {
+test("each peer number has its own rule, in the group that its goto targets", () => {
   const rules = new Set<string>();
   for (const number of [1, 63, 64, 65, 127, 128, peersMax]) {
     const own = peerEntries(fleetPrefix, peer, number).flatMap((entry) =>
@@ -38,7 +38,7 @@ test("every number has a rule of its own, in the group that a jump leads to", ()
       expect(rule.mark).toBe(markOf(number));
       expect((rule.mark ?? 0) & (jump?.mask ?? 0)).toBe(jump?.mark ?? -1);
       expect(rule.preference).toBeGreaterThan(jump?.goto ?? Infinity);
-      // Behind them are the kernel's own.
+      // The kernel's default rules come after these.
       expect(rule.preference).toBeLessThan(30_000);
       rules.add(keyOf(rule));
     }
@@ -46,7 +46,7 @@ test("every number has a rule of its own, in the group that a jump leads to", ()
   expect(rules.size).toBe(14);
 });
 
-test("a replica's IPv4 address has a route of its own only outside its node's block", () => {
+test("a replica's IPv4 address gets a host route only if it is outside its node's block", () => {
   const replica = { replica: 0, node: peer.node, ipv6: "fd12:3456:1:2:3:4:0:1", ipv4: "10.208.4.10" };
   expect(replicaEntries(fleetPrefix, peer, replica)).toHaveLength(1);
   expect(replicaEntries(fleetPrefix, peer, { ...replica, ipv4: "10.208.6.10" })).toHaveLength(2);

@@ -1,12 +1,15 @@
 /**
- * Which entries in the kernel lead to the replicas of other nodes, and back to where a connection came from.
+ * The kernel entries that route to replicas on other nodes, and route replies back to the node that a
+ * connection came from.
  *
- * A node is one forwarding entry, two neighbours and some routes; a replica is one route by its node. So a node that moves
- * to another address changes one entry, a replica that moves changes one route, and neighbours grow with the nodes alone.
+ * A node needs one FDB entry, two neighbour entries and a few routes. A replica needs one route via its node.
+ * A node's address change thus updates one entry, a replica's move updates one route, and the neighbour table
+ * grows only with the node count.
  *
- * An answer goes back through the node by which its connection came, for only there the addresses are known that were
- * translated. Each peer therefore has a number on this node: it marks connections that come from there, and names a table with
- * one way out. The rules that lead a mark to its table are a tree, so that a packet passes some of them and not all.
+ * A reply must return through the node that forwarded its connection, because only that node can reverse the
+ * NAT. Each peer therefore has a local number, which marks its connections and selects a routing table with a
+ * default route to that peer. The rules that map marks to tables form a tree, so a packet passes only a few
+ * of them.
  */
 import { isIP } from "node:net";
 import { nodeAddress } from "../../../../model/network/address.ts";
@@ -31,35 +34,44 @@ const groupBits = 6;
 const groupSize = 1 << groupBits;
 const groupMask = markMask & ~((groupSize - 1) << markShift);
 
-/** Packets that say whose they are are led as if they had no mark. */
+/** Packets with a sender mark are routed like unmarked packets. */
 const senderPreference = 999;
 const unmarkedPreference = 1_000;
 const groupPreference = 1_001;
-/** Of the first group's first rule. A group has one more than peers: a jump needs a rule that is there. */
+/**
+ * Preference of the first group's first rule. Each group has one extra rule, because a goto needs an existing
+ * target.
+ */
 const peerPreference = 2_000;
-/** Before the kernel's own, which `ip rule flush` takes away. */
+/** A lookup of the main table ahead of the kernel's default rule, which `ip rule flush` deletes. */
 const restPreference = 30_000;
 const firstTable = 1_000;
-/** What fits between these preferences and the kernel's own last rules. */
+/** Limited by the preferences available before the kernel's default rules. */
 export const peersMax = 16_384 - 1;
 
-/** Of ways to nodes. */
+/** Metric of routes to nodes. */
 const nodeMetric = 1_024;
-/** Behind the route to a link of this node: a replica that runs here is reached here, whatever is said of it. */
+/**
+ * Ranks below routes to local links, so a replica that runs here is always reached locally, even if it is
+ * also reported elsewhere.
+ */
 const replicaMetric = 2_048;
 
 export interface ReachedPeer extends OverlayPeer {
-  /** Its packets go by WireGuard. */
+  /** True if traffic to the peer uses WireGuard. */
   readonly isSecured: boolean;
 }
 
-/** The same wherever it is computed: local, and for one card (IEEE 802: the two lowest bits of the first byte). */
+/**
+ * Derives a node's MAC address from its ID. The address is locally administered unicast (IEEE 802: the two
+ * lowest bits of the first byte).
+ */
 export function macOf(node: NodeId): string {
   const first = (Number.parseInt(node.slice(0, 2), 16) & 0xfc) | 0x02;
   return first.toString(16).padStart(2, "0") + node.slice(2, 12);
 }
 
-/** The number of the fleet's virtual network, 24 bits. */
+/** Returns the fleet's 24-bit VXLAN network identifier (VNI). */
 export function networkOf(fleetPrefix: string): number {
   return Number.parseInt(fleetPrefix.slice(2), 16);
 }
@@ -68,14 +80,18 @@ export function markOf(number: number): number {
   return number << markShift;
 }
 
-/** The number that a peer's table has, so that an agent that starts finds the numbers its connections are marked with. */
+/**
+ * Returns the peer number for a routing table ID. A restarted agent uses this to recover the numbers in
+ * existing connection marks.
+ */
 export function numberOfTable(table: number): number | undefined {
   return table > firstTable && table <= firstTable + peersMax ? table - firstTable : undefined;
 }
 
 /**
- * Each link has the node's addresses: an ICMP error has one of those of the link that it leaves by, and the other node takes no
- * packet from an address that it has itself, as those of the fabric's other links are.
+ * Returns this node's addresses and base rules. Each tunnel link gets the node's addresses, because an ICMP
+ * error takes its source from the outgoing link. The addresses of the fabric's other links are the same on
+ * all nodes, so the peer would drop them as its own.
  */
 export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): readonly KernelEntry[] {
   const addresses = [
@@ -90,7 +106,7 @@ export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): r
   ];
 }
 
-/** In the order in which the kernel takes them: a gateway has to be behind its link before a route names it. */
+/** Returns a peer's entries in dependency order: a gateway must be reachable before a route refers to it. */
 export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: number): readonly KernelEntry[] {
   const link = linkOf(peer);
   const mac = macOf(peer.node);
@@ -117,12 +133,12 @@ export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: numb
   ];
 }
 
-/** The part of the tree of rules that a number is in. */
+/** Returns the group of a peer number in the rule tree. */
 export function groupOf(number: number): number {
   return number >> groupBits;
 }
 
-/** What peers of one group share. */
+/** Returns the rules that the peers of one group share. */
 export function groupEntries(group: number): readonly KernelEntry[] {
   const anchor = peerPreference + group * (groupSize + 1);
   const mark = markOf(group << groupBits);
@@ -132,7 +148,10 @@ export function groupEntries(group: number): readonly KernelEntry[] {
   ];
 }
 
-/** Its IPv4 address needs a route only where it is not of its node's block, as for a while after a move. */
+/**
+ * Returns the routes to a replica. Its IPv4 address needs one only if it is outside its node's block, as it
+ * is for a while after a move.
+ */
 export function replicaEntries(
   fleetPrefix: string,
   peer: ReachedPeer,
@@ -158,27 +177,27 @@ export function isReplicaRoute(entry: KernelEntry): boolean {
   return entry.kind === "route" && entry.metric === replicaMetric;
 }
 
-/** As entries have it. */
+/** Returns a node's IPv6 address in the canonical form that entries use. */
 export function addressOf(fleetPrefix: string, node: NodeId, part: "fabric" | "machine" | "tunnel"): string {
   return canonicalIpv6(nodeAddress(fleetPrefix, node, part));
 }
 
-/** Of an address in hexadecimal digits. */
+/** Returns the IP version of a hexadecimal address. */
 export function familyOf(address: string): 4 | 6 {
   return address.length === 8 ? 4 : 6;
 }
 
-/** In hexadecimal digits. */
+/** Returns a node's fabric address, in hexadecimal. */
 export function fabricAddress(fleetPrefix: string, node: NodeId): string {
   return bytesOf(nodeAddress(fleetPrefix, node, "fabric"));
 }
 
-/** Of a node beneath the tunnel, by WireGuard; in hexadecimal digits. */
+/** Returns a node's address inside WireGuard, in hexadecimal. */
 export function securedAddress(fleetPrefix: string, node: NodeId): string {
   return bytesOf(nodeAddress(fleetPrefix, node, "tunnel"));
 }
 
-/** In hexadecimal digits; undefined for what is no plain IP address, such as one with a zone. */
+/** Returns the address in hexadecimal, or undefined unless it is a plain IP address without a zone. */
 export function addressBytes(address: string): string | undefined {
   return isIpv6(address) || isIP(address) === 4 ? bytesOf(address) : undefined;
 }
@@ -187,7 +206,7 @@ function bytesOf(address: string): string {
   return (isIpv6(address) ? ipv6Bytes(address) : ipv4Bytes(address)).toString("hex");
 }
 
-/** `ipv4` in hexadecimal digits. */
+/** `ipv4` is in hexadecimal. */
 export function isWithin(ipv4: string, block: string): boolean {
   const { base, size } = rangeOf(block);
   const value = Number.parseInt(ipv4, 16);
@@ -207,12 +226,12 @@ function firstOf(block: string): string {
   return formatIpv4(rangeOf(block).base + 1);
 }
 
-/** The second address of a node's block is its machine's. */
+/** Returns the host's address, which is the second usable one in the node's block. */
 export function machineIpv4(block: string): string {
   return formatIpv4(rangeOf(block).base + 2);
 }
 
-/** Its first address in hexadecimal digits. */
+/** Returns the block's network address, in hexadecimal. */
 export function networkBytes(block: string): string {
   return rangeOf(block).base.toString(16).padStart(8, "0");
 }

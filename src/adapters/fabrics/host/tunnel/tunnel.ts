@@ -1,8 +1,9 @@
 /**
- * The tunnel between the fabrics of a fleet's machines: VXLAN, told who is where.
+ * The VXLAN tunnel between the fabrics of a fleet's machines, configured with the location of each node and
+ * replica.
  *
- * What it sets up is the kernel's and outlives the agent. One that starts takes it over: nothing that an earlier agent
- * had set up is taken away before it was told what is wanted, peers by `setPeers` and replicas by `settled`.
+ * The configuration lives in the kernel and outlives the agent. A restarted agent adopts it, and removes
+ * nothing until it knows the desired state: peers after `setPeers`, and replicas after `settled`.
  */
 import { assert } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
@@ -47,54 +48,54 @@ export interface TunnelPorts {
   readonly log: Logger;
   readonly machine: MachineSide;
   readonly fabric: FabricSide;
-  /** A peer fell silent, or answers again. */
+  /** Called when a peer becomes unresponsive or recovers. */
   readonly waysChanged?: () => void;
 }
 
 export interface MachineSide extends FilterSide {
-  /** Calls `start` there; only needed where the agent itself is elsewhere. */
+  /** Calls `start` in the host namespace. Needed only if the agent itself runs in another one. */
   within?<T>(start: () => T): T;
 }
 
 /** The network namespace of the fabric. */
 export interface FabricSide extends FilterSide {
-  /** The file that holds it. */
+  /** Path of the namespace file. */
   readonly path: string;
-  /** Calls `open` there: sockets that it opens stay there. */
+  /** Calls `open` in the namespace. Sockets that it opens stay there. */
   within<T>(open: () => T): T;
 }
 
 export interface TunnelOptions {
-  /** The name of its table in both namespaces; no other table of the machine has it. */
+  /** Name of the tunnel's table in both namespaces, unique on the machine. */
   readonly table: string;
-  /** UDP, the same on all machines of a fleet. */
+  /** UDP port, the same on all machines of a fleet. */
   readonly port: number;
-  /** The link from the fabric to the machine. */
+  /** The fabric's link to the host. */
   readonly uplink: string;
-  /** Without it, the tunnel is for networks that are trusted. */
+  /** Without encryption, the tunnel is suitable only for trusted networks. */
   readonly encryption?: EncryptionOptions;
 }
 
 /**
- * The port beside the agent's own. The one that is registered for VXLAN is often taken: by Docker Swarm on the machine itself, by the
- * network that virtual machines stand in, which then drops it.
+ * The default port is next to the agent's. The standard VXLAN port is often in use, by Docker Swarm on the
+ * machine or by the network that hosts a VM, which then drops those packets.
  */
 export const tunnelDefaults = { port: 7_441, uplink: "up0" } as const;
 
 export interface TunnelState {
-  /** Largest packet that a replica sends to one on another machine. */
+  /** MTU for traffic between replicas on different machines. */
   readonly mtuBytes: number;
   readonly encryption: OverlayView["encryption"];
-  /** To whom packets go without it, and why. */
+  /** The peers whose traffic is unencrypted, with the reason. */
   readonly plain: NonNullable<OverlayView["plain"]>;
-  /** For its peers to know; none where it cannot encrypt. */
+  /** The key to advertise to peers. Undefined if this node cannot encrypt. */
   readonly key: string | undefined;
-  /** For people: who is not reached, and why. */
+  /** Human-readable descriptions of unreachable peers and rejected entries. */
   readonly problems: readonly string[];
   readonly ways: readonly OverlayWay[];
 }
 
-/** Of a machine with usual links, until there are peers to look at. */
+/** Default MTU for ordinary Ethernet links, used until there are peers to measure. */
 const mtuUsualBytes = 1_430;
 
 export class Tunnel {
@@ -114,7 +115,7 @@ export class Tunnel {
   readonly #pulse: PeerPulse;
   readonly #replicas = new Map<string, readonly OverlayReplica[]>();
   readonly #encryption: Encryption | undefined;
-  /** Hardware addresses of nodes that an earlier agent has sent to by WireGuard. */
+  /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
   #earlierSecured: ReadonlySet<string> = new Set();
   #told: readonly OverlayPeer[] = [];
   #absent: readonly string[] = [];
@@ -164,18 +165,18 @@ export class Tunnel {
   }
 
   /**
-   * Before anything else, and again when something of it is another. Throws, in words for people, when this machine cannot
-   * have a part in the network.
+   * Sets up the tunnel. Call this first, and again whenever `place` changes. Throws a user-facing error if
+   * this machine cannot join the network.
    */
   async join(place: OverlayPlace): Promise<void> {
-    // Nobody may speak to the tunnel before it is known who is a member.
+    // Write the filter first, so that the tunnel never accepts packets from non-members.
     await this.#filter.write({ ...this.#options, securedLink: this.#options.encryption?.link ?? "-", place });
     const isFirst = this.#place === undefined;
     if (isFirst) this.#mtuBytes = this.#devices.mtuBytes() ?? this.#mtuBytes;
     await this.#encryption?.ensure(this.#mtuBytes);
-    // Not before: a repair that comes meanwhile would make the same devices, and take them for lost.
+    // Set this only now. Otherwise a concurrent repair would create the same devices and report them as lost.
     this.#place = place;
-    // Where an earlier agent encrypted, and this one does not, nothing must lead that way.
+    // If the previous agent run encrypted and this one does not, no route may use the old device.
     if (isFirst && this.#encryption?.index === undefined) this.#devices.remove([tunnelLinks.secured]);
     this.#watch.ignoring(() => {
       this.#ensureDevices(place);
@@ -184,7 +185,10 @@ export class Tunnel {
     });
   }
 
-  /** All there are; who is not among them is cut off. Resolves when the packet filter knows it, too. `absent`: as of OtherBlocks. */
+  /**
+   * Replaces all peers, and cuts off any others. Resolves when nftables is updated too. For `absent`, see
+   * `OtherBlocks`.
+   */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
     const { node } = this.#joined();
     this.#told = peers;
@@ -197,20 +201,20 @@ export class Tunnel {
     void this.#talk.greet(fresh);
   }
 
-  /** The replicas of one deployment, in place of what was said of it before; none to forget it. */
+  /** Replaces the replicas of one deployment. An empty list removes the deployment. */
   setReplicas(deployment: string, replicas: readonly OverlayReplica[]): void {
     if (replicas.length === 0) this.#replicas.delete(deployment);
     else this.#replicas.set(deployment, replicas);
     this.#watch.ignoring(() => this.#entries.set(...this.#entriesOf(deployment)));
   }
 
-  /** All replicas have been told of: routes to others may go. */
+  /** Signals that all replicas have been set, so routes to any others may be removed. */
   settled(): void {
     this.#isSettled = true;
     this.#sweep();
   }
 
-  /** Compares the kernel with what is wanted, corrects it, and says what somebody else had changed. */
+  /** Reconciles the kernel with the desired state, and returns a description of each external change. */
   async repair(): Promise<readonly string[]> {
     const place = this.#place;
     if (place === undefined || this.#isClosed) return [];
@@ -228,16 +232,16 @@ export class Tunnel {
     this.#watch.ignoring(() => this.#lookAgain(place));
     void this.#talk.askAgain();
     void this.#pulse.beat(place.fleetPrefix);
-    // With a device, all goes that leads through it.
+    // Losing a device also loses all its entries, so report only the device.
     return [...(devices.length > 0 ? devices : shortened(entries)), ...elements];
   }
 
-  /** Asks all peers, for a state that is true now; takes two seconds at most. */
+  /** Probes all peers to refresh the state. Takes at most two seconds. */
   async measure(): Promise<void> {
     if (this.#place !== undefined && !this.#isClosed) await this.#pulse.askAll(this.#place.fleetPrefix);
   }
 
-  /** Asks one peer now; undefined when it is none. */
+  /** Probes one peer immediately. Returns undefined if the node is not a peer. */
   async wayTo(node: NodeId): Promise<OverlayWay | undefined> {
     const peer = this.#peers.all().find((one) => one.node === node);
     if (peer === undefined) return undefined;
@@ -245,12 +249,12 @@ export class Tunnel {
     return this.ways().find((way) => way.node === node);
   }
 
-  /** To all peers that were asked already. */
+  /** Returns the paths to all peers that have been probed. */
   ways(): readonly OverlayWay[] {
     return this.#peers.ways(this.#options.port);
   }
 
-  /** Whether its packets arrive here, while it is told to send some. */
+  /** Returns true if packets from `node` arrive while it has been instructed to send some. */
   hears(node: NodeId): Promise<boolean> {
     return this.#pulse.hears(this.#joined().fleetPrefix, node);
   }
@@ -265,7 +269,7 @@ export class Tunnel {
     return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, ways: this.ways() };
   }
 
-  /** Takes all of it away, with all that leads through it: for a node that leaves the fleet. */
+  /** Removes the tunnel and all its entries. Used when the node leaves the fleet. */
   async remove(): Promise<void> {
     this.#entries.removeAll();
     this.#devices.remove();
@@ -273,9 +277,9 @@ export class Tunnel {
     await this.#filter.remove();
   }
 
-  /** What is set up stays. */
+  /** Closes the sockets. The kernel configuration stays. */
   close(): void {
-    // A second time it would close what others have opened since.
+    // A second close would hit descriptors that have been reused.
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#talk.close();
@@ -287,7 +291,7 @@ export class Tunnel {
     this.#fabric.close();
   }
 
-  /** What an earlier agent has set up is not ours to take away before we know better. */
+  /** Entries from the previous agent run must not be removed until the desired state is known. */
   #isOurs(entry: KernelEntry): boolean {
     return isReplicaRoute(entry) ? this.#isSettled : this.#wasToldPeers;
   }
@@ -303,7 +307,10 @@ export class Tunnel {
     return this.#place;
   }
 
-  /** What an earlier agent has told the kernel of peers, and connections go by. */
+  /**
+   * Recovers peer numbers and WireGuard state from the previous agent run. Existing connections depend on
+   * them.
+   */
   #learn(): void {
     const found = [...this.#tables.list().values()];
     this.#numbers.learn(found);
@@ -313,7 +320,7 @@ export class Tunnel {
     this.#earlierSecured = new Set(secured.map((entry) => ("mac" in entry ? entry.mac : "")));
   }
 
-  /** Lets in who may speak, by WireGuard or without. */
+  /** Allows traffic from the current peers, with or without WireGuard. */
   async #admitPeers(): Promise<void> {
     await this.#encryption?.setPeers(this.#joined(), this.#peers.all());
     const blocks = [...this.#told.map(({ block }) => block), ...this.#absent];
@@ -344,7 +351,7 @@ export class Tunnel {
     return devices.flatMap(({ change }) => (change === undefined ? [] : [change]));
   }
 
-  /** Those who are new or in another place are the answer. */
+  /** Replaces the peers, and returns the new or changed ones. */
   #replacePeers(wanted: ReadonlyMap<NodeId, OverlayPeer>): readonly OverlayPeer[] {
     const place = this.#joined();
     const { gone, fresh } = this.#peers.set(wanted, place, this.#clock.now(), this.#earlierSecured);
@@ -360,7 +367,10 @@ export class Tunnel {
     return fresh;
   }
 
-  /** Entries for peers as they are now. Routes to replicas come after all of them: each needs its node's to be there. */
+  /**
+   * Updates the entries of these peers. Routes to replicas come last, because each depends on its node's
+   * entries.
+   */
   #routeThrough(nodes: readonly NodeId[]): void {
     const { fleetPrefix } = this.#joined();
     const ofPeers = nodes.map((node) => {
@@ -397,25 +407,25 @@ export class Tunnel {
     void this.#talk.greet(changed);
   }
 
-  /** One packet size for all: a replica has one link, whoever it speaks to. */
+  /** Sets one MTU for all peers, because a replica has a single link. */
   #resize(): void {
     const before = this.#mtuBytes;
     this.#mtuBytes = this.#peers.mtuBytes() ?? before;
     if (this.#mtuBytes === before) return;
     this.#encryption?.resize(this.#mtuBytes);
     this.#ensureDevices(this.#joined());
-    // Larger packets have not been seen to pass.
+    // Probe again, because the larger size has not been tested.
     if (this.#mtuBytes > before) void this.#talk.greet(this.#peers.all());
   }
 }
 
-/** A key that cannot be used is none: plain packets reach everybody. */
+/** Drops a peer's key if it cannot be used. Traffic to that peer is then unencrypted. */
 function withUsableKey(peer: OverlayPeer, canEncrypt: boolean): OverlayPeer {
   const { key, ...plain } = peer;
   return key !== undefined && canEncrypt && readToldKey(key) !== undefined ? peer : plain;
 }
 
-/** Whoever flushes a table takes hundreds of entries at once. */
+/** Summarises a list of repairs. A flushed table causes hundreds at once. */
 function shortened(repairs: readonly string[]): readonly string[] {
   const [first, ...others] = repairs;
   return first === undefined || others.length === 0 ? repairs : [`${first}, and ${others.length} more`];

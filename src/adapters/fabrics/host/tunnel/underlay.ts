@@ -1,26 +1,29 @@
-/** How the machine reaches another one: by which link, and how large a packet may be. */
+/** The underlay path from this machine to another: source address and MTU. */
 import { linkHeader } from "../kernel/links.ts";
 import { findAttribute, netlinkType, type NetlinkSocket } from "../kernel/netlink.ts";
 import { findRoute } from "../kernel/routing.ts";
 
 const headerBytes = 16;
 
-/** What each packet of the tunnel adds: an IPv4 or IPv6 header, UDP, VXLAN, and the Ethernet header inside. */
+/** VXLAN overhead per packet: the outer IPv4 or IPv6 header, UDP, VXLAN and the inner Ethernet header. */
 export const overheadBytes = { 4: 20 + 8 + 8 + 14, 6: 40 + 8 + 8 + 14 } as const;
 
-/** What WireGuard adds to each packet: an IPv4 or IPv6 header, UDP, and 32 bytes of its own. */
+/** WireGuard overhead per packet: the IPv4 or IPv6 header, UDP and 32 bytes for WireGuard. */
 export const securedBytes = { 4: 20 + 8 + 32, 6: 40 + 8 + 32 } as const;
 
 export interface UnderlayPath {
-  /** The address is the machine's own. */
+  /** True if the address belongs to this machine. */
   readonly isLocal: boolean;
-  /** Of the link that packets take, or less where the kernel has learned of a smaller one on the way. */
+  /** The outgoing link's MTU, or the path MTU if the kernel has learned a smaller one. */
   readonly mtuBytes: number;
-  /** The address from which the machine sends there, in hexadecimal digits. */
+  /** The source address for this path, in hexadecimal. */
   readonly source: string | undefined;
 }
 
-/** Undefined when there is no way. `machine` is a socket in its namespace, `address` in hexadecimal digits. */
+/**
+ * Returns the path to a hexadecimal `address`, or undefined if there is no route. `machine` is a socket in
+ * the host namespace.
+ */
 export function pathTo(machine: NetlinkSocket, address: string): UnderlayPath | undefined {
   const way = findRoute(machine, Buffer.from(address, "hex"));
   const link = way && machine.ask("ask for a link", netlinkType.getLink, linkHeader(way.link));

@@ -1,4 +1,4 @@
-/** Whether this machine can encrypt at all, found out before an agent that must is started. */
+/** Preflight check for WireGuard support, run before starting an agent that requires encryption. */
 import { linkAttribute, linkHeader, linkInfo } from "../kernel/links.ts";
 import { netlinkFamily, netlinkFlag, netlinkType, attribute, NetlinkSocket } from "../kernel/netlink.ts";
 import { openNetworkCalls } from "../kernel/network-calls.ts";
@@ -6,14 +6,17 @@ import { cString } from "../../../../linux/libc.ts";
 
 const triedLink = "mstw-try";
 
-/** What is missing, in words for people; undefined when nothing is. */
+/** Returns a human-readable description of the missing requirement, or undefined if there is none. */
 export function wireguardFault(): string | undefined {
   if (Bun.which("wg") === null) return "the program wg is not installed";
   if (Bun.which("wireguard-go") !== null || hasKernelWireguard()) return undefined;
   return "this machine's kernel has no WireGuard, and the program wireguard-go is not installed";
 }
 
-/** The kernel loads its module when the first device is asked for, so one is made, and goes again. */
+/**
+ * Creates and deletes a test device, because the kernel loads the module only when the first device is
+ * requested.
+ */
 function hasKernelWireguard(): boolean {
   const libc = openNetworkCalls();
   const socket = new NetlinkSocket(libc, netlinkFamily.route);

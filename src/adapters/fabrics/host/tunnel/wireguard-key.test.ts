@@ -14,14 +14,14 @@ afterEach(() => {
 
 const base64 = (hex: string): string => Buffer.from(hex, "hex").toString("base64");
 
-test("the public key is that of Curve25519 (RFC 7748, 6.1)", () => {
+test("the public key matches the Curve25519 test vector (RFC 7748, 6.1)", () => {
   const path = join(directory, "key");
   writeFileSync(path, base64("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a"));
   const expected = base64("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
   expect(keepWireguardKey(path).publicKey).toBe(expected);
 });
 
-test("a key is made once, and only its owner reads it", () => {
+test("a key is generated once and is readable only by its owner", () => {
   const path = join(directory, "network", "key");
   const { publicKey } = keepWireguardKey(path);
   expect(toldKey(publicKey, 51_820)).toBe(publicKey);
@@ -33,7 +33,7 @@ test("a key is made once, and only its owner reads it", () => {
   expect(readdirSync(join(directory, "network"))).toEqual(["key"]);
 });
 
-test("what is no key is refused by name, and never taken from others", () => {
+test("an invalid key file is rejected with its path, and invalid peer keys are ignored", () => {
   const path = join(directory, "key");
   writeFileSync(path, "");
   expect(() => keepWireguardKey(path)).toThrow(`${path} holds no key`);

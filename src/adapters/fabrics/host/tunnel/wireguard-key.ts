@@ -1,25 +1,28 @@
-/** A node's key pair for WireGuard (Curve25519). The private half is in a file that only its owner reads, and nowhere else. */
+/**
+ * A node's WireGuard key pair (Curve25519). The private key is stored only in a file that no one but its
+ * owner can read.
+ */
 import { generateKeyPairSync, createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { usualWireguardPort } from "./wireguard-port.ts";
 
-/** What stands before the 32 bytes of a private key of this kind (RFC 8410, 7). */
+/** The PKCS #8 prefix for a 32-byte X25519 private key (RFC 8410, section 7). */
 const pkcs8Header = Buffer.from("302e020100300506032b656e04220420", "hex");
 
 export interface WireguardKey {
-  /** As peers have to know it, in the words of `wg`. */
+  /** The public key, in the base64 format of `wg`. */
   readonly publicKey: string;
-  /** The file that holds the private key, in the same words. */
+  /** Path of the private key file, which has the same format. */
   readonly path: string;
 }
 
-/** The same key for as long as the file is there. */
+/** Loads the key at `path`, generating it first if the file is missing. */
 export function keepWireguardKey(path: string): WireguardKey {
   if (!existsSync(path)) {
     const { privateKey } = generateKeyPairSync("x25519");
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    // Whole or not at all, whenever the agent ends.
+    // Write atomically, so that a crash cannot leave a partial key.
     writeFileSync(`${path}.new`, `${halfOf(privateKey, "d")}\n`, { mode: 0o600 });
     renameSync(`${path}.new`, path);
   }
@@ -30,12 +33,15 @@ export function keepWireguardKey(path: string): WireguardKey {
   return { publicKey: halfOf(createPublicKey(key), "x"), path };
 }
 
-/** What peers are told of a node: its public key, and behind a colon its UDP port where that is not the usual one. */
+/**
+ * Formats the key that a node advertises: its public key, followed by a colon and the UDP port if that is not
+ * the default.
+ */
 export function toldKey(publicKey: string, port: number): string {
   return port === usualWireguardPort ? publicKey : `${publicKey}:${port}`;
 }
 
-/** Undefined for a text that came from elsewhere and is no such thing. */
+/** Parses a key advertised by a peer. Returns undefined if it is invalid. */
 export function readToldKey(text: string): { readonly publicKey: string; readonly port: number } | undefined {
   const [, publicKey = "", port] = /^([A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=)(?::(\d{1,5}))?$/.exec(text) ?? [];
   const number = port === undefined ? usualWireguardPort : Number(port);

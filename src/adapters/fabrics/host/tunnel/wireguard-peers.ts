@@ -1,28 +1,28 @@
 /**
- * What a WireGuard device has, and the words of `wg set` that bring its peers to what is wanted (wg(8)).
+ * Parsing of a WireGuard device's state, and the `wg set` arguments that update its peers (wg(8)).
  *
- * `wg syncconf` would be shorter, and loses packets: it empties each peer's addresses before it fills them again, and wireguard-go
- * opens its socket anew when it is told its port, even the same one.
+ * `wg syncconf` would be simpler but loses packets: it clears each peer's allowed IPs before refilling them,
+ * and wireguard-go reopens its socket whenever the port is set, even to the same value.
  */
 import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
 
 export interface WireguardPeer {
   readonly key: string;
-  /** Where its machine is, an IP address, and the UDP port there. */
+  /** The peer's endpoint: its machine's IP address and UDP port. */
   readonly machine: string;
   readonly port: number;
-  /** Its one address inside. */
+  /** The peer's only address inside WireGuard. */
   readonly address: string;
 }
 
 export interface WireguardDevice {
   readonly publicKey: string;
   readonly port: number;
-  /** By a peer's key: the ranges that it may send from, with commas. */
+  /** Comma-separated allowed IPs, by peer key. */
   readonly allowed: ReadonlyMap<string, string>;
 }
 
-/** Of `wg show LINK dump`, whose first word is the private key. */
+/** Parses the output of `wg show LINK dump`, whose first field is the private key. */
 export function readDevice(dump: string): WireguardDevice {
   const [[, publicKey = "", port] = [], ...peers] = dump
     .trim()
@@ -32,7 +32,10 @@ export function readDevice(dump: string): WireguardDevice {
   return { publicKey, port: Number(port), allowed };
 }
 
-/** One list of words for each peer. An endpoint is always said: that disturbs nothing, and the device may have learned another. */
+/**
+ * Returns one argument list per peer. The endpoint is always set: that is harmless, and the device may have
+ * roamed to another one.
+ */
 export function peerChanges(
   allowed: WireguardDevice["allowed"],
   wanted: readonly WireguardPeer[],

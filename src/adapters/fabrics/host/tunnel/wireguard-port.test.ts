@@ -12,7 +12,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("the next one is chosen where another fleet has the usual one, and kept when that goes", () => {
+test("the next free port is chosen if the default is in use, and is kept afterwards", () => {
   const path = join(directory, "port");
   const port = new KeptPort(path);
   expect(port.number).toBe(51_820);
@@ -25,7 +25,7 @@ test("the next one is chosen where another fleet has the usual one, and kept whe
   expect(new KeptPort(path).number).toBe(51_820);
 });
 
-test("ports that programs have are seen, of both families", async () => {
+test("takenUdpPorts finds bound IPv4 and IPv6 ports", async () => {
   for (const hostname of ["127.0.0.1", "::1"]) {
     const socket = await Bun.udpSocket({ hostname });
     expect(takenUdpPorts().has(socket.port)).toBe(true);

@@ -1,11 +1,14 @@
-/** The UDP port of a node's WireGuard: the usual one, or the next that no other program of the machine has. */
+/** The UDP port of a node's WireGuard device: the default, or the next free one. */
 import { readFileSync, writeFileSync } from "node:fs";
 
 export const usualWireguardPort = 51_820;
-/** How many fleets may share a machine, and more. */
+/** Well above the number of fleets that may share a machine. */
 const triesMax = 256;
 
-/** Kept in a file, so that a firewall's rule for it holds for as long as nobody else takes it. */
+/**
+ * The chosen port. It is stored in a file, so that a firewall rule for it stays valid unless another process
+ * takes the port.
+ */
 export class KeptPort {
   readonly #path: string;
   #number: number;
@@ -37,13 +40,13 @@ function readPort(path: string): number | undefined {
   }
 }
 
-/** Of the network namespace that the calling thread is in. */
+/** Returns the bound UDP ports in the calling thread's network namespace. */
 export function takenUdpPorts(): ReadonlySet<number> {
   const tables = ["udp", "udp6"].map((name) => readFileSync(`/proc/thread-self/net/${name}`, "utf8"));
   return new Set(tables.flatMap(localPorts));
 }
 
-/** Of proc_pid_net(5): `  12: 00000000:CA6C 00000000:0000 07 ...`. */
+/** Parses lines in the format of proc_pid_net(5): `  12: 00000000:CA6C 00000000:0000 07 ...`. */
 function localPorts(table: string): readonly number[] {
   return [...table.matchAll(/^\s*\d+: [0-9A-F]+:([0-9A-F]{4}) /gm)].map(([, port = ""]) =>
     Number.parseInt(port, 16),

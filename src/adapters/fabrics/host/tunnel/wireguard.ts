@@ -1,8 +1,9 @@
 /**
- * WireGuard beneath the tunnel: a device in the fabric's namespace whose socket is in the machine's. Each peer has one address
- * there, so what it may send never changes, whatever runs on it.
+ * The WireGuard device under the tunnel. It is in the fabric namespace, and its socket is in the host
+ * namespace. Each peer has a single address there, so its allowed IPs do not depend on which replicas it
+ * runs.
  *
- * The kernel's module is taken where there is one, else the program wireguard-go, which goes on without the agent.
+ * The kernel module is preferred. The fallback is wireguard-go, which keeps running without the agent.
  */
 import { constants } from "node:os";
 import { readFileSync } from "node:fs";
@@ -18,25 +19,28 @@ import { KeptPort, takenUdpPorts } from "./wireguard-port.ts";
 const programTimeoutMs = 10_000;
 const portWaitMs = 1_000;
 const portLookMs = 20;
-/** Some 200 bytes each, well within what the arguments of a program may have. */
+/** Peers per `wg set` call. At about 200 bytes each, this is well within the argument size limit. */
 const peersAtOnce = 500;
 
 export interface WireguardPorts {
   readonly clock: Clock;
-  /** Sockets in both namespaces. */
+  /** Routing sockets in the host and the fabric namespace. */
   readonly machine: NetlinkSocket;
   readonly fabric: NetlinkSocket;
-  /** The file that holds the fabric's namespace. */
+  /** Path of the fabric's namespace file. */
   readonly path: string;
-  /** Call what they are given in the namespaces; programs that it starts run there. */
+  /** These run a function in the respective namespace. Processes that it starts run there too. */
   inMachine<T>(start: () => T): T;
   inFabric<T>(start: () => T): T;
 }
 
 export interface WireguardOptions {
-  /** The name of the device. No other link of the machine has it, and no other fleet's. */
+  /** Name of the device, unique among all links and fleets on the machine. */
   readonly link: string;
-  /** `on`: the program wireguard-go will do where the kernel has none. `off`: it is not there, and one that is there goes. */
+  /**
+   * `on` falls back to wireguard-go if the kernel lacks WireGuard. `off` creates no device and removes an
+   * existing one.
+   */
   readonly use: "auto" | "on" | "off";
 }
 
@@ -47,7 +51,7 @@ export class Wireguard {
   readonly #options: WireguardOptions;
   readonly #key: WireguardKey;
   readonly #port: KeptPort;
-  /** What its device has; undefined while that is not known. */
+  /** The peers configured on the device, or undefined while unknown. */
   #present: readonly WireguardPeer[] | undefined;
   #wanted: readonly WireguardPeer[] = [];
   #applying: Promise<void> | undefined;
@@ -59,12 +63,12 @@ export class Wireguard {
     this.#key = key;
   }
 
-  /** UDP, where its packets arrive. */
+  /** The UDP listen port. */
   get port(): number {
     return this.#port.number;
   }
 
-  /** The number of its device, which is made when it is not there. Throws, in words for people, when it cannot be. */
+  /** Creates the device if it is missing, and returns its index. Throws a user-facing error on failure. */
   async ensure(mtuBytes: number): Promise<{ readonly index: number; readonly isNew: boolean }> {
     const { fabric } = this.#ports;
     const { link: name } = this.#options;
@@ -85,7 +89,7 @@ export class Wireguard {
     setUp(this.#ports.fabric, index, this.#options.link, mtu);
   }
 
-  /** All there are. */
+  /** Replaces all peers. */
   async setPeers(peers: readonly WireguardPeer[]): Promise<void> {
     this.#wanted = peers;
     this.#applying ??= this.#apply().finally(() => {
@@ -114,7 +118,7 @@ export class Wireguard {
     }
   }
 
-  /** The program of a device that was removed closes its socket a moment later. */
+  /** Waits for the port, because wireguard-go closes its socket shortly after its device is removed. */
   async #untilPortIsFree(): Promise<void> {
     const { clock, inMachine } = this.#ports;
     const until = clock.now() + portWaitMs;
@@ -126,10 +130,11 @@ export class Wireguard {
     const { machine, path } = this.#ports;
     const { link: name } = this.#options;
     findWg();
-    // What an agent left that died before its device was in the fabric.
+    // A previous agent run may have crashed before it moved its device into the fabric.
     const left = machine.link(name);
     if (left !== undefined) deleteLink(machine, left.index, name);
-    // One that nobody has by now, as the kernel's own says only when it comes up, and the program does not say.
+    // Choose a free port first: the kernel reports a conflict only when the device comes up, and wireguard-go
+    // not at all.
     this.#port.choose(this.#ports.inMachine(takenUdpPorts));
     try {
       addLink(machine, { name, kind: "wireguard" });
@@ -139,12 +144,12 @@ export class Wireguard {
     }
     await this.#reset("inMachine");
     const index = machine.link(name)?.index ?? 0;
-    // It opens its socket where it is when it comes up.
+    // Bring the device up before moving it, so that its socket opens in the host namespace.
     setUp(machine, index, name);
     moveLink(machine, index, path);
   }
 
-  /** It leaves a process of its own behind, which ends with the device. */
+  /** Starts wireguard-go, which daemonises and exits when its device is removed. */
   async #startProgram(name: string): Promise<void> {
     if (this.#options.use !== "on")
       throw new Error(`its kernel has no WireGuard; ${commandName("run-doctor")} says what to do`);
@@ -156,13 +161,16 @@ export class Wireguard {
     await this.#run("inMachine", [program, name], "");
   }
 
-  /** To its key and port, and no peer. The private key goes by a pipe: arguments are for everybody to read. */
+  /**
+   * Resets the device to its key and port, without peers. The private key is passed on stdin, because any
+   * user can read command arguments.
+   */
   async #reset(where: Side): Promise<void> {
     const own = `[Interface]\nPrivateKey = ${readFileSync(this.#key.path, "utf8").trim()}\nListenPort = ${this.#port.number}\n`;
     await this.#run(where, [findWg(), "syncconf", this.#options.link, "/proc/self/fd/0"], own);
   }
 
-  /** The answer is its output. */
+  /** Runs a command and returns its standard output. */
   async #run(where: Side, command: readonly string[], input: string): Promise<string> {
     const child = this.#ports[where](() =>
       Bun.spawn([...command], {
