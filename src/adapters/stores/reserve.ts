@@ -1,28 +1,31 @@
 /**
- * The room that a store keeps for itself on a disk that others fill.
+ * Disk space that the store reserves, so that it can still commit when other processes fill the disk.
  *
- * SQLite writes each commit to its log, and moves the pages to the database when the log has a thousand of them; then it
- * begins the log anew. So a log that has that size already, and a database with pages that hold nothing, take
- * commits where the disk takes nothing more: what fills it can still be ended and deleted.
+ * SQLite appends each commit to the WAL. At a thousand pages, it checkpoints them into the database and
+ * restarts the WAL. With a preallocated WAL and free pages in the database, commits therefore succeed on a
+ * full disk, and the workload that filled it can still be stopped and deleted.
  *
- * A file as ballast, removed when the disk is full, would be taken within milliseconds by the container that filled it.
- * File systems that copy on write (btrfs, ZFS) give no such promise: there a node may stand still until there is room.
+ * A ballast file would not work: once it is deleted, the container that filled the disk would use the space
+ * within milliseconds. On copy-on-write file systems (btrfs, ZFS), preallocation guarantees nothing, and a
+ * node may stall until space is freed.
  */
 import { constants, type Database } from "bun:sqlite";
 import { closeSync, fstatSync, openSync, statfsSync, writeSync } from "node:fs";
 
-/** A thousand pages of 4 KiB, and a large commit on top. */
+/** A thousand pages of 4 KiB, plus one large commit. */
 const logBytes = 6 * 1024 * 1024;
 const freeBytes = 1024 * 1024;
 const pageBytes = 4_096;
-/** With less free a disk is full: an image, a container's files and its log want more. */
+/**
+ * With less free space, the disk counts as full, because an image and a container's files and log need more.
+ */
 const roomBytesMin = 16 * 1024 * 1024;
-/** What is left of it may be gone within the second that a restart takes. */
+/** Below this much free space, the disk could fill up during the second that a restart takes. */
 const narrowBytes = 1024 ** 3;
 
 /**
- * Lengthens the log to its usual size, with zeros: a hole would take no room. SQLite does not look behind its own last
- * frame, and writes over what is there; nothing else may write meanwhile. Throws ENOSPC.
+ * Preallocates the WAL by writing zeros, because a sparse file would reserve nothing. SQLite ignores and
+ * overwrites data after its last frame. No other write may run concurrently. Throws ENOSPC.
  */
 export function fillLog(path: string): void {
   const log = openSync(path, "r+");
@@ -36,8 +39,8 @@ export function fillLog(path: string): void {
 }
 
 /**
- * Sees to it that the database has pages to give.
- * In two commits, because what is dropped in the one that made it is never written.
+ * Ensures that the database has free pages. This takes two commits, because pages that are allocated and
+ * freed in one commit are never written.
  */
 export function keepFreePages(database: Database): void {
   const found = database.query<{ freelist_count: number }, []>("PRAGMA freelist_count").get();
@@ -50,14 +53,14 @@ export function keepFreePages(database: Database): void {
 }
 
 /**
- * On a disk that is nearly full the log outlives the closing: whatever fills the disk would take its room. The next start
- * reads it, which takes some milliseconds.
+ * Keeps the WAL file after close if the disk is nearly full, so that another process cannot take its space.
+ * Reading it adds a few milliseconds to the next start.
  */
 export function keepLogWhereNarrow(database: Database, directory: string): void {
   if (!hasFree(directory, narrowBytes)) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
 }
 
-/** Whether the disk of a directory takes more than the reserves of those who have some. */
+/** Returns true if the directory's file system has at least `roomBytesMin` available. */
 export function hasRoom(directory: string): boolean {
   return hasFree(directory, roomBytesMin);
 }
@@ -67,7 +70,7 @@ function hasFree(directory: string, bytes: number): boolean {
     const { bavail, bsize } = statfsSync(directory);
     return bavail * bsize >= bytes;
   } catch {
-    // A directory that is gone takes nothing either.
+    // A missing directory has no free space either.
     return false;
   }
 }

@@ -1,8 +1,8 @@
 /**
- * The node's store in one SQLite file: write-ahead log, synced at every commit. Commits made in one
- * turn of the event loop share a transaction and so a sync, which is what makes many groups on one
- * node cheap. A sync takes a fraction of a millisecond on the main thread; handing each commit to a
- * worker and back costs more than that.
+ * The node's store in one SQLite file, in WAL mode with an fsync on every commit. Commits from one turn of
+ * the event loop share a transaction and an fsync (group commit), which makes many Raft groups on one node
+ * cheap. An fsync takes a fraction of a millisecond on the main thread, less than a round trip to a worker
+ * thread.
  */
 import { Database, SQLiteError } from "bun:sqlite";
 import {
@@ -24,9 +24,12 @@ import { SqliteTables } from "./sqlite-tables.ts";
 import { wipeLog } from "./wipe.ts";
 
 export const storeFileName = "muster.db";
-/** Holds the pid of the process that has the store open; without meaning while nobody has. */
+/** Contains the PID of the process that has the store open. Meaningless while the store is closed. */
 const pidFileName = "muster.pid";
-/** From a commit until what it has replaced is written over: a busy node pays some syncs for that, a quiet one nothing. */
+/**
+ * Delay between a commit and the wiping of the data it replaced. This costs a busy node a few fsyncs, and an
+ * idle node nothing.
+ */
 const wipeAfterMs = 5_000;
 
 interface Pending {
@@ -40,7 +43,10 @@ export class SqliteStore implements Store {
   readonly #tables: SqliteTables;
   #pending: Pending[] = [];
   #isClosed = false;
-  /** SQLite's own log may have what is deleted; also when an earlier agent was killed. */
+  /**
+   * True if the WAL may contain deleted data. Initially true, because the previous agent may have been
+   * killed.
+   */
   #isStale = true;
   #wipeTimer: ReturnType<typeof setTimeout> | undefined;
 
@@ -50,19 +56,23 @@ export class SqliteStore implements Store {
     this.#tables = tables;
   }
 
-  /** Makes the directory and the file when they are missing. Throws StoreError `locked`, `corrupt` or `failed`. */
+  /**
+   * Opens the store, creating the directory and file if needed. Throws StoreError `locked`, `corrupt` or
+   * `failed`.
+   */
   static open(directory: string): SqliteStore {
     const path = join(directory, storeFileName);
     let database: Database | undefined;
     try {
       mkdirSync(directory, { recursive: true, mode: 0o700 });
-      // Specs hold secrets, and the directory may be one that others can enter. The log takes this mode over.
+      // Specs contain secrets, and other users may have access to the directory. The WAL inherits this mode.
       closeSync(openSync(path, "a", 0o600));
       chmodSync(path, 0o600);
       database = new Database(path, { create: true, strict: true });
       const tables = new SqliteTables(database);
       const pidPath = join(directory, pidFileName);
-      // Written after the first sync, it tells every later start that the store's name is durable.
+      // The PID file is written after the first directory fsync, so if it exists, the store's directory entry
+      // is already durable.
       if (!existsSync(pidPath)) syncDirectory(directory);
       writeFileSync(pidPath, `${process.pid}\n`);
       return new SqliteStore(path, database, tables);
@@ -87,8 +97,8 @@ export class SqliteStore implements Store {
   }
 
   /**
-   * Takes the room from the disk that later commits need, as far as it was used up since, and writes over what is left of
-   * deleted records. Throws StoreError `full`.
+   * Replenishes the disk space reserved for later commits, and wipes the remains of deleted records. Throws
+   * StoreError `full`.
    */
   setAside(): void {
     if (this.#isClosed) return;
@@ -113,7 +123,7 @@ export class SqliteStore implements Store {
     return this.#read(() => this.#tables.readLog(group));
   }
 
-  /** Takes its files away while it still holds the lock; closing it is all that may follow. */
+  /** Deletes the store's files while still holding the lock. Only `close` may be called afterwards. */
   removeFiles(): void {
     const directory = dirname(this.#path);
     for (const name of [storeFileName, `${storeFileName}-wal`, `${storeFileName}-shm`, pidFileName])
@@ -141,7 +151,7 @@ export class SqliteStore implements Store {
     try {
       this.#wipe();
     } catch {
-      // `setAside` tries again, and says why it cannot.
+      // `setAside` retries and reports the error.
     }
   }
 
@@ -154,7 +164,10 @@ export class SqliteStore implements Store {
     }
   }
 
-  /** All pending commits in one transaction; when it fails, all of them fail: a later one may build on an earlier. */
+  /**
+   * Writes all pending commits in one transaction. They fail together, because a later commit may depend on
+   * an earlier one.
+   */
   #flush(): void {
     const pending = this.#pending;
     if (pending.length === 0) return;
@@ -164,7 +177,7 @@ export class SqliteStore implements Store {
       for (const { writes } of pending) for (const write of writes) this.#tables.apply(write);
       this.#tables.commit();
     } catch (error) {
-      // SQLite has rolled back already after some errors.
+      // After some errors, SQLite has already rolled back.
       if (this.#database.inTransaction) this.#tables.rollback();
       const reason = storeErrorOf(error, this.#path, "write to the store");
       for (const { done } of pending) done.reject(reason);
@@ -176,7 +189,7 @@ export class SqliteStore implements Store {
   }
 }
 
-/** The name of a new file is durable only once its directory is. */
+/** A new file's directory entry is durable only after an fsync of the directory. */
 function syncDirectory(directory: string): void {
   const descriptor = openSync(directory, "r");
   try {
@@ -203,12 +216,12 @@ function holderOf(pidPath: string): number | undefined {
     const pid = Number(readFileSync(pidPath, "utf8"));
     return Number.isSafeInteger(pid) && pid > 0 ? pid : undefined;
   } catch {
-    // The holder has the lock and has not written its pid yet.
+    // The lock holder has not written its PID yet.
     return undefined;
   }
 }
 
-/** When the holder took the lock: it writes its pid then and never again. */
+/** Returns the time when the lock was acquired, which is the only time that the PID file is written. */
 function sinceOf(pidPath: string): string {
   return `${statSync(pidPath).mtime.toISOString().slice(0, 19)}Z`;
 }
@@ -228,6 +241,6 @@ function storeErrorOf(error: unknown, path: string, attempt: string): unknown {
     return new StoreError(message, { code: "corrupt", path, detail: error.message }, options);
   if (code.startsWith("SQLITE_") || code.startsWith("E"))
     return new StoreError(message, { code: "failed", detail: error.message }, options);
-  // Anything else is a broken invariant of ours.
+  // Any other error is a bug, and is passed on unchanged.
   return error;
 }

@@ -15,7 +15,7 @@ interface LogRow {
   readonly value: Uint8Array;
 }
 
-/** The tables in the file and the statements over them. */
+/** The store's SQLite schema and prepared statements. */
 export class SqliteTables {
   readonly #begin: Statement;
   readonly #commit: Statement;
@@ -31,13 +31,14 @@ export class SqliteTables {
   readonly #compact: Statement<unknown, [string, number]>;
   readonly #drop: Statement<unknown, [string]>;
 
-  /** Locks the file for this process, and makes the tables when they are missing. */
+  /** Locks the file for this process, and creates the tables if they are missing. */
   constructor(database: Database) {
-    // Exclusive before WAL: then there is no shared-memory file, and the lock is held until close or death.
+    // Set exclusive mode before WAL mode. There is then no shared-memory file, and the lock is held until
+    // close or process exit.
     database.run("PRAGMA locking_mode = EXCLUSIVE");
     database.run("PRAGMA journal_mode = WAL");
     database.run("PRAGMA synchronous = FULL");
-    // Specs hold secrets: what is deleted is overwritten, and not only marked as free.
+    // Specs contain secrets, so deleted data is overwritten instead of only being marked as free.
     database.run("PRAGMA secure_delete = ON");
     database.run("BEGIN EXCLUSIVE");
     migrate(database);

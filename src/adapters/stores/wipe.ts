@@ -1,27 +1,35 @@
 /**
- * Declarations hold secrets, and SQLite's log keeps earlier states of a page until a later commit needs their place: on a
- * quiet node for weeks. So they are written over. The log keeps its size, and with it its room on a disk that is full.
+ * Wiping of the SQLite WAL. Specs contain secrets, and the WAL keeps old page versions until a later commit
+ * overwrites them, which can take weeks on an idle node. The WAL keeps its size, so its space stays reserved
+ * on a full disk.
  */
 import type { Database } from "bun:sqlite";
 import { closeSync, fdatasyncSync, openSync, readSync, writeSync } from "node:fs";
 
-/** As SQLite's wal.c has it: the log's header, then frames of a header and a page each. */
+/** WAL layout from SQLite's wal.c: a file header, then frames that each consist of a header and a page. */
 const logHeaderBytes = 32;
 const frameHeaderBytes = 24;
 const blockBytes = 64 * 1024;
 
-/** Nothing else may write meanwhile. Throws what SQLite or the disk says; then nothing that counts has been touched. */
+/**
+ * Zeroes the obsolete frames of the WAL. No other write may run concurrently. Throws SQLite and disk errors,
+ * which leave live data intact.
+ */
 export function wipeLog(database: Database, path: string): void {
   const ask = (pragma: string, column = pragma): number =>
     database.query<Record<string, number>, []>(`PRAGMA ${pragma}`).get()?.[column] ?? -1;
   database.run("PRAGMA wal_checkpoint(RESTART)");
-  // The first commit after that begins the log anew, durably. Before it, half a log would be replayed over newer pages after a power cut.
+  // This commit durably restarts the WAL. Without it, a power failure could replay a partly wiped WAL over
+  // newer pages.
   database.run(`PRAGMA user_version = ${ask("user_version")}`);
   const frames = ask("wal_checkpoint(PASSIVE)", "log");
   if (frames > 0) zeroFrom(path, logHeaderBytes + frames * (frameHeaderBytes + ask("page_size")));
 }
 
-/** Writes only where something stands: no more than the commits since the last time have written. */
+/**
+ * Zeroes the file from `start`. Blocks that are already zero are skipped, so this writes no more than the
+ * commits since the last wipe did.
+ */
 function zeroFrom(path: string, start: number): void {
   const log = openSync(path, "r+");
   try {

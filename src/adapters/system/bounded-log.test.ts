@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { boundedLog } from "./bounded-log.ts";
 
-test("at its limit a log begins anew, and one before it is kept", () => {
+test("the log is rotated at its size limit, and one previous file is kept", () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-log-"));
   const path = join(directory, "agent.log");
   const descriptor = openSync(path, "a", 0o600);
@@ -24,7 +24,7 @@ test("at its limit a log begins anew, and one before it is kept", () => {
     expect(readFileSync(`${path}.1`, "utf8")).toBe("line 4 ü\nline 5 ü\nline 6 ü\n");
     expect(readFileSync(path, "utf8")).toBe("line 7 ü\nline 8 ü\n");
     expect(statSync(`${path}.1`).mode & 0o777).toBe(0o600);
-    // What goes elsewhere is somebody else's to bound.
+    // A log outside the agent's directory is not rotated.
     expect(boundedLog(append, tmpdir(), { bytesMax: 1, descriptor })).toBe(append);
     expect(readdirSync(directory).toSorted()).toEqual(["agent.log", "agent.log.1"]);
   } finally {

@@ -1,9 +1,9 @@
 /**
- * The log of an agent that was started with `--detach` is a file that nobody else looks after: at its limit it is kept
- * under a second name, in the place of the one before, and begins anew.
+ * Log rotation for an agent started with `--detach`, whose log file is not managed by anything else. At the
+ * size limit, the log is copied to `NAME.1`, replacing the previous copy, and truncated.
  *
- * It is copied and cut, not renamed: standard error is open for as long as the process lives, its children have it too,
- * and all append.
+ * The file is not renamed, because standard error stays open for the life of the process, and child processes
+ * append to it too.
  */
 import { copyFileSync, fstatSync, ftruncateSync, readlinkSync, realpathSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
@@ -11,8 +11,8 @@ import { dirname } from "node:path";
 const standardError = { descriptor: 2, bytesMax: 16 * 1024 * 1024 };
 
 /**
- * The same as `write`, which gets whole lines and appends them to the log. Only a file in the agent's own `directory` is cut:
- * standard error may as well be a terminal, or what a service manager looks after.
+ * Wraps `write`, which appends whole lines to the log, with rotation. Only a file in the agent's `directory`
+ * is rotated, because standard error may also be a terminal or belong to a service manager.
  */
 export function boundedLog(
   write: (line: string) => void,
@@ -37,7 +37,7 @@ function beginAnew(descriptor: number, path: string): void {
   try {
     copyFileSync(path, earlier);
   } catch {
-    // On a full disk its room is worth more than its lines.
+    // If the disk is full, freeing space matters more than keeping old lines.
     rmSync(earlier, { force: true });
   }
   ftruncateSync(descriptor, 0);

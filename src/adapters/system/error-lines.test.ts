@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { errorLines } from "./error-lines.ts";
 
-test("lines for a reader that is gone are lost, and nothing else happens", async () => {
+test("lines are dropped without an error when the reader has gone", async () => {
   const gone = new Error("EPIPE: broken pipe, write");
   let asked = 0;
   const write = errorLines({
@@ -14,12 +14,12 @@ test("lines for a reader that is gone are lost, and nothing else happens", async
   });
   write("one\n");
   write("two\n");
-  // A rejection that nobody handles fails the test by then.
+  // An unhandled rejection would fail the test during this wait.
   await Bun.sleep(0);
   expect(asked).toBe(2);
 });
 
-test("a reader that is behind is kept a bounded amount, and gets new lines when it is back", async () => {
+test("buffering for a slow reader is bounded, and resumes when it catches up", async () => {
   const flushed = Promise.withResolvers<number>();
   let characters = 0;
   const write = errorLines({

@@ -1,12 +1,13 @@
 /**
- * Lines to standard error. Who reads them may be slow, or gone: the agent neither waits nor ends for that. Not
- * `process.stderr`: it brings Node's streams with it, which take longer to load than the agent has to begin.
+ * A non-blocking line writer for standard error. A slow or closed reader neither blocks nor crashes the
+ * agent. `process.stderr` is avoided because loading Node's streams would exceed the agent's startup time
+ * budget.
  */
 
-/** While the reader is behind, so much is kept for it, in characters; what comes on top is lost. */
+/** Maximum number of characters buffered for a slow reader. Further lines are dropped. */
 const heldMax = 2 ** 20;
 
-/** Takes what Bun.stderr.writer() gives. */
+/** Returns a function that writes a line to `sink`, which is normally `Bun.stderr.writer()`. */
 export function errorLines(sink: Pick<Bun.FileSink, "write" | "flush">): (line: string) => void {
   let held = 0;
   return (line) => {
@@ -21,7 +22,7 @@ export function errorLines(sink: Pick<Bun.FileSink, "write" | "flush">): (line: 
       };
       flushed.then(settled, settled);
     } catch {
-      // Nobody reads.
+      // The reader has gone, so drop the line.
     }
   };
 }

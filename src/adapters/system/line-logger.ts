@@ -2,14 +2,14 @@ import type { Clock } from "../../ports/clock.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
 
 export type LogLevel = "error" | "warn" | "info" | "debug";
-/** `json`: one object a line, for programs. `text`: the same for people at a terminal. */
+/** `json` writes one object per line. `text` writes the same fields for reading in a terminal. */
 export type LogFormat = "json" | "text";
 
 const levels: readonly LogLevel[] = ["error", "warn", "info", "debug"];
 
 export interface LineLoggerPorts {
   readonly clock: Pick<Clock, "wallMs">;
-  /** Takes one whole line, its newline included. */
+  /** Writes one whole line, including its newline. */
   readonly write: (line: string) => void;
 }
 
@@ -17,15 +17,15 @@ export interface LineLoggerOptions {
   /** The least severe level that is written. */
   readonly level: LogLevel;
   readonly format: LogFormat;
-  /** In every line. */
+  /** Fields added to every line. */
   readonly fields: LogFields;
 }
 
-/** Fields whose very name says that their value is nobody's business. */
+/** Field names whose values are always redacted. */
 const secretName = /token|secret|password|passwd|credential|authorization|invite$|private/i;
 /**
- * Secrets that may stand inside a text, such as an error's: invites, keys in PEM, credentials of a URL, and what follows
- * `Authorization:`. A net under the rule that nothing secret is logged, not a licence to do it.
+ * Secrets that may appear inside a text such as an error message: invites, PEM keys, URL credentials and
+ * `Authorization` values. This is only a safety net, and callers must still never log secrets.
  */
 const secretTexts: readonly (readonly [RegExp, string])[] = [
   [/\bmuster[12]\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+/g, "[hidden]"],
@@ -34,7 +34,10 @@ const secretTexts: readonly (readonly [RegExp, string])[] = [
   [/\b(Basic|Bearer)\s+[A-Za-z0-9._~+/=-]+/g, "$1 [hidden]"],
 ];
 
-/** One line an entry: `time`, `level`, `message`, then the fields, with what looks like a secret hidden. */
+/**
+ * A logger that writes one line per entry: `time`, `level`, `message`, then the fields. Anything that looks
+ * like a secret is redacted.
+ */
 export class LineLogger implements Logger {
   readonly #ports: LineLoggerPorts;
   readonly #options: LineLoggerOptions;
@@ -74,7 +77,7 @@ export class LineLogger implements Logger {
     for (const [name, value] of Object.entries({ ...this.#options.fields, ...fields }))
       shown[name] = secretName.test(name) ? "[hidden]" : withoutSecrets(value);
     const own = { time, level, message: withoutSecrets(message) };
-    // Spread twice: its own keys come first in the line, and win over fields of the same name.
+    // `own` is spread twice, so that its keys come first and also override fields of the same name.
     const entry = { ...own, ...shown, ...own };
     this.#ports.write(this.#options.format === "json" ? `${JSON.stringify(entry)}\n` : textLine(own, shown));
   }
@@ -87,7 +90,10 @@ function withoutSecrets<Value extends LogFields[string]>(value: Value): Value | 
   return text;
 }
 
-/** `TIME LEVEL message  name=value ...`; a value that is not one plain word is quoted, so that a line stays a line. */
+/**
+ * Formats `TIME LEVEL message name=value ...`. Values other than a plain word are quoted, so that the entry
+ * stays on one line.
+ */
 function textLine(
   { time, level, message }: { readonly time: string; readonly level: LogLevel; readonly message: string },
   fields: LogFields,

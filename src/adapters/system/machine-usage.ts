@@ -1,8 +1,8 @@
-/** What the whole machine has used, as /proc tells it. */
+/** CPU and memory usage of the whole machine, read from /proc. */
 import { readFileSync } from "node:fs";
 import type { MachineUsage } from "../../model/usage/usage.ts";
 
-/** Of the kernel's clock ticks, as every Linux for user space has them. */
+/** Length of a clock tick. USER_HZ is 100 on Linux. */
 const microsPerTick = 10_000;
 
 export function readMachineUsage(): MachineUsage {
@@ -11,7 +11,7 @@ export function readMachineUsage(): MachineUsage {
 
 export function parseMachineUsage(stat: string, meminfo: string): MachineUsage {
   const [, ...ticks] = (stat.split("\n")[0] ?? "").split(/\s+/);
-  // user nice system idle iowait irq softirq steal; guests are counted in user already.
+  // Columns: user nice system idle iowait irq softirq steal. Guest time is already included in user.
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = ticks.map(Number);
   const kib = (name: string): number =>
     Number(new RegExp(`^${name}:\\s*(\\d+) kB$`, "m").exec(meminfo)?.[1] ?? 0);

@@ -1,8 +1,8 @@
-/** What the system knows of this process, under the names that Prometheus' client libraries share. */
+/** Metrics of the agent process, under the standard names of the Prometheus client libraries. */
 import { readdirSync } from "node:fs";
 import { single, type MetricFamily } from "../../model/usage/metric.ts";
 
-/** Often enough to catch what lasts, seldom enough to cost nothing. */
+/** Frequent enough to catch sustained lag, at negligible cost. */
 const sampleIntervalMs = 500;
 const lagBuckets: readonly number[] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5];
 
@@ -13,7 +13,10 @@ export class ProcessMetrics {
   #lagSum = 0;
   #sampler: ReturnType<typeof setInterval> | undefined;
 
-  /** The first call begins to watch the event loop: nodes whose metrics nobody reads pay nothing for it. */
+  /**
+   * Returns the metrics. Event loop sampling starts with the first call, so nodes that are never scraped do
+   * not pay for it.
+   */
   families(): readonly MetricFamily[] {
     this.#watch();
     const { user, system } = process.cpuUsage();
@@ -70,6 +73,6 @@ export class ProcessMetrics {
 }
 
 function openFiles(): number {
-  // One of them is the directory that is read.
+  // Exclude the descriptor that is used to read this directory.
   return readdirSync("/proc/self/fd").length - 1;
 }

@@ -12,10 +12,13 @@ export class SystemClock implements Clock {
 
   at(when: number, callback: () => void): () => void {
     let cancel = (): void => {};
-    /** A timer may fire up to a millisecond early, and sleeps at most `delayMaxMs`: the port says never before `when`. */
+    /**
+     * The `Clock` port must never fire before `when`, but a timer may fire a millisecond early and waits at
+     * most `delayMaxMs`.
+     */
     const wait = (): void => {
       const delayMs = when - performance.now();
-      // The shortest timer takes a millisecond, which is long for what is due at once.
+      // Use `setImmediate` if the callback is already due, because the shortest timer takes a millisecond.
       if (delayMs <= 0) {
         const due = setImmediate(callback);
         cancel = () => clearImmediate(due);
@@ -32,5 +35,5 @@ export class SystemClock implements Clock {
   }
 }
 
-/** What setTimeout takes at most; longer delays fire at once. */
+/** The maximum delay of `setTimeout`. Longer delays fire immediately. */
 const delayMaxMs = 2_147_483_647;

@@ -3,7 +3,7 @@ import { LineLogger, type LogFormat, type LogLevel } from "./line-logger.ts";
 import { SystemClock } from "./system-clock.ts";
 import { SystemEntropy } from "./system-entropy.ts";
 
-test("a timer never fires before its time, and not once it is cancelled", async () => {
+test("a timer never fires early or after it is cancelled", async () => {
   const clock = new SystemClock();
   let isCancelledCalled = false;
   for (const delayMs of [0, 1]) {
@@ -21,7 +21,7 @@ test("a timer never fires before its time, and not once it is cancelled", async 
   expect(isCancelledCalled).toBe(false);
 });
 
-test("a timer far in the future does not fire at once", async () => {
+test("a timer far in the future does not fire immediately", async () => {
   const clock = new SystemClock();
   let isCalled = false;
   const cancel = clock.at(clock.now() + 2 ** 40, () => {
@@ -32,11 +32,11 @@ test("a timer far in the future does not fire at once", async () => {
   expect(isCalled).toBe(false);
 });
 
-test("the wall clock tells today", () => {
+test("the wall clock returns a current date", () => {
   expect(new SystemClock().wallMs()).toBeGreaterThan(Date.UTC(2026, 0));
 });
 
-test("entropy has the length asked for, and is not the same twice", () => {
+test("entropy has the requested length and differs between calls", () => {
   const entropy = new SystemEntropy();
   expect(entropy.bytes(0).length).toBe(0);
   expect(entropy.bytes(32).length).toBe(32);
@@ -62,7 +62,7 @@ test("a log line is one JSON object with its own keys first", () => {
   ]);
 });
 
-test("less severe lines than the level are not written", () => {
+test("lines below the log level are not written", () => {
   const log = logger("warn");
   log.error("1");
   log.warn("2");
@@ -71,14 +71,14 @@ test("less severe lines than the level are not written", () => {
   expect(lines.map((line) => JSON.parse(line).message)).toEqual(["1", "2"]);
 });
 
-test("a line for people keeps to one line, whatever is in it", () => {
+test("a text entry stays on one line even if a value contains a newline", () => {
   logger("info", "text").warn("probe timed out", { attempt: 2, error: 'no "route"\nto it', gone: undefined });
   expect(lines).toEqual([
     '1970-01-01T00:00:00.000Z WARN  probe timed out node=a1 attempt=2 error="no \\"route\\"\\nto it"\n',
   ]);
 });
 
-test("what looks like a secret is hidden, in both formats", () => {
+test("secrets are redacted in both formats", () => {
   const secrets = ["muster1.Ym9keQ.c2ln", "hunter2", "c2VjcmV0", "MIGHAgEA"];
   for (const format of ["json", "text"] as const) {
     const log = logger("debug", format);

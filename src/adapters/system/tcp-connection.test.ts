@@ -8,10 +8,10 @@ async function listening(server: Server): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("a megabyte goes there and comes back, after the way there was closed", async () => {
+test("a megabyte is echoed back in full after a half-close", async () => {
   const server = createServer({ allowHalfOpen: true }, (socket) => socket.pipe(socket));
   const port = await listening(server);
-  // Nobody listens at the first one.
+  // Nothing listens on the first address.
   const session = await connectTcp(["127.0.0.2", "127.0.0.1"], port);
   const sent = new Uint8Array(1_000_000).map((_, index) => index % 251);
   const writing = session.write(sent).then(() => session.closeInput());
@@ -23,7 +23,7 @@ test("a megabyte goes there and comes back, after the way there was closed", asy
   server.close();
 });
 
-test("where nobody listens it says so", async () => {
+test("connecting to a closed port rejects with an error", async () => {
   const server = createServer();
   const port = await listening(server);
   await new Promise((resolve) => server.close(resolve));

@@ -1,10 +1,13 @@
-/** A TCP connection in the shape of a session: what comes is its output, what goes its input, and its end the exit. */
+/**
+ * Adapts a TCP connection to `ExecSession`: received data is the output, the input is sent, and closing is
+ * the exit.
+ */
 import { connect, type Socket } from "node:net";
 import type { ExecSession } from "../../model/container/exec.ts";
 
 const connectTimeoutMs = 5_000;
 
-/** To the first of the addresses that takes it; rejects with why the last one did not. */
+/** Connects to the first address that accepts. Rejects with the error of the last one. */
 export async function connectTcp(addresses: readonly string[], port: number): Promise<ExecSession> {
   let failure: unknown = new Error("there is no address to connect to");
   for (const host of addresses) {
@@ -34,10 +37,10 @@ function connected(host: string, port: number): Promise<Socket> {
   });
 }
 
-/** Also of a connection that was accepted. */
+/** Wraps a connected socket, whether outgoing or accepted. */
 export function sessionOver(socket: Socket): ExecSession {
   const end = Promise.withResolvers<number>();
-  // A reset is an end like another one: whoever reads or writes notices.
+  // Treat a reset like a normal close. Readers and writers notice it themselves.
   socket.on("error", () => socket.destroy());
   socket.once("close", () => end.resolve(0));
   const output = async function* () {
@@ -45,7 +48,7 @@ export function sessionOver(socket: Socket): ExecSession {
       for await (const data of socket.iterator({ destroyOnReturn: false }))
         yield { stream: "stdout" as const, data: new Uint8Array(data) };
     } catch {
-      // It was cut off: nothing more comes.
+      // A broken connection ends the output.
     }
     end.resolve(0);
   };

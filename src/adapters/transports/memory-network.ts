@@ -1,7 +1,7 @@
 /**
- * The network under MemoryTransport: hosts, and a link per direction between two of them. Links delay,
- * lose, double and reorder; hosts lose power or only their agent. Time and chance come from the clock and the
- * generator handed in, so a seed repeats a run exactly.
+ * The simulated network under `MemoryTransport`: hosts, with one link per direction between each pair. Links
+ * can delay, drop, duplicate and reorder messages. Hosts can lose power, or their agent can crash. The clock
+ * and RNG are injected, so a seed reproduces a run exactly.
  */
 import type { Rng } from "../../core/rng.ts";
 import { assert } from "../../model/assert.ts";
@@ -15,16 +15,19 @@ export interface MemoryNetworkPorts {
   readonly rng: Rng;
 }
 
-/** How one direction of a link behaves. Probabilities are in [0, 1]. */
+/** The behaviour of one direction of a link. Probabilities are in [0, 1]. */
 export interface LinkConditions {
   readonly latencyMs: number;
-  /** Added to the latency, drawn evenly from [0, jitterMs). */
+  /** Random extra latency, uniform in [0, jitterMs). */
   readonly jitterMs: number;
-  /** Of datagrams and of posts; calls and streams ride on retransmission and are only delayed. */
+  /**
+   * Probability of losing a datagram or post. Calls and streams are assumed to be retransmitted, so they are
+   * only delayed.
+   */
   readonly loss: number;
-  /** Of datagrams. */
+  /** Probability of duplicating a datagram. */
   readonly duplication: number;
-  /** Of datagrams: held back for up to `reorderingMs` more. */
+  /** Probability of delaying a datagram by up to `reorderingMs` extra. */
   readonly reordering: number;
   readonly reorderingMs: number;
 }
@@ -38,14 +41,14 @@ export const perfectLink: LinkConditions = {
   reorderingMs: 0,
 };
 
-/** `agent-down`: the machine refuses. `off`: nothing comes back. */
+/** With `agent-down`, the machine refuses connections. With `off`, it does not respond. */
 export type HostState = "up" | "agent-down" | "off";
 
-/** How long an end of a stream goes on before it notices that the other end is gone without a word. */
+/** Time until a stream notices that its other end has silently disappeared. */
 export const streamBreakMs = 1_000;
 
 export class Host {
-  /** What links and states go by: the node's id, unless two machines have the same one. */
+  /** The key for links and states. This is the node ID, unless two machines share one. */
   readonly machine: string;
   readonly id: NodeId;
   addresses: readonly Address[];
@@ -84,12 +87,12 @@ export class Link {
     return probability > 0 && this.#network.ports.rng.next() < probability;
   }
 
-  /** Delivers after the link's delay and never before what was sent earlier in order. */
+  /** Delivers after the link's delay, in FIFO order with other `inOrder` messages. */
   inOrder(deliver: () => void): void {
     const { clock } = this.#network.ports;
     this.#lastArrival = Math.max(this.#lastArrival, clock.now() + this.delayMs());
     this.#inFlight.push(deliver);
-    // Whichever of several equal timers fires first, the oldest message is the one delivered.
+    // Timers with equal deadlines may fire in any order, so each one delivers the oldest message.
     clock.at(this.#lastArrival, this.#deliverOldest);
   }
 
@@ -120,7 +123,7 @@ export class Link {
   };
 }
 
-/** Where a message to a peer ends up. */
+/** The outcome of routing a message to a peer. */
 export type Route =
   | { readonly kind: "up"; readonly host: Host; readonly link: Link }
   | { readonly kind: "refused" | "stranger"; readonly link: Link }
@@ -129,13 +132,13 @@ export type Route =
 export interface MemoryHostOptions {
   readonly id: NodeId;
   readonly addresses: readonly Address[];
-  /** Of a machine that has the identity of another one: its own name in this network. */
+  /** A distinct name in this network, for a machine that has the same node ID as another. */
   readonly machine?: string;
 }
 
 export class MemoryNetwork {
   readonly ports: MemoryNetworkPorts;
-  /** Of every link. */
+  /** The conditions of all links. */
   link: LinkConditions;
   readonly #hosts = new Map<NodeId, Host>();
   readonly #byAddress = new Map<Address, Host>();
@@ -145,12 +148,15 @@ export class MemoryNetwork {
     this.link = options.link;
   }
 
-  /** A fresh transport for a node; starting it switches the node on, also after a crash, even at other addresses. */
+  /**
+   * Returns a new transport for a node. Starting it brings the node up, including after a crash or with
+   * different addresses.
+   */
   transport(options: MemoryHostOptions): MemoryTransport {
     return new MemoryTransport(this, options);
   }
 
-  /** No message passes between the two, either way, those in flight included. */
+  /** Partitions two nodes in both directions. Messages in flight are lost. */
   cut(a: NodeId, b: NodeId): void {
     this.cutOneWay(a, b);
     this.cutOneWay(b, a);
@@ -170,14 +176,17 @@ export class MemoryNetwork {
     for (const host of this.#hosts.values()) for (const link of host.linksTo.values()) link.isCut = false;
   }
 
-  /** The machine vanishes without a word. Its transport is dead for good; a new one brings the node back. */
+  /**
+   * Simulates a power failure, without notifying peers. The transport is dead permanently, and a new one
+   * brings the node back.
+   */
   powerOff(id: NodeId): void {
     const host = this.#hostOf(id);
     this.#stop(host, "off");
     this.#breakStreamsLater();
   }
 
-  /** The agent dies, the machine answers for it: connections reset, new ones refused. */
+  /** Simulates an agent crash. The machine resets open connections and refuses new ones. */
   crashAgent(id: NodeId): void {
     const host = this.#hostOf(id);
     this.#stop(host, "agent-down");
@@ -191,7 +200,7 @@ export class MemoryNetwork {
     return this.#hosts.get(id)?.state ?? "off";
   }
 
-  /** Called by a transport that starts. */
+  /** Called by a transport when it starts. */
   attach(transport: MemoryTransport, { id, addresses, machine = id }: MemoryHostOptions): Host {
     const host = this.#hostOf(machine, id);
     host.transport?.die();
@@ -219,7 +228,10 @@ export class MemoryNetwork {
     return this.#byAddress.get(address);
   }
 
-  /** The first address that answers as the peer; else a refusal if there is one; else what else was met. */
+  /**
+   * Returns the route to the first address where the peer is up. Otherwise prefers a refusal, then a
+   * different node, then no response.
+   */
   route(from: Host, to: PeerAddress): Route {
     let fallback: Route = { kind: "silent" };
     for (const address of to.addresses) {
@@ -234,7 +246,7 @@ export class MemoryNetwork {
     return fallback;
   }
 
-  /** Whether both ends run and messages pass both ways. */
+  /** Returns true if both nodes are up and messages pass in both directions. */
   isConnected(a: NodeId, b: NodeId): boolean {
     const from = this.#hosts.get(a);
     const to = this.#hosts.get(b);

@@ -9,7 +9,7 @@ import {
 } from "../../ports/transport.ts";
 import { MemoryNetwork, perfectLink, type LinkConditions } from "./memory-network.ts";
 
-/** Virtual time that fires equal instants in reverse, the least helpful order. */
+/** A virtual clock that fires timers with equal deadlines in reverse order, which is the worst case. */
 class BackwardClock implements Clock {
   #now = 0;
   #timers: { when: number; callback: () => void }[] = [];
@@ -68,7 +68,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
     (error: unknown) => (error instanceof TransportError ? error.info.code : String(error)),
   );
 
-test("equal seeds give equal runs, other seeds others", async () => {
+test("the same seed reproduces a run, and a different seed does not", async () => {
   const run = async (seed: number): Promise<string> => {
     const { clock, trace, a } = await world(
       { latencyMs: 1, jitterMs: 5, loss: 0.2, duplication: 0.1, reordering: 0.2, reorderingMs: 20 },
@@ -95,7 +95,7 @@ test("equal seeds give equal runs, other seeds others", async () => {
   expect(new Set(order).size).toBeLessThan(order.length);
 });
 
-test("power off is silence, a crashed agent is a refusal, coming back is both healed", async () => {
+test("power-off causes timeouts, an agent crash causes refusals, and a restart ends both", async () => {
   const { clock, network, start, a } = await world({ latencyMs: 2 });
   const to = addressOf(ids.b);
   const payload = new Uint8Array([1]);
@@ -122,7 +122,7 @@ test("power off is silence, a crashed agent is a refusal, coming back is both he
   expect(await outcomes()).toEqual(["ok 4", "answered"]);
 });
 
-test("what is in flight when the link is cut is lost; a call in flight to a crashing agent breaks", async () => {
+test("a partition drops messages in flight, and an agent crash fails calls in flight", async () => {
   const { clock, network, trace, a } = await world({ latencyMs: 10 });
   a.post(addressOf(ids.b), "raft", new Uint8Array([1]));
   network.cut(ids.a, ids.b);

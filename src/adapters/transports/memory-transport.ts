@@ -1,4 +1,4 @@
-/** A transport inside one process, for the simulator and for tests. Calls time out on the network's clock only. */
+/** An in-process transport, for the simulator and tests. Timeouts use only the network's clock. */
 import { assert } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -16,7 +16,7 @@ import {
 import type { Host, Link, MemoryHostOptions, MemoryNetwork } from "./memory-network.ts";
 import { StreamEnd, type StreamSignal } from "./stream-end.ts";
 
-/** A call, an open or a probe that waits for its end. */
+/** A pending call, stream open or probe. */
 interface Pending {
   readonly peer: NodeId;
   /** The transport that the request went to. */
@@ -28,7 +28,7 @@ export class MemoryTransport implements Transport {
   readonly #network: MemoryNetwork;
   readonly #options: MemoryHostOptions;
   readonly #id: NodeId;
-  /** As the network names this machine. */
+  /** This machine's name in the network. */
   readonly #machine: string;
   #host: Host | undefined;
   #handlers: TransportHandlers | undefined;
@@ -140,12 +140,12 @@ export class MemoryTransport implements Transport {
     if (this.#live() !== undefined) this.#network.crashAgent(this.#machine);
   }
 
-  /** For the network: undefined once dead. */
+  /** Used by `MemoryNetwork`. Undefined once the transport is dead. */
   get handlers(): TransportHandlers | undefined {
     return this.#handlers;
   }
 
-  /** For the network: nothing goes in or out from here on. */
+  /** Called by `MemoryNetwork` to stop all traffic permanently. */
   die(): void {
     this.#handlers = undefined;
     const closed = new TransportError("the transport is closed", { code: "closed" });
@@ -153,14 +153,14 @@ export class MemoryTransport implements Transport {
     for (const stream of [...this.#streams.keys()]) stream.fail(closed);
   }
 
-  /** For the network: the peer's connections were reset. */
+  /** Called by `MemoryNetwork` when the peer's connections are reset. */
   peerReset(peer: NodeId): void {
     const error = new TransportError("the connection was reset", { code: "unreachable", peer });
     for (const pending of [...this.#pending]) if (isCarriedOutBy(pending, peer)) pending.fail(error);
     this.#breakStreams((stream) => stream.peer === peer && stream.remote.handlers === undefined, error);
   }
 
-  /** For the network: breaks streams whose other end cannot be reached. */
+  /** Called by `MemoryNetwork` to fail streams whose other end is unreachable. */
   breakDeadStreams(): void {
     this.#breakStreams(
       ({ peer, remote }) => remote.handlers === undefined || !this.#network.isConnected(this.#machine, peer),
@@ -178,7 +178,7 @@ export class MemoryTransport implements Transport {
         );
   }
 
-  /** Sends a request along the route and settles by answer, refusal, reset, close or timeout, whichever is first. */
+  /** Sends a request, and settles on the first response, refusal, reset, close or timeout. */
   #exchange<T>(
     to: PeerAddress,
     payload: Uint8Array | undefined,
@@ -269,7 +269,10 @@ export class MemoryTransport implements Transport {
   }
 }
 
-/** Whether the peer that died held the request; its successor's answers are not awaited in vain. */
+/**
+ * Returns true if the request went to the peer's dead transport. Requests to its successor can still get a
+ * response.
+ */
 function isCarriedOutBy(pending: Pending, peer: NodeId): boolean {
   return pending.peer === peer && pending.remote !== undefined && pending.remote.handlers === undefined;
 }

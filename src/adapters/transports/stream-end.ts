@@ -1,9 +1,9 @@
 /**
- * One end of an open stream, over any ordered link: credit-based flow control, half-close and abort.
+ * One end of a stream over any ordered link, with credit-based flow control, half-close and abort.
  *
- * The reader grants bytes, the writer spends them. A chunk may be sent while any credit is left and may
- * overdraw it, so chunks keep their boundaries however large they are, and the reader holds at most one
- * window and one chunk.
+ * The reader grants credit in bytes, and the writer spends it. A chunk may be sent while any credit is left,
+ * even if it is larger. Chunks therefore keep their boundaries, and the reader buffers at most one window
+ * plus one chunk.
  */
 import { TransportError, frameBytesMax, type Duplex } from "../../ports/transport.ts";
 
@@ -14,16 +14,16 @@ export type StreamSignal =
   | { readonly kind: "abort" };
 
 export interface StreamEndPorts {
-  /** Hands a signal to the link, in order. */
+  /** Sends a signal over the link, in order. */
   send(signal: StreamSignal): void;
   /** Called once, when neither end will send anything more. */
   ended(): void;
 }
 
-/** Bytes a writer may be ahead of its reader. */
+/** The number of bytes by which a writer may be ahead of its reader. */
 export const streamWindowBytes = 1024 * 1024;
 
-/** A chunk, or the finish when undefined, that waits for its turn. */
+/** A queued write. An undefined `chunk` is the finish signal. */
 interface Waiter {
   readonly chunk: Uint8Array | undefined;
   resolve(): void;
@@ -54,7 +54,7 @@ export class StreamEnd implements Duplex {
   #finishReceived = false;
   #isOver = false;
 
-  /** Iterating may stop and go on later; whoever wants no more chunks aborts. One reader at a time. */
+  /** Iteration may stop and resume later, with one reader at a time. Call `abort` to discard the rest. */
   readonly incoming: AsyncIterable<Uint8Array> = {
     [Symbol.asyncIterator]: () => ({ next: () => this.#next() }),
   };
@@ -88,7 +88,7 @@ export class StreamEnd implements Duplex {
     this.fail(new TransportError("the stream was aborted", { code: "closed" }));
   }
 
-  /** Takes what the other end sent. */
+  /** Handles a signal from the other end. */
   receive(signal: StreamSignal): void {
     if (this.#isOver) return;
     switch (signal.kind) {
@@ -110,7 +110,7 @@ export class StreamEnd implements Duplex {
     }
   }
 
-  /** Breaks the stream: writers and readers get `error`, chunks already here are read first. */
+  /** Fails the stream. Writers get `error` immediately, and the reader gets it after the buffered chunks. */
   fail(error: TransportError): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -151,7 +151,7 @@ export class StreamEnd implements Duplex {
     });
   }
 
-  /** Credit goes back in quarters of the window, not chunk by chunk. */
+  /** Returns credit in batches of a quarter window, not for each chunk. */
   #grant(chunk: Uint8Array): void {
     this.#consumedBytes += costOf(chunk);
     if (this.#isOver || this.#finishReceived || this.#consumedBytes < streamWindowBytes / 4) return;

@@ -1,7 +1,9 @@
 /**
- * The listening side: TLS, who is it, and then a session for members or one request for guests.
+ * The listening side of the transport: performs the TLS handshake, authenticates the peer, and serves a
+ * session for a member or one request for a guest.
  *
- * A guest shows no certificate of this fleet. It may send one bounded `join` message and nothing else.
+ * A guest is a client without a certificate of this fleet. It may send only one `join` message of bounded
+ * size.
  */
 import type { X509Certificate } from "node:crypto";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -17,35 +19,38 @@ import { JoinRefusals } from "./join-refusals.ts";
 import type { FleetRoots } from "./peer-check.ts";
 import { ServerSession } from "./server-session.ts";
 
-/** Answers a guest that asks to join; a throw is told to the guest as text, and whether it has `isObjection`. */
+/**
+ * Handles a guest's join request. If it throws, the guest receives the error message and its `isObjection`
+ * flag.
+ */
 export type JoinHandler = (request: Uint8Array, from: Address) => Promise<Uint8Array>;
 
 export interface AcceptorPorts {
   readonly logger: Logger;
   readonly handlers: TransportHandlers;
   readonly join: JoinHandler | undefined;
-  /** A member's connection is in use: it is there. */
+  /** Called when a member binds a connection, which shows that it is up. */
   memberSeen(id: NodeId): void;
 }
 
-/** What this node shows to whoever connects, and what it judges them by. */
+/** The certificates that this node presents to clients, and the roots that it verifies them against. */
 export interface Entrance {
   readonly tls: Bun.TLSOptions;
   readonly roots: FleetRoots;
-  /** Certificates for guests: the newest root first. */
+  /** The PEM certificates sent to guests, newest root first. */
   readonly greeting: string;
 }
 
 /**
- * Connections that have not shown a member's certificate yet; past it the oldest one makes room,
- * so that idle ones keep no member out.
+ * Maximum number of unauthenticated connections. At the limit, the oldest is closed, so that idle connections
+ * cannot lock members out.
  */
 const strangersMax = 128;
 const strangerMs = 5_000;
 export const joinBytesMax = 8 * 1024;
 const idleMs = 90_000;
 const quietStreamMs = 4_000;
-/** Until a port is tried again that somebody took in the moment between two listeners. */
+/** Retry delay if another process took the port while the listener was being replaced. */
 const relistenMs = 50;
 
 interface Accepted {
@@ -80,12 +85,12 @@ export class Acceptor {
     this.#entrance = entrance;
   }
 
-  /** Connections open now, of members and strangers. */
+  /** The number of open connections, authenticated or not. */
   get size(): number {
     return this.#accepted.size;
   }
 
-  /** Returns the port. Throws when the address is taken. */
+  /** Starts listening and returns the port. Throws if the address is in use. */
   listen(host: string, port: number): number {
     const listener = this.#listener(host, port);
     this.#bound.push({ host, port: listener.port, listener });
@@ -93,8 +98,8 @@ export class Acceptor {
   }
 
   /**
-   * Connections of members go on; a listener keeps the roots that it began with, so another one takes its place, within the same turn of the
-   * event loop. Who `isWelcome` no more is cut off.
+   * Applies new keys. A listener's roots cannot change, so each listener is replaced within the same turn of
+   * the event loop. Existing connections stay open unless `isWelcome` rejects their peer.
    */
   change(entrance: Entrance, isWelcome: (peer: NodeId) => boolean): void {
     this.#entrance = entrance;
@@ -142,7 +147,7 @@ export class Acceptor {
     });
   }
 
-  /** Lets go of a port that `listen` returned. */
+  /** Releases a port that `listen` returned. */
   unlisten(port: number): void {
     for (const bound of this.#bound.filter((one) => one.port === port)) {
       bound.listener.stop(true);
@@ -150,7 +155,7 @@ export class Acceptor {
     }
   }
 
-  /** `nowMs` of `performance.now()`. */
+  /** Pings quiet connections and closes idle ones. `nowMs` is from `performance.now()`. */
   sweep(nowMs: number): void {
     this.#refusals.sweep(nowMs);
     for (const { connection, session } of this.#accepted) {
@@ -202,7 +207,7 @@ export class Acceptor {
     if (certificate === undefined) {
       const guest = this.#guest(socket);
       accepted.connection = new Connection(socket, guest, joinBytesMax);
-      // With it a guest can tell whether this is the fleet it was invited to, before it shows its invite.
+      // The roots let a guest verify the fleet before it reveals its invite.
       accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#entrance.greeting));
       return;
     }
@@ -271,7 +276,7 @@ export class Acceptor {
   async #join(join: JoinHandler, accepted: Accepted, request: Uint8Array): Promise<void> {
     const { connection, socket } = accepted;
     const from = formatAddress(socket.remoteAddress, 0);
-    // It has kept its part: what comes takes as long as it takes.
+    // The deadline covers only the guest's request, not the time to handle it.
     clearTimeout(accepted.deadline);
     await this.#joins.enter(accepted);
     try {

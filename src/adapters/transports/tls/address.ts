@@ -1,4 +1,4 @@
-/** `host:port` and `[v6]:port`, apart and together. */
+/** Parsing and formatting of `host:port` and `[v6]:port`. */
 import { IPV4_REGEX, IPV6_REGEX } from "valibot";
 import type { Address } from "../../../ports/transport.ts";
 
@@ -7,7 +7,7 @@ export interface HostPort {
   readonly port: number;
 }
 
-/** Undefined when `address` is neither form or the port is none. */
+/** Returns undefined if `address` has neither form or the port is out of range. */
 export function parseAddress(address: Address): HostPort | undefined {
   const match = /^(?:\[([0-9a-fA-F:.%\w]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(address);
   const host = match?.[1] ?? match?.[2];
@@ -16,7 +16,7 @@ export function parseAddress(address: Address): HostPort | undefined {
   return { host, port };
 }
 
-/** IPv4 addresses mapped into IPv6 come out as IPv4. */
+/** IPv4-mapped IPv6 addresses are formatted as IPv4. */
 export function formatAddress(host: string, port: number): Address {
   const plain = host.startsWith("::ffff:") && host.includes(".") ? host.slice(7) : host;
   return plain.includes(":") ? `[${plain}]:${port}` : `${plain}:${port}`;
@@ -26,7 +26,7 @@ export function isIpv6(host: string): boolean {
   return host.includes(":");
 }
 
-/** The version of an IP address, with or without a zone; undefined for a name. */
+/** Returns the IP version of an address, which may have a zone, or undefined for a host name. */
 export function ipVersionOf(host: string): 4 | 6 | undefined {
   if (IPV4_REGEX.test(host)) return 4;
   return IPV6_REGEX.test(host.replace(/%\w+$/, "")) ? 6 : undefined;

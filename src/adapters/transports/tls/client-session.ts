@@ -1,4 +1,4 @@
-/** The dialling end of a connection to one peer: posts, calls awaiting answers, streams it opened. */
+/** The client end of a connection to one peer, with its posts, pending calls and open streams. */
 import type { NodeId } from "../../../model/ids.ts";
 import { TransportError } from "../../../ports/transport.ts";
 import type { StreamEnd } from "../stream-end.ts";
@@ -6,9 +6,11 @@ import type { Connection } from "./connection.ts";
 import { FrameError, decodeText, encodeNamed, frameTypes, fragmentBytes, type Message } from "./frames.ts";
 import { SessionStreams } from "./session-streams.ts";
 
-/** Posts past this many unsent bytes are dropped, the newest first, so that what arrives has no hole before it. */
+/**
+ * New posts are dropped while this many bytes are unsent, so the posts that are already queued have no gaps.
+ */
 export const postQueueBytesMax = 8 * 1024 * 1024;
-/** Calls and opens past this many unsent bytes fail at once. */
+/** Calls and stream opens fail immediately while this many bytes are unsent. */
 const callQueueBytesMax = 64 * 1024 * 1024;
 const idsEnd = 0x1_0000_0000;
 
@@ -31,7 +33,7 @@ export class ClientSession {
     this.#streams = new SessionStreams(connection);
   }
 
-  /** Whether somebody waits for something on this connection. */
+  /** True if any call or stream is active on this connection. */
   get isBusy(): boolean {
     return this.#calls.size + this.#opens.size + this.#streams.size > 0;
   }
@@ -49,7 +51,7 @@ export class ClientSession {
     this.connection.send("urgent", frameTypes.post, this.#freshId(), encodeNamed(channel), payload);
   }
 
-  /** The returned function forgets the call; a late answer is ignored. */
+  /** Sends a call. Returns a function that cancels it, after which a late response is ignored. */
   call(method: string, payload: Uint8Array, answer: Answer<Uint8Array>): () => void {
     if (!this.#hasRoom(payload)) {
       answer.reject(this.#overfull());
@@ -62,7 +64,7 @@ export class ClientSession {
     return () => this.#calls.delete(id);
   }
 
-  /** The returned function gives the stream up. */
+  /** Opens a stream. Returns a function that aborts the pending open. */
   open(method: string, header: Uint8Array, answer: Answer<StreamEnd>): () => void {
     if (!this.#hasRoom(header)) {
       answer.reject(this.#overfull());
@@ -106,7 +108,7 @@ export class ClientSession {
     }
   }
 
-  /** The connection is gone: everything that waits on it fails. */
+  /** Fails all pending calls and streams after the connection is lost. */
   fail(error: TransportError): void {
     for (const answer of [...this.#calls.values(), ...this.#opens.values()]) answer.reject(error);
     this.#calls.clear();

@@ -1,19 +1,21 @@
 /**
- * One TLS connection as messages: framing, lanes, partial writes, and the watch over a peer that stops answering.
+ * A message layer over one TLS connection: framing, priority lanes, partial writes and detection of an
+ * unresponsive peer.
  *
- * When something sent stays unanswered, a ping goes out, and ticks without a byte back are counted. Ticks, not
- * wall time: when this process itself was stopped for seconds, that is one tick, and the peer is not blamed.
+ * If a sent message gets no response, the connection sends a ping and counts timer ticks without incoming
+ * data. It counts ticks instead of time so that a stall of this process, however long, is one tick and is not
+ * blamed on the peer.
  */
 import { FrameDecoder, FrameError, frameTypes, type FrameType, type Message } from "./frames.ts";
 import { Outbox, type Lane } from "./outbox.ts";
 
 export interface ConnectionEvents {
   message(message: Message): void;
-  /** About a second without an answer to what was sent. */
+  /** Called after about a second without a response. */
   silent(): void;
-  /** Bytes again, after `silent`. */
+  /** Called when data arrives again after `silent`. */
   awake(): void;
-  /** Once, for whatever reason. */
+  /** Called exactly once, when the connection closes for any reason. */
   closed(reason: string): void;
 }
 
@@ -21,9 +23,9 @@ const writeBytes = 128 * 1024;
 const tickMs = 250;
 const silentTicks = 4;
 const deadTicks = 20;
-/** Nothing answers a post: of a peer that is only sent those, a sign of life is wanted this long after the last one. */
+/** Posts have no response, so a peer that receives only posts is pinged this long after its last data. */
 const calmMs = 1_000;
-/** For the peer to take the last bytes. */
+/** Time allowed for the peer to read the last bytes on close. */
 const farewellMs = 1_000;
 
 const empty = new Uint8Array();
@@ -46,12 +48,15 @@ export class Connection {
   #isClosed = false;
   #tick: ReturnType<typeof setTimeout> | undefined;
   #tickAtMs = Infinity;
-  /** When a sign of life is due; never while nothing is unanswered. */
+  /** When a response is due. Infinity while nothing is outstanding. */
   #dueAtMs = Infinity;
   #heardSinceSend = true;
   #pingSent = false;
   #quietTicks = 0;
-  /** Monotonic milliseconds of the last byte in, and of the last message that was not mere keepalive. */
+  /**
+   * Monotonic times, in milliseconds, of the last received byte and of the last message other than a
+   * keepalive.
+   */
   heardAtMs: number = performance.now();
   usedAtMs: number = performance.now();
 
@@ -69,7 +74,7 @@ export class Connection {
     return this.#isClosed;
   }
 
-  /** Hands the connection over, with the bound on message bodies that its new phase has. */
+  /** Switches the connection to new event handlers and a new message size limit. */
   become(events: ConnectionEvents, messageBytesMax?: number): void {
     this.#events = events;
     this.#decoder = new FrameDecoder(messageBytesMax);
@@ -88,14 +93,14 @@ export class Connection {
     }
     if (this.#flushQueued || this.#isBlocked) return;
     this.#flushQueued = true;
-    // Everything sent in one turn goes out in one write.
+    // Coalesce all messages of one turn into one write.
     queueMicrotask(() => {
       this.#flushQueued = false;
       this.#flush();
     });
   }
 
-  /** Asks for a sign of life although nothing is waiting for an answer. */
+  /** Sends a ping, even if no response is outstanding. */
   check(): void {
     if (this.#isClosed || this.#pingSent) return;
     this.#pingSent = true;
@@ -128,7 +133,7 @@ export class Connection {
     this.#flush();
   }
 
-  /** Writes what it can of what waits, then ends; the rest is lost. */
+  /** Flushes as much as possible without blocking, then closes. The rest is discarded. */
   close(reason: string): void {
     if (this.#isClosed) return;
     if (!this.#isBlocked) this.#flush();
@@ -137,13 +142,13 @@ export class Connection {
     setTimeout(() => this.#socket.terminate(), farewellMs).unref();
   }
 
-  /** Ends at once, as for a peer that is gone or misbehaves. */
+  /** Closes immediately. Used if the peer is gone or violates the protocol. */
   abort(reason: string): void {
     this.#end(reason);
     this.#socket.terminate();
   }
 
-  /** The socket is gone. */
+  /** Called when the socket has closed. */
   lost(reason: string): void {
     this.#end(reason);
   }
@@ -182,7 +187,7 @@ export class Connection {
     this.#tick = setTimeout(
       () => {
         this.#tickAtMs = Infinity;
-        // What has arrived while this process was not running is read before the peer is judged.
+        // Read any data that arrived while this process was stalled before judging the peer.
         setImmediate(() => this.#onTick());
       },
       Math.max(1, atMs - performance.now()),

@@ -7,7 +7,7 @@ const member = (letter: string, fleetKey = first): DatagramKeys =>
   new DatagramKeys({ sender: letter.repeat(32), bootMs: 1_000, fleetKey });
 const payload = new Uint8Array([7]);
 
-test("two members hear each other all the time, however much later one of them gets the new key", () => {
+test("two members open each other's datagrams throughout a staggered key rotation", () => {
   for (const lateMs of [0, 10, sealsAfterMs / 2, sealsAfterMs - 1]) {
     const [anna, bert] = [member("a"), member("b")];
     const heard: boolean[] = [];
@@ -21,7 +21,7 @@ test("two members hear each other all the time, however much later one of them g
   }
 });
 
-test("who has only the old key is not heard any more after a while", () => {
+test("datagrams sealed with the old key are rejected after the grace period", () => {
   const [anna, thief] = [member("a"), member("c")];
   anna.change(second, 0);
   expect(anna.open(thief.seal("payload", payload, 0), opensUntilMs - 1)).toBeDefined();

@@ -1,14 +1,18 @@
 /**
- * Datagrams while the fleet's key changes. Not everybody has the new one at the same instant, so this node goes on to seal with the old
- * one for a while, and opens what is sealed with it for longer still: two that have both keys always hear each other.
+ * Datagram keys during a key rotation. Nodes get the new key at different times, so this node keeps sealing
+ * with the old key for a while, and accepts it for even longer. Two nodes that have both keys can always
+ * communicate.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { defined } from "../../../model/assert.ts";
 import { DatagramOpener, DatagramSealer, type DatagramKind, type OpenedDatagram } from "./datagram-seal.ts";
 
-/** All members that are up have the key by then, many times over: one call brings it. */
+/**
+ * Delay before sealing with a new key. The key arrives in a single call, so all running members have it long
+ * before.
+ */
 export const sealsAfterMs = 5_000;
-/** Others may have got the key so much later than this node. */
+/** How long the old key is accepted. Other nodes may have received the new key later than this one. */
 export const opensUntilMs = 2 * sealsAfterMs;
 
 interface Generation {
@@ -20,7 +24,7 @@ interface Generation {
 
 export class DatagramKeys {
   readonly #sender: { readonly sender: NodeId; readonly bootMs: number };
-  /** The newest first; never empty. */
+  /** Newest first, and never empty. */
   #generations: readonly Generation[];
 
   constructor(options: { readonly sender: NodeId; readonly bootMs: number; readonly fleetKey: Uint8Array }) {
@@ -29,7 +33,7 @@ export class DatagramKeys {
     this.#generations = [this.#generation(fleetKey, -Infinity)];
   }
 
-  /** Both are good for a while. */
+  /** Adds a new key. The old one stays valid for a while. */
   change(fleetKey: Uint8Array, nowMs: number): void {
     for (const earlier of this.#generations)
       earlier.opensUntilMs = Math.min(earlier.opensUntilMs, nowMs + opensUntilMs);
@@ -41,7 +45,7 @@ export class DatagramKeys {
     return defined(current, "a key that is in use").sealer.seal(kind, payload);
   }
 
-  /** As `DatagramOpener.open`. */
+  /** See `DatagramOpener.open`. */
   open(datagram: Uint8Array, nowMs: number): OpenedDatagram | undefined {
     if (this.#generations.some((one) => one.opensUntilMs <= nowMs))
       this.#generations = this.#generations.filter((one) => one.opensUntilMs > nowMs);

@@ -8,7 +8,7 @@ const sealer = (bootMs: number): DatagramSealer => new DatagramSealer({ sender, 
 const opener = (): DatagramOpener => new DatagramOpener({ fleetKey });
 const payload = new Uint8Array([1, 2, 3]);
 
-test("what is sealed opens to the same, and the largest fits an Ethernet frame", () => {
+test("a sealed datagram opens to its payload, and the largest fits in an Ethernet frame", () => {
   const sealed = sealer(1_000).seal("knock", payload);
   expect(opener().open(sealed, 0)).toEqual({ sender, kind: "knock", payload });
   expect(sealed.byteLength).toBe(payload.byteLength + sealBytes);
@@ -16,7 +16,7 @@ test("what is sealed opens to the same, and the largest fits an Ethernet frame",
   expect(sealBytes + datagramBytesMax).toBeLessThanOrEqual(1_452);
 });
 
-test("no bit can be changed", () => {
+test("a modified or truncated datagram is rejected", () => {
   const sealed = sealer(1_000).seal("payload", payload);
   for (let at = 0; at < sealed.byteLength; at++)
     for (const bit of [1, 128]) {
@@ -28,7 +28,7 @@ test("no bit can be changed", () => {
     expect(opener().open(sealed.subarray(0, size), 0)).toBeUndefined();
 });
 
-test("a flood of strangers keeps no known sender out, and a new one for a second at most", () => {
+test("a flood from unknown senders blocks no known sender, and a new one for at most a second", () => {
   const to = opener();
   const known = sealer(1_000);
   const late = new DatagramSealer({ sender: "cd".repeat(16), fleetKey, bootMs: 1_000 });
@@ -44,7 +44,7 @@ test("a flood of strangers keeps no known sender out, and a new one for a second
   expect(to.open(late.seal("payload", payload), 6_500)).toBeDefined();
 });
 
-test("each opens once, reordered within the window or not at all", () => {
+test("replays are rejected, and reordering is accepted only within the window", () => {
   const from = sealer(1_000);
   const sealed = Array.from({ length: 200 }, () => from.seal("payload", payload));
   const to = opener();
@@ -68,7 +68,7 @@ test("each opens once, reordered within the window or not at all", () => {
   expect([opens(199), opens(100), opens(198)]).toEqual([true, false, true]);
 });
 
-test("after a restart the sender counts anew; the past stays closed until it has been silent for long", () => {
+test("a restart resets the sequence, and an older boot time is accepted only after a long silence", () => {
   const to = opener();
   const before = sealer(1_000);
   const old = before.seal("payload", payload);
@@ -76,6 +76,6 @@ test("after a restart the sender counts anew; the past stays closed until it has
   expect(to.open(sealer(2_000).seal("payload", payload), 5)).toBeDefined();
   expect(to.open(old, 10)).toBeUndefined();
   expect(to.open(sealer(1_500).seal("payload", payload), 9_000)).toBeUndefined();
-  // A clock set back: believed after ten seconds without a word.
+  // The sender's clock was set back. This is accepted after ten seconds of silence.
   expect(to.open(sealer(1_500).seal("payload", payload), 10_100)).toBeDefined();
 });

@@ -1,12 +1,12 @@
 /**
- * Datagrams, sealed:
- * `version u8 · key u8 · sender 16 · nonce 12 · AES-256-GCM(kind u8 · boot u48 · sequence u48 · payload)`.
- * What stands before the nonce is authenticated too.
+ * Authenticated encryption of datagrams. The format is:
  *
- * Every sender uses a key of its own, derived from the fleet's,
- * so that the bound on random nonces (2^32 messages per key, NIST SP 800-38D 8.3)
- * holds per node and not for the whole fleet.
- * `boot` is the sender's wall clock when it started, the sequence counts from there.
+ * `version u8 · key u8 · sender 16 · nonce 12 · AES-256-GCM(kind u8 · boot u48 · sequence u48 · payload)`
+ *
+ * The fields before the nonce are authenticated as associated data. Each sender derives its own key from the
+ * fleet's, so the limit for random nonces (2^32 messages per key, NIST SP 800-38D 8.3) applies per node and
+ * not per fleet. `boot` is the sender's wall clock time at startup, and the sequence number restarts with
+ * each boot.
  */
 import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
@@ -19,13 +19,16 @@ const tagBytes = 16;
 const innerBytes = 13;
 export const sealBytes = headBytes + nonceBytes + innerBytes + tagBytes;
 
-/** Behind the highest sequence seen, this many are still told apart. */
+/** Size of the anti-replay window behind the highest sequence number. */
 const windowSize = 64;
-/** After so long without a word from a sender, a smaller boot than before is believed: clocks get set back. */
+/**
+ * After this long without a datagram from a sender, an older `boot` is accepted, because clocks can be set
+ * back.
+ */
 const bootForgetMs = 10_000;
-/** Senders remembered; past it the one heard longest ago is forgotten. */
+/** Maximum number of tracked senders. The least recently seen one is evicted. */
 const sendersMax = 16_384;
-/** Of strangers, whose datagrams cost as much to open as those of members, so many are tried in a second. */
+/** Rate limit for failed decryptions from unknown senders, which cost as much as those from members. */
 const strangersPerSecond = 1_000;
 const secondMs = 1_000;
 
@@ -42,7 +45,7 @@ interface Sender {
   readonly key: Uint8Array;
   boot: number;
   highest: number;
-  /** Bit n: the sequence `highest - n` was seen. */
+  /** Bit n is set if sequence number `highest - n` was seen. */
   seen: bigint;
   heardAtMs: number;
 }
@@ -86,9 +89,9 @@ export class DatagramSealer {
 
 export class DatagramOpener {
   readonly #fleetKey: Uint8Array;
-  /** In the order last heard, so that the first is the one to forget. */
+  /** Senders in LRU order, least recently seen first. */
   readonly #senders = new Map<NodeId, Sender>();
-  /** Tried in vain since then. */
+  /** Failed decryptions from unknown senders since `#strangersSinceMs`. */
   #strangers = 0;
   #strangersSinceMs = 0;
 
@@ -97,8 +100,8 @@ export class DatagramOpener {
   }
 
   /**
-   * Undefined for what is forged, damaged, of another fleet or a replay.
-   * While strangers send more than is tried, a sender that has not been heard yet has to send again.
+   * Returns undefined if the datagram is forged, corrupt, replayed or from another fleet. While the rate
+   * limit is exceeded, datagrams from all unknown senders are dropped, and a new member must resend.
    */
   open(datagram: Uint8Array, nowMs: number): OpenedDatagram | undefined {
     if (datagram.byteLength < sealBytes || datagram[0] !== version || datagram[1] !== 0) return undefined;
@@ -149,7 +152,7 @@ function decrypt(key: Uint8Array, bytes: Buffer): Buffer | undefined {
   return inner;
 }
 
-/** Notes the sequence and says whether it is new. */
+/** Records the sequence number. Returns false for a replay. */
 function accept(sender: Sender, boot: number, sequence: number, nowMs: number): boolean {
   const mayRewind = nowMs - sender.heardAtMs > bootForgetMs;
   if (boot < sender.boot && !mayRewind) return false;

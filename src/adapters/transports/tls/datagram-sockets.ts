@@ -1,4 +1,4 @@
-/** The UDP sockets of a node: bound addresses, the right socket for a destination, and deafness to ICMP errors. */
+/** A node's UDP sockets. Chooses the socket for each destination, and ignores ICMP errors. */
 import { ptr } from "bun:ffi";
 import { openLibc } from "../../../linux/libc.ts";
 import type { Address } from "../../../ports/transport.ts";
@@ -10,14 +10,14 @@ export interface DatagramSocketsPorts {
   received(from: Address, bytes: Uint8Array): void;
 }
 
-/** Where datagrams for an address go, and through which socket. */
+/** The parsed destination for an address, and the socket to send from. */
 interface Route {
   readonly host: string;
   readonly port: number;
   readonly socket: UdpSocket;
 }
 
-/** Most addresses whose routes are remembered; past it they are found anew. */
+/** Maximum size of the route cache, which is cleared when full. */
 const routesMax = 4_096;
 
 export class DatagramSockets {
@@ -29,7 +29,7 @@ export class DatagramSockets {
     this.#ports = ports;
   }
 
-  /** Throws when the address is taken. */
+  /** Throws if the address is in use. */
   async bind(host: string, port: number): Promise<void> {
     const socket = await Bun.udpSocket({
       hostname: host,
@@ -38,7 +38,7 @@ export class DatagramSockets {
       socket: {
         data: (_, bytes, fromPort, fromHost) =>
           this.#ports.received(formatAddress(fromHost, fromPort), bytes),
-        // Errors here are ICMP messages about some earlier datagram; the loss itself is the sender's business.
+        // These errors are ICMP messages about earlier datagrams. Callers already handle loss.
         error: () => undefined,
       },
     });
@@ -47,7 +47,7 @@ export class DatagramSockets {
     this.#routes.clear();
   }
 
-  /** Best effort: what cannot be sent is lost like any datagram. Hosts must be numeric. */
+  /** Sends best-effort: a datagram that cannot be sent is dropped. The host must be an IP address. */
   send(to: Address, bytes: Uint8Array): void {
     const route = this.#routes.get(to) ?? this.#findRoute(to);
     if (route === undefined) return;
@@ -56,7 +56,7 @@ export class DatagramSockets {
       socket.send(bytes, port, host);
     } catch {
       try {
-        // An error left behind by another peer's ICMP message is reported once and is gone at the second try.
+        // A pending ICMP error from another peer is reported only once, so retry.
         socket.send(bytes, port, host);
       } catch {
         return;
@@ -80,7 +80,10 @@ export class DatagramSockets {
     return route;
   }
 
-  /** Of the destination's family, and bound to loopback only for loopback if there is a choice. */
+  /**
+   * Returns a socket of the destination's family. A loopback socket is preferred for loopback destinations,
+   * and avoided for others.
+   */
   #socketFor(host: string): UdpSocket | undefined {
     const isSameFamily = this.#sockets.filter((bound) => isIpv6(bound.host) === isIpv6(host));
     const candidates =
@@ -94,16 +97,15 @@ function isLoopback(host: string): boolean {
 }
 
 /**
- * Unconnected UDP sockets here carry IP_RECVERR, with which one dead peer's ICMP message makes the next send to a
- * healthy peer fail.
- * Switched off by setsockopt; where that cannot be done, `send` tries twice.
+ * Disables IP_RECVERR, which is on for Bun's unconnected UDP sockets. With it, an ICMP error from a dead peer
+ * fails the next send to a healthy one. If it cannot be disabled, `send` retries instead.
  */
 function ignoreIcmpErrors(socket: object): void {
   const fd = "fd" in socket && typeof socket.fd === "number" ? socket.fd : undefined;
   if (fd === undefined) return;
   const libc = openLibc({ setsockopt: { args: ["i32", "i32", "i32", "ptr", "u32"], returns: "i32" } });
   const off = new Int32Array([0]);
-  // IPPROTO_IP, IP_RECVERR and IPPROTO_IPV6, IPV6_RECVERR; one of the two fails when the family differs.
+  // IPPROTO_IP/IP_RECVERR and IPPROTO_IPV6/IPV6_RECVERR. The call for the other family fails harmlessly.
   libc.symbols.setsockopt(fd, 0, 11, ptr(off), 4);
   libc.symbols.setsockopt(fd, 41, 25, ptr(off), 4);
   libc.close();

@@ -1,4 +1,4 @@
-/** Dials all addresses of a peer, a little apart; the first that answers as the peer wins. */
+/** Dials all addresses of a peer with staggered starts. The first one that authenticates as the peer wins. */
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
 import type { DialEvents, DialFailure } from "./dial.ts";
@@ -6,11 +6,11 @@ import type { DialEvents, DialFailure } from "./dial.ts";
 export interface DialRoundPorts {
   dial(address: Address, events: DialEvents): () => void;
   connected(connection: Connection): void;
-  /** All addresses failed; the failure that tells most. */
+  /** Called with the most informative failure if all addresses failed. */
   failed(failure: DialFailure): void;
 }
 
-/** Between the start of one address and that of the next while the first has not answered. */
+/** Delay before dialling the next address while the previous one is still pending. */
 const staggerMs = 300;
 
 export class DialRound {
@@ -34,7 +34,7 @@ export class DialRound {
     this.#next();
   }
 
-  /** Gives up; no event follows. */
+  /** Cancels all attempts. No callback follows. */
   cancel(): void {
     this.#isOver = true;
     clearTimeout(this.#timer);

@@ -1,4 +1,4 @@
-/** One attempt to reach one address: TCP, TLS, who is it, hello. */
+/** One connection attempt to one address: TCP, TLS, peer verification and the hello frame. */
 import type { X509Certificate } from "node:crypto";
 import type { Address } from "../../../ports/transport.ts";
 import { parseAddress } from "./address.ts";
@@ -7,43 +7,49 @@ import { decodeText, frameTypes, type Message } from "./frames.ts";
 import { certificateName } from "./peer-check.ts";
 
 export interface DialFailure {
-  /** `refused`: the machine said no. `stranger`: somebody answers, but not the one dialled. `unreachable`: all else. */
+  /**
+   * `refused`: the machine rejected the connection. `stranger`: the server is not the expected peer, or does
+   * not admit this node. `unreachable`: any other failure.
+   */
   readonly kind: "refused" | "stranger" | "unreachable";
   readonly detail: string;
-  /** The other end's own words, where it is the one dialled and does not let this node in. */
+  /** The peer's own reason, if it is the expected peer and rejects this node. */
   readonly verdict?: string;
 }
 
 export interface DialOptions {
   readonly address: Address;
   readonly tls: Bun.TLSOptions;
-  /** Why the certificate of the other end will not do; undefined when it is the one wanted. */
+  /** Returns the reason to reject the peer's certificate, or undefined to accept it. */
   readonly fault: (certificate: X509Certificate, isAuthorized: boolean) => string | undefined;
-  /** From connected to hello, milliseconds. */
+  /** Timeout from TCP connect to the hello frame. */
   readonly helloMs: number;
-  /** Whether to wait for a hello; one who is no member yet gets none. */
+  /** Whether to wait for a hello frame. A joining node does not get one. */
   readonly expectsHello: boolean;
-  /** Bound on messages until `become`. */
+  /** Message size limit until `become` is called. */
   readonly messageBytesMax: number;
 }
 
 export interface DialEvents {
-  /** The machine took the connection; whether somebody speaks on it is not known yet. */
+  /** Called when TCP has connected, before it is known whether an agent responds. */
   accepted?(): void;
-  /** The machine said no, and is asked once more. */
+  /** Called when the first attempt is refused, before the single retry. */
   turnedAway?(): void;
-  /** Connected and checked. The receiver owns the connection and calls `become` at once. */
+  /** Called with a verified connection. The receiver owns it and must call `become` immediately. */
   connected(connection: Connection): void;
   failed(failure: DialFailure): void;
 }
 
-/** Highest and lowest version of the frame protocol spoken here. */
+/** The lowest and highest supported version of the frame protocol. */
 export const protocolVersions: readonly [min: number, max: number] = [1, 1];
 
-/** An agent that changes the fleet's keys replaces its listener; whoever comes in that moment comes again. */
+/** Delay before retrying a refused connection. An agent briefly closes its listener during a key rotation. */
 const listenerChangeMs = 2;
 
-/** Starts dialling; exactly one event follows unless the returned function gives the attempt up first. */
+/**
+ * Starts dialling. Exactly one of `connected` and `failed` follows, unless the returned function cancels the
+ * attempt first.
+ */
 export function dial(options: DialOptions, events: DialEvents): () => void {
   let isOver = false;
   let socket: Bun.Socket<undefined> | undefined;

@@ -20,7 +20,7 @@ function drain(outbox: Outbox): Uint8Array[] {
   return pieces;
 }
 
-/** The bytes of `pieces`, cut anew wherever `cuts` say. */
+/** Returns the bytes of `pieces`, split again according to `cuts`. */
 function recut(pieces: readonly Uint8Array[], cuts: readonly number[]): Uint8Array[] {
   const whole = Buffer.concat(pieces);
   const result: Uint8Array[] = [];
@@ -33,7 +33,7 @@ function recut(pieces: readonly Uint8Array[], cuts: readonly number[]): Uint8Arr
   return result;
 }
 
-test("messages of any size survive any cutting of the byte stream, each lane in order", () => {
+test("messages of any size survive any splitting of the byte stream, in order within each lane", () => {
   const size = fc.oneof(
     fc.nat(300),
     fc.constantFrom(fragmentBytes - 1, fragmentBytes, fragmentBytes + 1, 200_000),
@@ -81,7 +81,7 @@ test("an urgent message overtakes a bulk one between its fragments", () => {
   expect([...first, ...later].map((m) => m.id)).toEqual([2, 1]);
 });
 
-test("arbitrary bytes give messages or a FrameError, and never more memory than was sent", () => {
+test("arbitrary input yields messages or a FrameError, and never more bytes than were sent", () => {
   const feed = (chunks: readonly Uint8Array[]): number => {
     const decoder = new FrameDecoder();
     let bytes = 0;
@@ -93,7 +93,7 @@ test("arbitrary bytes give messages or a FrameError, and never more memory than 
     return bytes;
   };
   const noise = fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 8 });
-  // Headers that look right, so that the walk gets past the first check.
+  // Plausible headers, so that decoding gets past the first check.
   const nearly = fc.array(
     fc
       .record({ length: fc.nat(80), type: fc.nat(32), id: fc.nat(3), body: fc.uint8Array({ maxLength: 80 }) })
@@ -114,7 +114,7 @@ test("arbitrary bytes give messages or a FrameError, and never more memory than 
   );
 });
 
-test("bounds: frame length, message length, messages at once, empty fragments, cut names", () => {
+test("the decoder rejects oversized frames and messages, too many partial messages, empty fragments and truncated names", () => {
   const push =
     (...frames: readonly Uint8Array[]) =>
     (): Message[] => {

@@ -1,11 +1,11 @@
 /**
- * The frames on a connection: `length u32 · type u8 · id u32 · body`, big-endian, the length counting what follows it.
- * A message whose body is larger than one frame goes as `more` frames and a last one of its own type, all with its id.
- * Bytes in, messages out; every bound is checked before memory is spent.
+ * The frame format of a connection: `length u32 · type u8 · id u32 · body`, big-endian, where the length
+ * counts the bytes after it. A message too large for one frame is sent as `more` frames and a final frame of
+ * its own type, all with the same ID. The decoder checks every limit before it allocates memory.
  */
 import { frameBytesMax } from "../../../ports/transport.ts";
 
-/** The numbers are the protocol. */
+/** These numbers are part of the wire protocol. */
 export const frameTypes = {
   hello: 1,
   bind: 2,
@@ -28,7 +28,7 @@ export const frameTypes = {
   root: 32,
 } as const;
 
-/** The id of a `refuse` that answers `join`. */
+/** Frame IDs of a `refuse` frame in response to `join`. */
 export const joinRefusals = { ofMember: 1, objection: 2 } as const;
 
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes];
@@ -40,11 +40,13 @@ export interface Message {
 }
 
 export const frameHeaderBytes = 9;
-/** Largest body of one frame; what is larger is split, so that nothing small waits long behind it. */
+/** Maximum body size of a frame. Larger messages are fragmented to limit head-of-line blocking. */
 export const fragmentBytes = 64 * 1024;
-/** A payload and the name in front of it. */
+/** Maximum size of a payload plus its name prefix. */
 export const messageBodyMax = frameBytesMax + 256;
-/** A sender interleaves one message of each lane; one more leaves room for change. */
+/**
+ * Maximum number of partly received messages. A sender interleaves one per lane, and the rest is headroom.
+ */
 const assembliesMax = 4;
 
 export class FrameError extends Error {
@@ -57,7 +59,7 @@ function isFrameType(type: number): type is FrameType {
   return known.has(type);
 }
 
-/** Writes a header at `at`. */
+/** Writes a frame header at offset `at`. */
 export function writeHeader(
   into: DataView,
   at: number,
@@ -70,7 +72,7 @@ export function writeHeader(
   into.setUint32(at + 5, id);
 }
 
-/** One whole frame; for bodies of at most `fragmentBytes`. */
+/** Encodes a single frame. The body must not exceed `fragmentBytes`. */
 export function encodeFrame(type: FrameType, id: number, body: Uint8Array): Uint8Array {
   const frame = new Uint8Array(frameHeaderBytes + body.byteLength);
   writeHeader(new DataView(frame.buffer), 0, type, id, body.byteLength);
@@ -78,21 +80,21 @@ export function encodeFrame(type: FrameType, id: number, body: Uint8Array): Uint
   return frame;
 }
 
-/** Turns a byte stream into messages. After a FrameError the stream is beyond repair. */
+/** Decodes a byte stream into messages. After a FrameError, the stream cannot be used any further. */
 export class FrameDecoder {
   readonly #bodyMax: number;
-  /** Bytes that do not make a frame yet. */
+  /** Buffered bytes of an incomplete frame. */
   #rest: Uint8Array[] = [];
   #restBytes = 0;
   #wanted = frameHeaderBytes;
   readonly #assemblies = new Map<number, { parts: Uint8Array[]; bytes: number }>();
 
-  /** `bodyMax` bounds a message; lower for those who have not proved who they are. */
+  /** `bodyMax` is the message size limit, which is lower for unauthenticated peers. */
   constructor(bodyMax: number = messageBodyMax) {
     this.#bodyMax = bodyMax;
   }
 
-  /** The messages that `bytes` complete. Bodies do not alias `bytes`. Throws FrameError. */
+  /** Returns the messages that `bytes` completes. Their bodies are copies. Throws FrameError. */
   push(bytes: Uint8Array): Message[] {
     const messages: Message[] = [];
     if (this.#restBytes + bytes.byteLength < this.#wanted) {
@@ -155,7 +157,7 @@ export class FrameDecoder {
   }
 }
 
-/** Small signals of a stream may overtake the fragments of its chunk. */
+/** Returns false for stream control frames, which may overtake the fragments of a chunk with the same ID. */
 function isFragmented(type: FrameType): boolean {
   return type !== frameTypes.credit && type !== frameTypes.abort && type !== frameTypes.opened;
 }
@@ -177,7 +179,7 @@ function concat(parts: readonly Uint8Array[], total: number): Uint8Array {
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** A name of at most 255 bytes and the payload after it, as bodies of posts, calls and opens are laid out. */
+/** Encodes the length-prefixed name (at most 255 bytes) that precedes the payload of a post, call or open. */
 export function encodeNamed(name: string): Uint8Array {
   const text = encoder.encode(name);
   if (text.byteLength > 255) throw new RangeError("a channel or method name has at most 255 bytes");
@@ -187,7 +189,7 @@ export function encodeNamed(name: string): Uint8Array {
   return prefix;
 }
 
-/** Throws FrameError when the name is cut short or not UTF-8. */
+/** Throws FrameError if the name is truncated or not UTF-8. */
 export function decodeNamed(body: Uint8Array): { readonly name: string; readonly payload: Uint8Array } {
   const length = body[0];
   if (length === undefined || 1 + length > body.byteLength) throw new FrameError("a name cut short");

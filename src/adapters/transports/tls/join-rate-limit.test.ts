@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { JoinRateLimit } from "./join-rate-limit.ts";
 
-test("ten guests a second get in, the others in the order they came, and nobody who has left", async () => {
+test("ten joins per second are admitted, and the rest wait in FIFO order unless they disconnect", async () => {
   const limit = new JoinRateLimit<number>();
   const entered: number[] = [];
   const enter = (guest: number): Promise<number> => limit.enter(guest).then(() => entered.push(guest));

@@ -1,4 +1,4 @@
-/** Lets so many guests a second ask to join; those on top wait their turn, the first come first. */
+/** Rate limiter for join requests. Requests over the limit wait in FIFO order. */
 
 const joinsPerSecond = 10;
 const secondMs = 1_000;
@@ -6,17 +6,17 @@ const secondMs = 1_000;
 export class JoinRateLimit<Guest> {
   #free = joinsPerSecond;
   readonly #waiting = new Map<Guest, () => void>();
-  /** Runs only while there is something to give back, so that a node at rest is not woken for it. */
+  /** The refill timer runs only after tokens were used, so it does not wake an idle node. */
   #refilling: ReturnType<typeof setTimeout> | undefined;
 
-  /** Resolves when it is the guest's turn; never once it has left. */
+  /** Resolves when the guest may proceed. Never resolves if the guest leaves first. */
   async enter(guest: Guest): Promise<void> {
     this.#refillLater();
     if (this.#free > 0) this.#free -= 1;
     else await new Promise<void>((resolve) => void this.#waiting.set(guest, resolve));
   }
 
-  /** The guest waits no more. */
+  /** Removes the guest from the queue. */
   leave(guest: Guest): void {
     this.#waiting.delete(guest);
   }

@@ -1,7 +1,7 @@
 import { expect, mock, test } from "bun:test";
 import { JoinRefusals } from "./join-refusals.ts";
 
-test("of many refused joins the log has one line a minute, and their number", () => {
+test("refused joins are logged at most once a minute, with a count", () => {
   const warn = mock();
   const refusals = new JoinRefusals({ warn });
   for (let second = 0; second < 60; second += 1) refusals.add("10.0.0.9", `no ${second}`, second * 1_000);

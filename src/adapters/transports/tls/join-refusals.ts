@@ -1,6 +1,6 @@
 /**
- * Refused joins in the log: the first at once, of those in the next minute the last one and their number. Whoever reaches the
- * port can be refused as often as it likes, and fills no disk by it.
+ * Rate-limited logging of refused joins. The first is logged immediately, and those of the following minute
+ * as one line with the last error and a count. Otherwise anyone who can reach the port could fill the disk.
  */
 import type { Logger } from "../../../ports/logger.ts";
 
@@ -22,7 +22,10 @@ export class JoinRefusals {
     this.sweep(nowMs);
   }
 
-  /** To be called now and then: the last ones of a minute have no other that would bring them up. */
+  /**
+   * Logs any pending refusals. Call this periodically, so that the last ones are logged even if no more
+   * arrive.
+   */
   sweep(nowMs: number): void {
     if (this.#unsaid === 0 || nowMs - this.#saidAtMs < pauseMs) return;
     this.#logger.warn("a request to join was refused", { ...this.#last, refusedSince: this.#unsaid });

@@ -1,7 +1,7 @@
 /**
- * What waits to be written on one connection, in two lanes: the urgent one (posts, small calls and answers, control)
- * always goes first, the bulk one (stream chunks and whatever is larger than a fragment) fills the gaps.
- * Each lane keeps its order.
+ * The send queue of one connection, with two FIFO lanes. The urgent lane (posts, small calls and responses,
+ * control frames) always goes first. The bulk lane (stream chunks and anything larger than a fragment) fills
+ * the gaps.
  */
 import { fragmentBytes, frameHeaderBytes, frameTypes, writeHeader, type FrameType } from "./frames.ts";
 
@@ -10,7 +10,7 @@ interface Outgoing {
   readonly id: number;
   readonly parts: readonly Uint8Array[];
   readonly bytes: number;
-  /** Body bytes already taken. */
+  /** The number of body bytes already dequeued. */
   taken: number;
 }
 
@@ -21,7 +21,7 @@ export class Outbox {
   readonly #bulk = new Queue();
   #queuedBytes = 0;
 
-  /** Body bytes not taken yet, a header's worth added per message. */
+  /** The queued body bytes, plus one header per message. */
   get queuedBytes(): number {
     return this.#queuedBytes;
   }
@@ -32,7 +32,9 @@ export class Outbox {
     this.#queuedBytes += bytes + frameHeaderBytes;
   }
 
-  /** The next bytes to write, about `bytesMax` at most and one whole frame at least; undefined when nothing waits. */
+  /**
+   * Dequeues about `bytesMax` bytes, and at least one whole frame. Returns undefined if the queue is empty.
+   */
   take(bytesMax: number): Uint8Array | undefined {
     if (this.#queuedBytes === 0) return undefined;
     const overhead = (Math.ceil(this.#queuedBytes / fragmentBytes) + 1) * frameHeaderBytes;
@@ -81,7 +83,7 @@ function copyBody(message: Outgoing, into: Uint8Array, at: number, size: number)
   }
 }
 
-/** First in, first out, without moving the rest on every shift. */
+/** A FIFO queue that does not move its items on every shift. */
 class Queue {
   #items: Outgoing[] = [];
   #at = 0;

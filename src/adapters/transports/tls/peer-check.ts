@@ -1,16 +1,16 @@
 /**
- * Who is at the other end of a TLS connection. The runtime's own verdict (`authorized`) must be good and, on
- * top of it, the certificate is checked here against the fleet's root, so that no one library decides alone.
+ * Authentication of the peer of a TLS connection. The runtime must report it as `authorized`, and the
+ * certificate is also verified here against the fleet's root, so that no single library decides.
  */
 import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
 import { exclusionOf, rootsOf, type KeyChain } from "../../../model/key-chain.ts";
 import { nodeIdOf } from "../../../wire/digest.ts";
 
-/** The one name all node certificates carry; identity is the key, not the name. */
+/** The name in all node certificates. A node is identified by its key, not by this name. */
 export const certificateName = "muster";
 
-/** What a node proves itself with, and what it checks others against. */
+/** A node's credentials, and the root against which it verifies peers. */
 export interface TlsIdentity {
   readonly id: NodeId;
   /** Ed25519, PKCS#8 PEM. */
@@ -25,7 +25,7 @@ type Verdict = { readonly id: NodeId } | { readonly fault: string };
 
 const otherFleet = "its certificate is from another fleet";
 
-/** A fleet's root, ready to check certificates against. */
+/** A fleet's root certificate, parsed for verification. */
 export class FleetRoot {
   readonly #certificate: X509Certificate;
   readonly #key: KeyObject;
@@ -35,7 +35,7 @@ export class FleetRoot {
     this.#key = this.#certificate.publicKey;
   }
 
-  /** The node that `certificate` names, or why it is not one of this fleet. */
+  /** Returns the node ID for `certificate`, or the reason why it is not a member of this fleet. */
   memberOf(certificate: X509Certificate, nowMs: number): Verdict {
     if (certificate.publicKey.asymmetricKeyType !== "ed25519") return { fault: "its key is not Ed25519" };
     if (certificate.ca) return { fault: "it presents an authority's certificate" };
@@ -50,7 +50,7 @@ export class FleetRoot {
   }
 }
 
-/** Who is a member, by all the roots that the fleet has had. */
+/** Verifies membership against all current and past roots of the fleet. */
 export class FleetRoots {
   readonly #chain: KeyChain;
   readonly #roots: readonly FleetRoot[];
@@ -75,14 +75,17 @@ function day(ms: number): string {
   return new Date(ms).toISOString().slice(0, 10);
 }
 
-/** The 32 bytes of an Ed25519 key, public or private. */
+/** Returns the 32-byte public key of an Ed25519 public or private key. */
 export function rawPublicKey(key: KeyObject): Uint8Array {
   const publicKey = key.type === "private" ? createPublicKey(key) : key;
   const { x } = publicKey.export({ format: "jwk" });
   return new Uint8Array(Buffer.from(x ?? "", "base64url"));
 }
 
-/** Shared by listening and dialling: both ends show a certificate and decide for themselves. */
+/**
+ * Returns the TLS options for both listening and dialling. Each end presents a certificate and verifies the
+ * other's.
+ */
 export function tlsOptions(
   identity: TlsIdentity,
   roots: readonly string[] = [identity.rootPem],
@@ -92,7 +95,8 @@ export function tlsOptions(
     cert: identity.certificatePem,
     ca: [...roots],
     requestCert: true,
-    // Guests without a certificate may ask to join, so the verdict is read from the socket, never enforced blindly.
+    // Guests without a certificate may send a join request, so the caller checks `authorized` instead of TLS
+    // enforcing it.
     rejectUnauthorized: false,
     minVersion: 0x0304,
   };

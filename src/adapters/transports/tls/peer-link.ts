@@ -1,10 +1,9 @@
 /**
- * All that this node sends to one peer: the connection it dialled, or the dialling of it.
+ * All outgoing traffic to one peer: dials the connection and sends on it.
  *
- * A connection that stops answering for about a second is set aside: what waits on it keeps waiting,
- * everything new goes to a fresh connection.
- * While a machine is silent, knocks by datagram tell when it is back,
- * because a TCP connect that began earlier sleeps through the return.
+ * A connection that is unresponsive for about a second is set aside. Its pending requests keep waiting, and
+ * new ones use a new connection. While a machine is unresponsive, UDP probes ("knocks") detect its return,
+ * because an earlier TCP connect would miss it while in SYN backoff.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { TransportError, type Address, type Duplex } from "../../../ports/transport.ts";
@@ -19,16 +18,16 @@ export interface PeerLinkPorts {
   knock(addresses: readonly Address[]): void;
 }
 
-/** Dialling that takes longer means a machine that is silent. */
+/** A machine counts as unresponsive if dialling takes longer than this. */
 const overdueMs = 1_000;
 const knockMs = 200;
-/** Without any answer to knocks, dialling is tried again all the same: datagrams may be filtered. */
+/** Redial interval if knocks get no response, because UDP may be filtered. */
 const silentRedialMs = 10_000;
 const backoffMinMs = 50;
 const backoffMaxMs = 1_000;
 const idleMs = 60_000;
 const quietStreamMs = 4_000;
-/** A timer that comes so late says that this process stood still, and perhaps the peer with it. */
+/** A timer that is this late means that this process stalled, possibly along with the peer. */
 const standstillMs = 100;
 const catchUpMs = 1_000;
 
@@ -60,7 +59,9 @@ export class PeerLink {
     this.#peer = peer;
   }
 
-  /** Dropped when the queue is full, while the machine is silent, and for a moment after a refusal. */
+  /**
+   * Sends a post. It is dropped if the queue is full, the machine is unresponsive, or dialling is in backoff.
+   */
   post(addresses: readonly Address[], channel: string, payload: Uint8Array): void {
     this.#use(addresses);
     if (this.#session !== undefined) {
@@ -99,7 +100,7 @@ export class PeerLink {
     return this.#ask<Duplex>(addresses, timeoutMs, (session, answer) => session.open(method, header, answer));
   }
 
-  /** The peer was heard from by other ways: it is there. */
+  /** Called when other traffic shows that the peer is up. */
   heard(): void {
     if (!this.#isSilent) return;
     this.#isSilent = false;
@@ -108,7 +109,7 @@ export class PeerLink {
     if (this.#waiters.size > 0 || performance.now() - this.#usedAtMs < overdueMs) this.#dial();
   }
 
-  /** Housekeeping, every few seconds. True when nothing of this link is left to keep. */
+  /** Periodic cleanup, called every few seconds. Returns true if the link can be discarded. */
   sweep(nowMs: number): boolean {
     const session = this.#session;
     if (session !== undefined) {
@@ -234,7 +235,7 @@ export class PeerLink {
     this.#aside.add(session);
   }
 
-  /** It answers again, and nothing newer has taken its place. */
+  /** Reuses a connection that responds again, unless a newer one has replaced it. */
   #takeBack(session: ClientSession): void {
     if (this.#session !== undefined || !this.#aside.delete(session)) return;
     this.#session = session;
@@ -261,7 +262,7 @@ export class PeerLink {
     clearTimeout(this.#overdue);
     this.#backoffMs = Math.min(backoffMaxMs, Math.max(backoffMinMs, this.#backoffMs * 2));
     this.#dropPosts();
-    // From a silent machine a late error tells nothing; from one that refuses it tells that the agent is away.
+    // `unreachable` adds no information, but any other failure shows that the machine itself responds.
     if (failure.kind !== "unreachable") this.#isSilent = false;
     this.#failWaiters(failure);
   }
@@ -273,7 +274,7 @@ export class PeerLink {
     this.#knockSoon();
   }
 
-  /** One knock now and then, for as long as somebody wants something. */
+  /** Sends knocks periodically while requests are waiting. */
   #knockSoon(): void {
     if (this.#knocking !== undefined || this.#isClosed) return;
     this.#ports.knock(this.#addresses);
@@ -317,7 +318,10 @@ export class PeerLink {
   }
 }
 
-/** The time in which this process stood still is not the peer's: an answer may be there unread. The result cancels. */
+/**
+ * Starts a timeout that is extended if this process stalled, because the response may have arrived unread.
+ * Returns a function that cancels it.
+ */
 function afterOwnTime(timeoutMs: number, expire: () => void): () => void {
   const latestAtMs = performance.now() + timeoutMs + standstillMs;
   let timer = setTimeout(() => {

@@ -1,4 +1,6 @@
-/** The accepting end of a connection from one authenticated peer: hands what arrives to the handlers. */
+/**
+ * The server end of a connection from one authenticated peer. Dispatches incoming messages to the handlers.
+ */
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -7,10 +9,10 @@ import type { Connection } from "./connection.ts";
 import { FrameError, decodeNamed, encodeText, fragmentBytes, frameTypes, type Message } from "./frames.ts";
 import { SessionStreams } from "./session-streams.ts";
 
-/** Calls and streams of one peer at work here at once; more are answered with an error. */
+/** Limits on concurrent calls and streams per peer connection. Requests beyond them get an error. */
 const callsMax = 1_024;
 const streamsMax = 1_024;
-/** Unread answers past this many bytes mean a peer that asks and does not read; it is cut off. */
+/** A peer with this many bytes of unread responses is disconnected. */
 const answerBytesMax = 128 * 1024 * 1024;
 const errorTextMax = 4_096;
 
@@ -18,7 +20,7 @@ export interface ServerSessionPorts {
   readonly connection: Connection;
   readonly handlers: TransportHandlers;
   readonly logger: Logger;
-  /** Whether posts on this connection still count; false once the peer has a newer one. */
+  /** Returns false once the peer has a newer connection. Posts on this one are then ignored. */
   isCurrent(): boolean;
   bound(): void;
 }
@@ -121,7 +123,7 @@ export class ServerSession {
     );
   }
 
-  /** A handler's throw must not take the socket's callback down with it. */
+  /** Runs a handler and logs any exception, so that it does not escape into the socket callback. */
   #guarded(what: string, run: () => void, otherwise?: () => void): void {
     try {
       run();

@@ -1,4 +1,7 @@
-/** The open streams of one connection: signals to frames and back. Ids are given by the end that dialled. */
+/**
+ * The open streams of one connection. Converts between stream signals and frames. The client assigns stream
+ * IDs.
+ */
 import type { TransportError } from "../../../ports/transport.ts";
 import { StreamEnd, type StreamSignal } from "../stream-end.ts";
 import type { Connection } from "./connection.ts";
@@ -31,7 +34,7 @@ export class SessionStreams {
     return end;
   }
 
-  /** True when the message was a stream's. Signals to a stream that has ended are late and ignored. */
+  /** Returns true if the message was a stream frame. Frames for a closed stream are ignored. */
   take(message: Message): boolean {
     const signal = signalOf(message);
     if (signal === undefined) return false;
@@ -46,11 +49,11 @@ export class SessionStreams {
   #send(id: number, signal: StreamSignal): void {
     switch (signal.kind) {
       case "data":
-        // A copy: the writer may reuse its buffer as soon as the write resolves.
+        // Copy the chunk, because the writer may reuse its buffer as soon as the write resolves.
         this.#connection.send("bulk", frameTypes.data, id, signal.chunk.slice());
         return;
       case "finish":
-        // Behind the chunks, so in their lane.
+        // Use the bulk lane, so that this frame follows the chunks.
         this.#connection.send("bulk", frameTypes.finish, id, empty);
         return;
       case "credit": {

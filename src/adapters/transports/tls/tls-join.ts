@@ -1,4 +1,4 @@
-/** How a machine that is no member yet asks one to let it in. */
+/** The client side of the join request, by which a new machine asks a member to admit it. */
 import { createHash, X509Certificate } from "node:crypto";
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
@@ -9,13 +9,16 @@ import { FleetRoot } from "./peer-check.ts";
 type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
 
 /**
- * `unreachable`: nobody is there; `silent`: nobody has answered in time, as when a member has too much to do; `wrong-fleet`: whoever answers is not of the fleet invited to, and was told nothing;
- * `refused`: a member said no.
+ * A failed join request. The codes are:
+ * - `unreachable`: the connection failed.
+ * - `silent`: the request timed out, for example because the member is overloaded.
+ * - `wrong-fleet`: the server is not in the invite's fleet, and the request was not sent.
+ * - `refused`: a member rejected the request.
  */
 export class JoinDialError extends Error {
   override readonly name = "JoinDialError";
   readonly code: JoinFault;
-  /** The member says that its refusal holds at every member. */
+  /** True if the member states that all other members would refuse too. */
   readonly isObjection: boolean;
   constructor(code: JoinFault, message: string, isObjection = false) {
     super(message);
@@ -27,23 +30,26 @@ export class JoinDialError extends Error {
 export interface JoinDialOptions {
   /** SHA-256 of the fleet's root certificate (DER), 64 hex digits. */
   readonly fingerprint: string;
-  /** Of another root that the fleet has had. */
+  /** Fingerprint of another root that the fleet must have had. */
   readonly kin?: string;
-  /** Bytes to send once the other end has proved to be of that fleet. */
+  /** The request, sent only after the server has proved that it belongs to the fleet. */
   readonly request: Uint8Array;
-  /** For the other end to prove it. */
+  /** Timeout for the server's proof. */
   readonly timeoutMs: number;
 }
 
-/** Many may join at once, and each is given a certificate in its turn; that the member lives is watched meanwhile. */
+/**
+ * Response timeout. It is long because many machines may join at once and get their certificates in turn.
+ * Keepalives detect a dead member sooner.
+ */
 const answerMs = 25_000;
 
-/** With the keys that the fleet has had, and who was a member under each. */
+/** The response includes all past keys of the fleet, and the members under each. */
 const answerBytesMax = 16 * 1024 * 1024;
 
 const pemPattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** The member's answer. Rejects with JoinDialError. */
+/** Sends a join request and resolves with the member's response. Rejects with JoinDialError. */
 export function askToJoin(address: Address, options: JoinDialOptions): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     let certificate: X509Certificate | undefined;
@@ -119,8 +125,9 @@ function refusalIn({ id, body }: Message): JoinDialError {
 }
 
 /**
- * One of the roots must be the pinned one, and the key that TLS proved must be certified by it: in the certificate of the connection, or, where
- * the fleet's keys have changed since the member joined, in another one that comes with the roots.
+ * Returns the reason to distrust the server, if any. One of its roots must be the pinned root, and that root
+ * must certify the server's TLS key. The proof is the connection's certificate or, if the fleet's keys were
+ * rotated after the member joined, another certificate sent with the roots.
  */
 function faultOf(
   greeting: string,

@@ -1,6 +1,6 @@
 /**
- * The transport between real machines: TLS 1.3 with both ends proved for connections, sealed datagrams beside them, on
- * one port number. What a payload holds must not change after it was handed over.
+ * The transport between real machines: mutual TLS 1.3 for connections and encrypted UDP datagrams, on the
+ * same port number. A payload must not be modified after it is passed in.
  */
 import { X509Certificate } from "node:crypto";
 import { networkInterfaces } from "node:os";
@@ -30,25 +30,31 @@ import { PeerLink } from "./peer-link.ts";
 
 export interface TlsTransportPorts {
   readonly logger: Logger;
-  /** Answers guests that ask to join; undefined turns them away. */
+  /** Handles join requests. If undefined, they are rejected. */
   readonly join: JoinHandler | undefined;
 }
 
 export interface TlsTransportOptions {
   readonly identity: TlsIdentity;
-  /** Undefined: the fleet's keys are those of the identity, and have never changed. */
+  /** If undefined, the fleet's keys are those in `identity` and have never been rotated. */
   readonly keys?: TransportKeys;
-  /** Numeric hosts; port 0 takes a free one. */
+  /** Listen addresses with numeric hosts. Port 0 picks a free port. */
   readonly listen: readonly Address[];
-  /** What `addresses` answers instead of the bound ones; empty: as bound, a wildcard as the machine's addresses. */
+  /**
+   * Overrides the result of `addresses`. If empty, the bound addresses are used, with a wildcard expanded to
+   * the machine's addresses.
+   */
   readonly advertise: readonly Address[];
-  /** What the names of interfaces begin with that lead to this machine's own replicas: their addresses are nobody's way here. */
+  /** Name prefix of the interfaces to this machine's replicas. Their addresses are not advertised. */
   readonly inwardInterfaces?: string;
 }
 
 export interface TransportKeys {
   readonly chain: KeyChain;
-  /** This node's certificate by the newest root, for guests who know no other; undefined when the identity's is by that root. */
+  /**
+   * This node's certificate from the newest root, for guests that know only that root. Undefined if the
+   * identity's certificate is already from it.
+   */
   readonly proofPem?: string | undefined;
 }
 
@@ -88,7 +94,7 @@ export class TlsTransport implements Transport {
     this.#datagrams = new DatagramSockets({ received: (from, bytes) => this.#received(from, bytes) });
   }
 
-  /** Throws the system's error when an address is taken; then nothing stays bound. */
+  /** Throws the system error if an address is in use, and then leaves nothing bound. */
   async start(handlers: TransportHandlers): Promise<void> {
     assert(this.#acceptor === undefined, "a transport starts once");
     this.#handlers = handlers;
@@ -120,8 +126,8 @@ export class TlsTransport implements Transport {
   }
 
   /**
-   * The fleet's keys have changed. What is open to those who are members still goes on; who is none any more is cut off at once, and
-   * so is whoever has to prove itself anew.
+   * Applies a key rotation. Connections to remaining members stay open. Former members, and nodes that must
+   * authenticate again, are disconnected immediately.
    */
   changeKeys(keys: TransportKeys): void {
     this.#keys = keys;
@@ -143,7 +149,10 @@ export class TlsTransport implements Transport {
     return { tls: this.#tls, roots: this.#roots, greeting: [newest, ...proof, ...earlier].join("") };
   }
 
-  /** A machine that boots with a clock years behind would be alone without a word of why. */
+  /**
+   * Logs an error if this node's own certificate is invalid. Otherwise a machine that boots with a wrong
+   * clock would be isolated without explanation.
+   */
   #checkClock(): void {
     const own = this.#roots.memberOf(new X509Certificate(this.#options.identity.certificatePem), Date.now());
     if (!("fault" in own)) return;
@@ -187,7 +196,7 @@ export class TlsTransport implements Transport {
     return this.#link(to.id).open(to.addresses, method, header, options.timeoutMs);
   }
 
-  /** A stranger at the peer's address counts as no answer: the peer itself gave none. */
+  /** Checks whether the peer responds. A different node at the peer's address counts as no response. */
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
     return new Promise((resolve) => {
       let left = to.addresses.length;
@@ -201,7 +210,7 @@ export class TlsTransport implements Transport {
       };
       const verdict = (): ProbeOutcome =>
         accepted.size > 0 ? "accepted" : isRefused ? "refused" : "timeout";
-      // What has arrived while this process was not running is read before the peer is judged.
+      // Read any data that arrived while this process was stalled before judging the peer.
       const timer = setTimeout(() => setImmediate(() => end(verdict())), options.timeoutMs);
       for (const address of to.addresses)
         cancels.push(
@@ -252,7 +261,10 @@ export class TlsTransport implements Transport {
     this.#datagrams.close();
   }
 
-  /** TCP picks or takes the port, UDP follows; a port free in one only is tried again when the choice was free. */
+  /**
+   * Binds TCP, then UDP on the same port. If `port` is 0 and the chosen port is in use for UDP, another one
+   * is tried.
+   */
   async #bind(acceptor: Acceptor, host: string, port: number): Promise<number> {
     for (let tries = 1; ; tries++) {
       const taken = acceptor.listen(host, port);
@@ -266,7 +278,7 @@ export class TlsTransport implements Transport {
     }
   }
 
-  /** `faultOf` says why the member that answers will not do. */
+  /** `faultOf` returns the reason to reject the member that responds, if any. */
   #dial(address: Address, faultOf: (id: NodeId) => string | undefined, events: DialEvents): () => void {
     return dial(
       {
@@ -335,7 +347,7 @@ export class TlsTransport implements Transport {
   }
 }
 
-/** The newest one. */
+/** Returns the newest datagram key. */
 function datagramKeyOf({ founding, changes }: KeyChain): Uint8Array {
   return new Uint8Array(Buffer.from((changes.at(-1) ?? founding).datagramKey, "hex"));
 }
@@ -345,16 +357,17 @@ function strangeness(wanted: NodeId, id: NodeId): string | undefined {
 }
 
 /**
- * A wildcard becomes the addresses of the machine's interfaces, loopback only when there is nothing else. `inward` as in
- * TlsTransportOptions: by such an address others would look for this machine through the tunnel that leads to it.
+ * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no
+ * others. Interfaces with the prefix `inward` are skipped, because peers would route their addresses into the
+ * tunnel.
  */
 export function reachableAt(bound: Address, inward?: string): Address[] {
   const parsed = parseAddress(bound);
   if (parsed === undefined || !isWildcard(parsed.host)) return [bound];
   const all = Object.entries(networkInterfaces())
     .flatMap(([name, list]) => (inward !== undefined && name.startsWith(inward) ? [] : (list ?? [])))
-    // An IPv4 wildcard is IPv4 only; link-local addresses mean nothing elsewhere, and every node with replicas
-    // has the same ones, as their gateway.
+    // An IPv4 wildcard covers only IPv4. Link-local addresses are not routable, and every node with replicas
+    // has the same ones as its gateway.
     .filter(
       ({ address }) => (parsed.host === "::" || !isIpv6(address)) && !/^(fe80:|169\.254\.)/.test(address),
     );
