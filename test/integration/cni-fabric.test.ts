@@ -114,11 +114,11 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
         return String(error);
       }
     };
-    expect(reasonOf("{")).toContain(`${path} is no list of CNI plugins: `);
+    expect(reasonOf("{")).toContain(`${path} is not a valid CNI configuration list: `);
     const list = { cniVersion: "1.0.0", name: "lan", plugins: [{ type: "../sh" }] };
     expect(reasonOf(JSON.stringify(list))).toContain("plugins.0.type: ");
     expect(reasonOf(JSON.stringify({ ...list, plugins: [{ type: "nobody" }] }))).toContain(
-      "the CNI plugin nobody is in none of /usr/lib/cni",
+      "the CNI plugin nobody was not found in /usr/lib/cni",
     );
   });
 });

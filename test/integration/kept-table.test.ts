@@ -59,7 +59,9 @@ describe.if(canRun("a kept table", networkPrograms))("a kept table", () => {
   test("has what was wanted while it could not be written, once it can", async () => {
     await runNft("flush ruleset");
     afterwards = Array.from({ length: 3 }, () => "flush ruleset");
-    await expect(table.change("let in", member("0a000002"))).rejects.toThrow("somebody removes table kept");
+    await expect(table.change("let in", member("0a000002"))).rejects.toThrow(
+      "another process deletes table kept",
+    );
     await table.repair();
     expect(await listed()).toMatch(/10\.0\.0\.1, 10\.0\.0\.2[^]*ip saddr @members accept/);
   });

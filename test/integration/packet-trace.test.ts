@@ -85,7 +85,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
       return steps;
     };
     await rig.in(machine, "nft", rules);
-    expect((await leaving()).slice(-1)).toEqual([expect.stringContaining("tunnel: nothing comes back")]);
+    expect((await leaving()).slice(-1)).toEqual([expect.stringContaining("tunnel: no reply from")]);
     expect(await heard(far, near)).toEqual(["tunnel: none of its packets arrive here"]);
     // One process listens for 1.5 s, and on a busy machine the other may send before or after that time.
     await waitFor("the near machine hears the far one", async () => {
@@ -110,7 +110,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
       "table inet shut { chain in { type filter hook input priority 0; tcp dport 80 drop; }; }",
     );
     expect(await arriving(80)).toHaveLength(3);
-    expect(await follow(near, whole)).toEqual([expect.stringContaining("by IPv4 not answered")]);
+    expect(await follow(near, whole)).toEqual([expect.stringContaining("IPv4 timed out")]);
     await rig.in(inside, "ip", "link", "set", "eth0", "down");
     expect(await arriving(80)).toEqual(["fabric", "interface: eth0 is down"]);
   });

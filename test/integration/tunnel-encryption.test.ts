@@ -245,7 +245,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       const [first, second] = rig.nodes;
       await inside(first.fabric, "ip", "link", "del", `${first.machine.slice(0, 6)}w1`);
       expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
-      expect(await after[0]?.repair()).toEqual(["the link of WireGuard was gone"]);
+      expect(await after[0]?.repair()).toEqual(["the WireGuard link was gone"]);
       expect(await ping(first, second.replica.ipv6)).toBe(true);
       expect(await after[0]?.repair()).toEqual([]);
     });

@@ -131,7 +131,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     await rig.connect();
     const { problems } = second.tunnel.state();
     expect(problems).toContain(
-      "the way to node-1 (fd77::1) takes packets of 1340 bytes, and the network between machines needs 1350",
+      "the path to node-1 (fd77::1) has an MTU of 1340 bytes, but the network between machines needs 1350",
     );
     await fetchFrom(first, third);
   });

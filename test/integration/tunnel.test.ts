@@ -85,7 +85,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     for (const address of ["fd12:3456:1::5", "10.208.4.2"]) {
       await first.tunnel.setPeers([{ ...second.peer, address }, third.peer]);
       expect(first.tunnel.state().problems).toEqual([
-        `node-2 is said to be at ${address}, which is an address inside the fleet's network`,
+        `node-2 advertises ${address}, which is an address inside the fleet's network`,
       ]);
       expect(await ping(first, third.replica.ipv6)).toBe(true);
     }
@@ -242,7 +242,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
       [fabric, "link vx6 was down", "ip", "link", "set", "vx6", "down"],
       // Others have been told the one that follows from the node.
       [fabric, "link vx6 was another", "ip", "link", "set", "vx6", "address", "02:00:00:00:00:01"],
-      [fabric, "link vx6 had packets of 1000 bytes", "ip", "link", "set", "vx6", "mtu", "1000"],
+      [fabric, "link vx6 had MTU 1000", "ip", "link", "set", "vx6", "mtu", "1000"],
       [fabric, "route to 10.208.4.0/23 was gone", "ip", "route", "flush", "dev", "vx6"],
       [fabric, "route to fd12:3456:0:2020", "ip", "-6", "route", "flush", "dev", "vx6"],
       [fabric, "rule 999 of IPv4 was gone", "ip", "rule", "flush"],

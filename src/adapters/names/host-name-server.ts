@@ -121,7 +121,9 @@ export class HostNameServer implements NameServer {
     try {
       for (const held of this.#holder.take(within)) sockets.take(held);
     } catch (error) {
-      this.#ports.log.warn("names will not be answered while the agent restarts", { error: String(error) });
+      this.#ports.log.warn("DNS queries will not be answered while the agent restarts", {
+        error: String(error),
+      });
     }
   }
 

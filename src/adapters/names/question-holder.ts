@@ -76,11 +76,14 @@ export class QuestionHolder {
       return [];
     }
     const process = this.#check(
-      "open the holder of questions",
+      "open the DNS holder process",
       this.#libc.symbols.syscall(pidfdOpen, holder.pid, 0, 0),
     );
     try {
-      const socket = this.#check("take questions", this.#libc.symbols.syscall(pidfdGetfd, process, 0, 0));
+      const socket = this.#check(
+        "get the DNS holder's socket",
+        this.#libc.symbols.syscall(pidfdGetfd, process, 0, 0),
+      );
       try {
         return [...this.#waitingAt(socket)];
       } finally {
@@ -117,12 +120,12 @@ export class QuestionHolder {
     const { recordPath, port } = this.#options;
     const { symbols } = this.#libc;
     const socket = within(() =>
-      this.#check("hold questions", symbols.socket(internet, datagrams | closeOnExec, 0)),
+      this.#check("open the DNS holder's socket", symbols.socket(internet, datagrams | closeOnExec, 0)),
     );
     try {
       const set = (option: number, value: number): number =>
         symbols.setsockopt(socket, socketLevel, option, ptr(Int32Array.of(value)), 4);
-      this.#check("share the port of names", set(reuseAddress, 1));
+      this.#check("set SO_REUSEADDR on the DNS port", set(reuseAddress, 1));
       // A failure is tolerated, because a smaller buffer only holds fewer queries.
       set(receiveBufferForce, bufferBytes);
       const address = Buffer.alloc(addressBytes);
@@ -161,7 +164,7 @@ export class QuestionHolder {
       if (length < 0) {
         const errno = this.#libc.errno();
         if (errno === constants.errno.EAGAIN) return;
-        throw new SystemCallError("read questions that waited", errno);
+        throw new SystemCallError("read buffered DNS queries", errno);
       }
       yield {
         packet: Uint8Array.from(packet.subarray(0, Number(length))),

@@ -84,6 +84,6 @@ function answerOf(grpcStatus: string | undefined, body: Buffer): ProbeAnswer {
     return { isWell: false, detail: `gRPC status ${grpcStatus}` };
   // An absent field is 0.
   const status = body.length >= 7 && body[5] === 0x08 ? (body[6] ?? 0) : 0;
-  if (body.length < 5) return { isWell: false, detail: "no answer to the gRPC health check" };
+  if (body.length < 5) return { isWell: false, detail: "no response to the gRPC health check" };
   return { isWell: status === serving, detail: statusNames[status] ?? `status ${status}` };
 }

@@ -21,7 +21,7 @@ export class MemoryDisk {
 
   /** Restores a snapshot. The disk must not be open. */
   restore(image: DiskImage): void {
-    assert(this.holder === undefined, "a disk in use is not set back");
+    assert(this.holder === undefined, "a disk must not be restored while it is in use");
     this.records.clear();
     this.logs.clear();
     for (const [table, rows] of image.records) this.records.set(table, new Map(rows));

@@ -107,7 +107,7 @@ export class SqliteStore implements Store {
       keepFreePages(this.#database);
       this.#wipe();
     } catch (error) {
-      throw storeErrorOf(error, this.#path, "set room aside for the store");
+      throw storeErrorOf(error, this.#path, "reserve disk space for the store");
     }
   }
 

@@ -37,7 +37,7 @@ export class ProcessMetrics {
       single(
         "gauge",
         "process_start_time_seconds",
-        "When the agent started, seconds since 1970.",
+        "Start time of the agent, in seconds since the Unix epoch.",
         this.#startedAt,
       ),
       {

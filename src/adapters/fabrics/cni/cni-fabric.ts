@@ -85,7 +85,7 @@ export class CniFabric implements Fabric {
       return endpoint;
     } catch (error) {
       await this.detach(spec.id).catch((left: unknown) => {
-        this.#ports.log.warn("an endpoint that failed is not undone yet", {
+        this.#ports.log.warn("could not clean up an endpoint after a failed attach", {
           endpoint: spec.id,
           detail: String(left),
         });
@@ -155,7 +155,7 @@ export class CniFabric implements Fabric {
   /** Runs DEL for an endpoint that was lost in a reboot or power failure. */
   async #sweep(id: string): Promise<void> {
     await this.#oneByOne(id, () => this.#remove(id, undefined)).catch((error: unknown) => {
-      this.#ports.log.warn("what CNI plugins keep for a lost endpoint is not released", {
+      this.#ports.log.warn("could not release the CNI resources of a lost endpoint", {
         endpoint: id,
         detail: String(error),
       });

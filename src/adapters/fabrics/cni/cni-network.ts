@@ -47,7 +47,10 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
   } catch (error) {
     const place = v.isValiError(error) ? (v.getDotPath(error.issues[0]) ?? "") : "";
     const reason = errorMessage(error);
-    throw unusable(`${path} is no list of CNI plugins: ${place === "" ? "" : `${place}: `}${reason}`, error);
+    throw unusable(
+      `${path} is not a valid CNI configuration list: ${place === "" ? "" : `${place}: `}${reason}`,
+      error,
+    );
   }
   const { cniVersions, ...network } = file;
   for (const { type } of network.plugins) findPlugin(type, directories);
@@ -89,7 +92,7 @@ function versionsOf(type: string, directories: readonly string[]): readonly stri
 export function findPlugin(type: string, directories: readonly string[]): string {
   const found = directories.map((directory) => join(directory, type)).find((path) => existsSync(path));
   if (found === undefined)
-    throw unusable(`the CNI plugin ${type} is in none of ${directories.join(", ")}`, undefined);
+    throw unusable(`the CNI plugin ${type} was not found in ${directories.join(", ")}`, undefined);
   return found;
 }
 

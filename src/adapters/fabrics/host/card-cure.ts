@@ -42,7 +42,7 @@ export class CardCure {
     this.#next = now + askAgainMs;
     this.#turn += 1;
     this.#asking = this.#ask(peer).catch((error: unknown) => {
-      this.#ports.log.warn("it is not known whether the network card damages packets of replicas", {
+      this.#ports.log.warn("could not check whether the NIC corrupts replica traffic", {
         detail: String(error),
       });
     });
@@ -63,7 +63,7 @@ export class CardCure {
     this.#isNeeded = true;
     this.#apply();
     this.#ports.log.warn(
-      "the network card damages packets between replicas of two machines; their checksums are computed from now on, which takes time",
+      "the NIC corrupts replica traffic between machines; checksum offload is disabled for the tunnel, which costs CPU time",
       { peer },
     );
   }

@@ -98,7 +98,7 @@ export class HostFabric implements Fabric {
 
   async attach(given: EndpointSpec): Promise<Endpoint> {
     if (!idPattern.test(given.id) || !isIpv6(given.ipv6))
-      throw failed(`attach ${given.id}`, new Error("not an endpoint id and an IPv6 address"));
+      throw failed(`attach ${given.id}`, new Error("invalid endpoint ID or IPv6 address"));
     const spec = { ...given, ipv6: canonicalIpv6(given.ipv6) };
     const ground = this.kept.ground();
     this.kept.prepareMachine();

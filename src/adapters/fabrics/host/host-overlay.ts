@@ -206,7 +206,7 @@ export class HostOverlay implements Overlay {
   async trace(question: PacketQuestion): Promise<readonly PacketStep[]> {
     const { clock, fabric } = this.#ports;
     const { tunnel, balancer } = this.#joined();
-    const { node } = defined(this.#place, "a place in the fleet");
+    const { node } = defined(this.#place, "the node's overlay configuration");
     const ports = { clock, node, ground: fabric.ground(), tunnel, balancer, problem: this.#problem };
     return new PacketTrace(ports).follow(question);
   }
@@ -308,14 +308,14 @@ export class HostOverlay implements Overlay {
   }
 
   #joined(): Parts {
-    return defined(this.#parts, "a place in the fleet before anything else");
+    return defined(this.#parts, "the overlay, which must be joined first");
   }
 
   /**
    * Configures the host's routes into the fabric, and gives replicas addresses that other nodes can reach.
    */
   async #settleIn(): Promise<Parts> {
-    const { node, fleetPrefix, block } = defined(this.#place, "a place in the fleet");
+    const { node, fleetPrefix, block } = defined(this.#place, "the node's overlay configuration");
     const { fabric } = this.#ports;
     await fabric.prepare();
     const parts = (this.#parts ??= this.#open());
@@ -340,7 +340,7 @@ export class HostOverlay implements Overlay {
     } catch (error) {
       const problem = errorMessage(error);
       if (problem !== this.#problem)
-        this.#ports.log.warn("replicas of other machines are not reached from here", { problem });
+        this.#ports.log.warn("replicas on other machines are unreachable from this node", { problem });
       this.#problem = problem;
     }
   }
@@ -353,7 +353,7 @@ export class HostOverlay implements Overlay {
       await this.#release();
       await this.#tellAll(place);
       this.#isUntold = false;
-      return ["the fabric was another"];
+      return ["the fabric namespace was recreated"];
     }
     return mendEach([
       () => parts.rules.repair(),

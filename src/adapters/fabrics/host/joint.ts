@@ -197,7 +197,7 @@ export class Joint {
       {
         // Replies to the host's ::1 arrive on this link, and the kernel requires that address to be local
         // there.
-        what: `route to ::1 by ${this.link}`,
+        what: `route to ::1 via ${this.link}`,
         add: () => addRoute(machine, toLoopback(link), createBeside),
       },
     ];

@@ -102,7 +102,7 @@ export class KeptFabric {
     try {
       const changed = enableForwarding();
       if (changed.length > 0)
-        this.#ports.log.info("the machine forwards packets from now on, for its replicas", {
+        this.#ports.log.info("enabled IP forwarding for replicas", {
           settings: changed.join(" "),
         });
       this.#isForwarding = true;
@@ -181,7 +181,7 @@ export class KeptFabric {
       if (isAnswered !== true || routing === undefined) return;
       isAdded(() => addAddress(routing, { address: `${replicaGateway.ipv4}/32`, link: loopback }));
     } catch (error) {
-      log.warn("replicas' questions for names are not answered", { detail: errorMessage(error) });
+      log.warn("could not start the DNS server for replicas", { detail: errorMessage(error) });
     }
   }
 

@@ -153,8 +153,12 @@ export class NodeTable {
       .join(", ");
     if (chains !== "" && chains !== this.#stoppingChains)
       this.#ports.log.warn(
-        "a firewall drops or rejects what this machine forwards; replicas are cut off unless it allows them",
-        { chains, allow: `interfaces ${interfacePrefix}*`, next: `${commandName("run-doctor")} says how` },
+        "a firewall drops or rejects forwarded packets; replicas are cut off until it allows their traffic",
+        {
+          chains,
+          allow: `interfaces ${interfacePrefix}*`,
+          next: `run ${commandName("run-doctor")} for instructions`,
+        },
       );
     this.#stoppingChains = chains;
   }
@@ -173,7 +177,7 @@ export class NodeTable {
     try {
       forget(this.#ports.packetFilter);
     } catch (error) {
-      this.#ports.log.warn("connections were not forgotten", { endpoint: id, detail: String(error) });
+      this.#ports.log.warn("could not delete conntrack entries", { endpoint: id, detail: String(error) });
     }
   }
 }

@@ -68,7 +68,7 @@ export class Upkeep {
     this.#cancel = clock.at(clock.now() + periodMs, () => {
       this.look().catch((error: unknown) => {
         const detail = String(error);
-        if (detail !== this.#failure) log.error("the network of replicas cannot be looked after", { detail });
+        if (detail !== this.#failure) log.error("could not repair the replica network", { detail });
         this.#failure = detail;
         this.lookLater();
       });
@@ -97,7 +97,7 @@ export class Upkeep {
     const { clock, log } = this.#ports;
     const atMs = clock.wallMs();
     this.#repairs = [...this.#repairs, ...repairs.map((what) => ({ atMs, what }))].slice(-repairsMax);
-    log.warn("somebody changed the network of replicas; it is as it was again", {
+    log.warn("repaired external changes to the replica network", {
       repairs: repairs.join("; "),
     });
   }

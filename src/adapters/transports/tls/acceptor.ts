@@ -115,7 +115,7 @@ export class Acceptor {
     try {
       bound.listener = this.#listener(bound.host, bound.port);
     } catch (error) {
-      this.#ports.logger.error("the port was taken while the fleet's keys changed; it is tried again", {
+      this.#ports.logger.error("another process took the port during a key rotation; retrying", {
         port: bound.port,
         error: String(error),
       });
@@ -264,7 +264,7 @@ export class Acceptor {
           message.type !== frameTypes.join ||
           this.#ports.join === undefined
         ) {
-          connection?.close("a guest may only ask to join");
+          connection?.close("a client without a certificate may only send a join request");
           return;
         }
         hasAsked = true;

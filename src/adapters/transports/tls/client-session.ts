@@ -104,7 +104,8 @@ export class ClientSession {
         return;
       }
       default:
-        if (!this.#streams.take(message)) throw new FrameError(`type ${message.type} from the dialled end`);
+        if (!this.#streams.take(message))
+          throw new FrameError(`unexpected frame type ${message.type} from the server`);
     }
   }
 
@@ -128,7 +129,7 @@ export class ClientSession {
   }
 
   #overfull(): TransportError {
-    return new TransportError("too much is waiting to be sent to the peer", {
+    return new TransportError("the send queue for the peer is full", {
       code: "unreachable",
       peer: this.#peer,
     });

@@ -205,7 +205,7 @@ export class Connection {
     }
     this.#quietTicks += 1;
     if (this.#quietTicks === silentTicks) this.#events.silent();
-    if (this.#quietTicks >= deadTicks) this.abort("no sign of life");
+    if (this.#quietTicks >= deadTicks) this.abort("keepalive timed out");
     else this.#watch(nowMs + tickMs);
   }
 

@@ -95,7 +95,10 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
           events.accepted?.();
           opened.setNoDelay(true);
           clearTimeout(timer);
-          timer = setTimeout(() => fail("unreachable", "connected, but no hello came"), options.helloMs);
+          timer = setTimeout(
+            () => fail("unreachable", "connected, but timed out waiting for the hello message"),
+            options.helloMs,
+          );
         },
         handshake: (shaken, _, error) => {
           if (isOver) return;
@@ -131,7 +134,7 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
           if (!isOver) connect(true);
         }, listenerChangeMs);
       } else if (code === "ECONNREFUSED") fail("refused", "connection refused");
-      else fail("unreachable", `no way there (${code})`);
+      else fail("unreachable", `cannot connect (${code})`);
     });
   };
   connect(false);
@@ -150,7 +153,7 @@ function greet(message: Message, ready: () => void, fail: Fail): void {
   }
   const [min, max] = message.body;
   if (message.type !== frameTypes.hello || min === undefined || max === undefined) {
-    fail("stranger", "the peer did not say hello");
+    fail("stranger", "the peer did not send a hello message");
     return;
   }
   if (min > protocolVersions[1] || max < protocolVersions[0])

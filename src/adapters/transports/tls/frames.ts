@@ -192,7 +192,7 @@ export function encodeNamed(name: string): Uint8Array {
 /** Throws FrameError if the name is truncated or not UTF-8. */
 export function decodeNamed(body: Uint8Array): { readonly name: string; readonly payload: Uint8Array } {
   const length = body[0];
-  if (length === undefined || 1 + length > body.byteLength) throw new FrameError("a name cut short");
+  if (length === undefined || 1 + length > body.byteLength) throw new FrameError("a truncated name");
   return { name: decodeText(body.subarray(1, 1 + length)), payload: body.subarray(1 + length) };
 }
 

@@ -38,7 +38,7 @@ export class FleetRoot {
   /** Returns the node ID for `certificate`, or the reason why it is not a member of this fleet. */
   memberOf(certificate: X509Certificate, nowMs: number): Verdict {
     if (certificate.publicKey.asymmetricKeyType !== "ed25519") return { fault: "its key is not Ed25519" };
-    if (certificate.ca) return { fault: "it presents an authority's certificate" };
+    if (certificate.ca) return { fault: "it presents a CA certificate" };
     if (!certificate.checkIssued(this.#certificate) || !certificate.verify(this.#key))
       return { fault: otherFleet };
     const [fromMs, toMs] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];

@@ -303,7 +303,7 @@ export class PeerLink {
       case "refused":
         return new TransportError(`the machine refused: ${failure.detail}`, { code: "refused", peer });
       case "stranger":
-        return new TransportError(`whoever answers is not the peer: ${failure.detail}`, {
+        return new TransportError(`could not authenticate with the peer: ${failure.detail}`, {
           code: "identity",
           peer,
           detail: failure.detail,

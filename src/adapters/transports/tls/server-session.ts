@@ -63,7 +63,8 @@ export class ServerSession {
         this.#open(message);
         return;
       default:
-        if (!this.#streams.take(message)) throw new FrameError(`type ${message.type} from the dialling end`);
+        if (!this.#streams.take(message))
+          throw new FrameError(`unexpected frame type ${message.type} from the client`);
     }
   }
 
@@ -92,12 +93,12 @@ export class ServerSession {
 
   #answer(id: number, answer: Uint8Array): void {
     if (answer.byteLength > frameBytesMax) {
-      this.#refuse(id, `the answer of ${answer.byteLength} bytes is too large`);
+      this.#refuse(id, `the response of ${answer.byteLength} bytes is too large`);
       return;
     }
     const { connection } = this.#ports;
     if (connection.queuedBytes + answer.byteLength > answerBytesMax) {
-      connection.abort("the peer does not read its answers");
+      connection.abort("the peer is not reading its responses");
       return;
     }
     connection.send(answer.byteLength > fragmentBytes ? "bulk" : "urgent", frameTypes.answer, id, answer);

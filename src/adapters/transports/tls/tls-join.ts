@@ -85,7 +85,7 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
           end(() => reject(refusalIn(message)));
           return;
         default:
-          throw new FrameError(`type ${message.type} to a guest`);
+          throw new FrameError(`unexpected frame type ${message.type} during a join`);
       }
     };
     const cancel = dial(

@@ -244,7 +244,7 @@ export class TlsTransport implements Transport {
       const see = (id: NodeId): undefined => void (seen = id);
       const cancel = this.#dial(address, see, {
         connected: (connection) => {
-          connection.close("only asked who it is");
+          connection.close("identity check done");
           end(seen);
         },
         failed: () => end(undefined),

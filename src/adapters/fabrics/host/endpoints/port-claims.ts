@@ -86,7 +86,7 @@ export class PortClaims {
           taken.add(key);
           return { ...port, published };
         }
-        throw new Error(`no port from ${chosenFirst} on is free to be published`);
+        throw new Error(`no free port to publish in the range starting at ${chosenFirst}`);
       });
   }
 

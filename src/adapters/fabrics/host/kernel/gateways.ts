@@ -61,7 +61,7 @@ export function askGateways(libc: NetworkCalls): void {
       else header.writeUInt16LE(stateProbe, 8);
       try {
         socket.change(
-          `ask ${link}'s gateway`,
+          `probe the gateway of ${link}`,
           netlinkType.newNeighbour,
           netlinkFlag.replace,
           header,

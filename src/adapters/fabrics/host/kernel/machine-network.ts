@@ -26,7 +26,7 @@ export function restoreSettings(
 export function enableForwarding(): readonly string[] {
   if (!existsSync(`${settings}/ipv6/conf/all/forwarding`))
     throw new Error(
-      "this machine's kernel has IPv6 switched off; start it without ipv6.disable=1, or load the module ipv6",
+      "IPv6 is disabled in this machine's kernel; boot without ipv6.disable=1, or load the ipv6 module",
     );
   const changed: string[] = [];
   const set = (name: string, value: string): void => {

@@ -118,7 +118,7 @@ export class NetlinkSocket {
     const yes = uint32(1);
     const { setsockopt } = this.#libc.symbols;
     if (setsockopt(this.#fd, optionsOfNetlink, exactLists, ptr(yes), yes.length) !== 0)
-      throw new SystemCallError("ask the kernel for exact lists", this.#libc.errno());
+      throw new SystemCallError("enable netlink strict checking", this.#libc.errno());
   }
 
   /**
@@ -130,7 +130,7 @@ export class NetlinkSocket {
     address.writeUInt16LE(addressFamilyNetlink, 0);
     address.writeUInt32LE(changesOfRouting, 8);
     if (this.#libc.symbols.bind(this.#fd, ptr(address), address.length) !== 0)
-      throw new SystemCallError("listen to the kernel's changes", this.#libc.errno());
+      throw new SystemCallError("subscribe to netlink notifications", this.#libc.errno());
   }
 
   /** Drains the notifications, and returns true if any arrived since the last call. */
@@ -210,7 +210,7 @@ export class NetlinkSocket {
     const codes = this.#codes();
     const refusal = codes.find((code) => code !== 0);
     if (refusal !== undefined) throw new SystemCallError(what, refusal);
-    if (codes.length === 0) throw new Error(`${what}: the kernel did not answer`);
+    if (codes.length === 0) throw new Error(`${what}: no response from the kernel`);
   }
 
   /** Returns the link called `name`, or undefined if there is none. */

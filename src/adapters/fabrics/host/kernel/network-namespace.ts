@@ -93,7 +93,7 @@ export class NetworkNamespaces {
    */
   #goHome(): void {
     const { setns } = this.#libc.symbols;
-    assert(setns(this.#home, newNetworkNamespace) === 0, "return to the own network namespace");
+    assert(setns(this.#home, newNetworkNamespace) === 0, "return to the agent's network namespace");
   }
 
   #check(call: string, result: number): void {

@@ -59,7 +59,7 @@ export class PacketFilter {
   /** Returns the names of all tables in the `inet` family. */
   tables(): readonly string[] {
     return this.#socket
-      .list("list packet filter tables", getTable, family(familyInet))
+      .list("list nftables tables", getTable, family(familyInet))
       .map((message) => nameIn(message, 1));
   }
 
@@ -68,16 +68,16 @@ export class PacketFilter {
    * prefix of replica interfaces.
    */
   stoppingChains(interfaces: string): readonly StoppingChain[] {
-    const answer = this.#socket.ask("ask for the state of tables", getGeneration, family(familyUnspecified));
+    const answer = this.#socket.ask("get the nftables generation", getGeneration, family(familyUnspecified));
     const generation = answer?.subarray(headerBytes).toString("hex") ?? "";
     if (this.#stopping?.generation === generation) return this.#stopping.chains;
     const chains = this.#socket
-      .list("list packet filter chains", getChain, family(familyUnspecified))
+      .list("list nftables chains", getChain, family(familyUnspecified))
       .filter((chain) => isForwarding(chain) && !nameIn(chain, 1).startsWith(tablePrefix));
     const tablesOf = new Map(chains.map((chain) => [`${chain.readUInt8(16)} ${nameIn(chain, 1)}`, chain]));
     const rules = [...tablesOf.values()].flatMap((chain) => {
       const name = attribute(1, cString(nameIn(chain, 1)));
-      return this.#socket.list("list packet filter rules", getRule, family(chain.readUInt8(16)), name);
+      return this.#socket.list("list nftables rules", getRule, family(chain.readUInt8(16)), name);
     });
     this.#stopping = { generation, chains: stoppingChains(chains, rules, interfaces) };
     return this.#stopping.chains;
@@ -112,7 +112,7 @@ export class PacketFilter {
   forgetReplica(ipv4: string, ipv6: string): void {
     const source = attribute(tupleOfReply, attribute(1, attribute(1, ipv4Bytes(ipv4))));
     const filter = attribute(nestedFilter, attribute(filterOfReply, uint32(matchSource)));
-    const what = "forget connections to a replica";
+    const what = "delete conntrack entries of a replica";
     try {
       this.#socket.change(what, deleteConnection, 0, family(familyV4), source, filter);
     } catch (error) {
@@ -127,11 +127,11 @@ export class PacketFilter {
 
   /** Deletes, one by one, the conntrack entries with DNAT to a replica's address. */
   forgetSingly(version: typeof familyV4 | typeof familyV6, address: Uint8Array): void {
-    const what = "find connections to a replica";
+    const what = "list conntrack entries of a replica";
     const replica = Buffer.from(address).toString("hex");
     const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
     for (const message of this.#socket.list(what, getConnection, family(version), translated))
-      if (replicaOf(message) === replica) this.#delete("forget a connection to a replica", message);
+      if (replicaOf(message) === replica) this.#delete("delete a conntrack entry of a replica", message);
   }
 
   /**
@@ -147,12 +147,12 @@ export class PacketFilter {
       attribute(filterOfOriginal, uint32(matchProtocol | matchDestinationPort)),
     );
     for (const version of [familyV4, familyV6]) {
-      const what = `find datagrams to port ${port}`;
+      const what = `list conntrack entries for UDP port ${port}`;
       const found = this.#socket.list(what, getConnection, family(version), wanted, filter);
       // Older kernels ignore dump filters and return all entries.
       for (const message of found)
         if (isOfDatagrams(message) && askedPortOf(message) === port && ownAddresses.has(askedOf(message)))
-          this.#delete(`forget datagrams to port ${port}`, message);
+          this.#delete(`delete conntrack entries for UDP port ${port}`, message);
     }
   }
 

@@ -35,23 +35,23 @@ export class NamespaceRules {
     this.#guests = guests;
     await this.#table.write(ruleTable(this.#name));
     this.#isWritten = true;
-    await this.#tell("who runs here");
+    await this.#tell("local replicas");
   }
 
   /** Call this before a replica gets its link, and after its addresses change. */
   async setGuests(guests: readonly Guest[]): Promise<void> {
     this.#guests = guests;
-    await this.#tell("who runs here");
+    await this.#tell("local replicas");
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {
     this.#openNamespaces = namespaces;
-    await this.#tell("which namespaces are open");
+    await this.#tell("open namespaces");
   }
 
   async setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void> {
     this.#privateDeployments = new Set(deployments);
-    await this.#tell("which deployments are private");
+    await this.#tell("private deployments");
   }
 
   /** Applies a service's `allow` list. Call this before the balancer routes to the service. */
@@ -59,13 +59,13 @@ export class NamespaceRules {
     const before = this.#services.get(service.deployment);
     this.#services.set(service.deployment, service);
     if (this.#isSelective(before) || this.#isSelective(service))
-      await this.#tell(`who reaches ${service.name}`);
+      await this.#tell(`access to ${service.name}`);
   }
 
   async removeService(deployment: DeploymentId): Promise<void> {
     const before = this.#services.get(deployment);
     this.#services.delete(deployment);
-    if (this.#isSelective(before)) await this.#tell("who reaches a service");
+    if (this.#isSelective(before)) await this.#tell("a removed service");
   }
 
   /** Returns true if the service admits specific callers, whose packets must be marked. */
@@ -77,7 +77,7 @@ export class NamespaceRules {
   /** Signals that all services have been set. Deletes leftover elements from the previous agent run. */
   async settled(): Promise<void> {
     this.#isSettled = true;
-    await this.#tell("who reaches whom");
+    await this.#tell("all services");
   }
 
   /** Undoes external changes, and returns a human-readable description of each. */
@@ -96,7 +96,7 @@ export class NamespaceRules {
   }
 
   async #tell(what: string): Promise<void> {
-    if (this.#isWritten) await this.#table.change(`say ${what}`, this.#changes());
+    if (this.#isWritten) await this.#table.change(`update isolation rules for ${what}`, this.#changes());
   }
 
   #changes(): readonly ElementChange[] {

@@ -104,7 +104,7 @@ export class Balancer {
   }
 
   async setService(service: OverlayService): Promise<ServicePlace> {
-    const { node } = defined(this.#place, "a place in the fleet before any service");
+    const { node } = defined(this.#place, "the balancer, which must be joined before a service is set");
     const { deployment, name } = service;
     const ipv4 = this.#addresses.of(deployment, (id) => this.#services.has(id));
     const addresses = { ipv4, ipv6: service.ipv6 };
@@ -120,7 +120,7 @@ export class Balancer {
       ...replicaChanges((set) => this.#fabric.of(set), addresses, slots),
       ...nearestChanges(addresses, nearest),
     ];
-    await this.#fabric.change(`lead to the replicas of ${name}`, changes);
+    await this.#fabric.change(`update the backends of ${name}`, changes);
     await this.#ports.set(addresses, service);
     const replicas = new Set(service.replicas.flatMap(hexPair));
     for (const address of hexPair(addresses)) this.#led.set(address, replicas);
@@ -218,7 +218,7 @@ export class Balancer {
         if (replica.node === this.#place?.node) for (const address of hexPair(replica)) own.add(address);
     }
     const strays = strayElements((set) => this.#fabric.of(set), slots, own);
-    await this.#fabric.change("remove what no service has", strays);
+    await this.#fabric.change("remove stale service elements", strays);
     await this.#ports.sweep();
   }
 }

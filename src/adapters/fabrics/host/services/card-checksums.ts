@@ -121,7 +121,7 @@ export class CardChecksums {
     const isDone = ioctl(fd, ethtoolRequest, ptr(request)) === 0;
     const errno = this.#libc.errno();
     close(fd);
-    if (!isDone) throw new SystemCallError(`look after checksums of ${link}`, errno);
+    if (!isDone) throw new SystemCallError(`access the checksum offload setting of ${link}`, errno);
     return value.readUInt32LE(4);
   }
 
@@ -141,7 +141,7 @@ export class CardChecksums {
     const name = Buffer.alloc(addressBytes);
     const length = Buffer.from([addressBytes, 0, 0, 0]);
     if (this.#libc.symbols.getsockname(socket, ptr(name), ptr(length)) !== 0)
-      throw new SystemCallError("ask for a socket's address", this.#libc.errno());
+      throw new SystemCallError("get a socket's address", this.#libc.errno());
     return name;
   }
 }

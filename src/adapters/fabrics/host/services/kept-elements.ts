@@ -84,7 +84,7 @@ export class KeptElements {
         if (found.has(key)) replaced.push({ set, key, value });
       }
     }
-    return this.#tell("put elements back", due, replaced);
+    return this.#tell("restore set elements", due, replaced);
   }
 
   /**

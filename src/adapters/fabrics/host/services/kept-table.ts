@@ -137,7 +137,7 @@ export class KeptTable {
   /** Returns the number of restored elements. `generation` was read before the rules were checked. */
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
-      throw new Error(`somebody removes table ${this.#table} as soon as it is written`);
+      throw new Error(`another process deletes table ${this.#table} as soon as it is written`);
     if (!this.#hasAdopted) this.#steadily(() => this.#elements.adopt());
     this.#hasAdopted = true;
     const { elements, transactions } = this.#elements.restore();
@@ -158,7 +158,7 @@ export class KeptTable {
   }
 
   #generationNow(): number {
-    const answer = this.socket.ask("ask for the state of tables", getGeneration, Buffer.alloc(4));
+    const answer = this.socket.ask("get the nftables generation", getGeneration, Buffer.alloc(4));
     // NFTA_GEN_ID is the first attribute.
     return answer?.readUInt32BE(headerBytes + 4) ?? 0;
   }

@@ -65,7 +65,7 @@ export class PublishedPorts {
 
   async repair(): Promise<readonly string[]> {
     const repairs = await this.#table.repair();
-    await this.#table.change("leave ports to programs of the machine", this.#held());
+    await this.#table.change("update the ports held by host processes", this.#held());
     // UDP flows that began while the table was broken went to the host itself, and would continue to.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())

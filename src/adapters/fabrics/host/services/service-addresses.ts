@@ -87,7 +87,7 @@ export class ServiceAddresses {
 
   #rested(isUsed: (deployment: DeploymentId) => boolean): string {
     for (const [ipv4, deployment] of this.#owners) if (!isUsed(deployment)) return ipv4;
-    throw new Error(`no address of ${this.range} is left for another service`);
+    throw new Error(`no free service address is left in ${this.range}`);
   }
 }
 

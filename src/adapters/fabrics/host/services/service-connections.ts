@@ -125,7 +125,7 @@ export class ServiceConnections {
     try {
       if (!(await this.#look(silent))) return;
     } catch (error) {
-      log.warn("connections to replicas that left were not forgotten", { detail: String(error) });
+      log.warn("could not delete conntrack entries of removed replicas", { detail: String(error) });
     }
     const pauseMs = this.#unanswered.size > 0 ? firstAnswerMs : nextLookMs;
     const tookMs = clock.now() - began;
@@ -161,7 +161,7 @@ export class ServiceConnections {
       sliceEnd = clock.now() + sliceMs;
       return !this.#isClosed;
     };
-    const what = "connections to replicas that left";
+    const what = "conntrack entries of removed replicas";
     for (const page of socket.pages(`find ${what}`, getConnection, Buffer.alloc(4))) {
       for (const connection of page) {
         if (!this.#isWithOneWhoLeft(connection) || isOver(connection)) continue;
@@ -174,7 +174,7 @@ export class ServiceConnections {
     this.#unanswered = unanswered;
     // Errors are ignored: they come from entries that expired in the meantime.
     for (let at = 0; at < due.length; at += forgottenAtOnce) {
-      socket.changeEach(`forget ${what}`, due.slice(at, at + forgottenAtOnce));
+      socket.changeEach(`delete ${what}`, due.slice(at, at + forgottenAtOnce));
       if (!(await rest())) return false;
     }
     return isAnyLeft;

@@ -10,7 +10,7 @@ const headerBytes = 16;
 export function linkTowards(socket: NetlinkSocket, address: Buffer): string | undefined {
   const index = findRoute(socket, address)?.link;
   if (index === undefined) return undefined;
-  const link = socket.ask("ask for a link", netlinkType.getLink, linkHeader(index));
+  const link = socket.ask("look up a link", netlinkType.getLink, linkHeader(index));
   const name = link === undefined ? undefined : findAttribute(link, headerBytes + 16, linkAttribute.name);
   return name?.toString("latin1").replace(/\0$/, "");
 }

@@ -33,10 +33,10 @@ type Question<Kind extends PacketQuestion["part"]> = Extract<PacketQuestion, { r
 
 const loopback = "lo";
 const whenLed = stepAdvice(
-  advise`it is led to when it is ready and its machine answers: ${{ kind: "inspect" }} and ${{ kind: "look-at-network" }} show whether they do`,
+  advise`a replica gets traffic when it is ready and its machine responds: check with ${{ kind: "inspect" }} and ${{ kind: "look-at-network" }}`,
 );
 const dropped =
-  "a rule on the way drops it: of a firewall, of the replica itself, or one that keeps other namespaces out";
+  "a rule on the path drops it: in a firewall, in the replica itself, or for namespace isolation";
 
 /** Treats a sender that uses host networking as the host itself. */
 function asSent(question: PacketQuestion): PacketQuestion {
@@ -96,12 +96,12 @@ export class PacketTrace {
     const { machine, joint } = this.#ports.ground;
     const link = linkTowards(machine, ipv6Bytes(to.ipv6));
     if (link === joint.link)
-      return { at: "machine", passes: true, detail: `${link} leads to the replicas' network` };
+      return { at: "machine", passes: true, detail: `${link} routes to the replicas' network` };
     return {
       at: "machine",
       passes: false,
-      detail: `the machine's way to ${to.ipv6} is ${link === undefined ? "none" : `by ${link}`}, not by ${joint.link}`,
-      advice: "the agent puts its routes back within seconds: which program of the machine takes them away?",
+      detail: `the machine's route to ${to.ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${joint.link}`,
+      advice: "the agent restores its routes within seconds: check which program on the machine removes them",
     };
   }
 
@@ -113,14 +113,14 @@ export class PacketTrace {
       return {
         at: "service",
         passes: false,
-        detail: `${addresses} lead to no replica: connections are refused`,
+        detail: `${addresses} route to no replica: connections are refused`,
         ...whenLed,
       };
-    const all = led === 1 ? "this replica" : `${led} replicas, and this is one of them`;
+    const all = led === 1 ? "this replica" : `${led} replicas, including this one`;
     return {
       at: "service",
       passes: true,
-      detail: `${addresses} lead to ${isAmong ? all : `${led} others, and not to this one`}`,
+      detail: `${addresses} route to ${isAmong ? all : `${led} others, but not to this one`}`,
     };
   }
 
@@ -133,7 +133,7 @@ export class PacketTrace {
     const { led, isAmong } = this.#ledBy(service, to);
     // If all slots are in use, each node routes to a different subset of the replicas.
     if (isAmong || led === slotsMax) return undefined;
-    return { at: "service", passes: false, detail: "does not lead to this replica", ...whenLed };
+    return { at: "service", passes: false, detail: "does not route to this replica", ...whenLed };
   }
 
   #ledBy(service: { readonly ipv6: string }, to: PacketTarget) {
@@ -155,18 +155,18 @@ export class PacketTrace {
       return {
         at: "fabric",
         passes: false,
-        detail: problem ?? `there is no way to ${to.ipv6}: connections are refused`,
+        detail: problem ?? `no route to ${to.ipv6}: connections are refused`,
         ...stepAdvice(
-          advise`${{ kind: "look-at-network" }} shows how each machine stands, ${{ kind: "inspect" }} whether the replica is ready`,
+          advise`${{ kind: "look-at-network" }} shows the state of each machine, and ${{ kind: "inspect" }} whether the replica is ready`,
         ),
       };
     // The `arriving` part of the trace checks a local replica.
     if (way.isReplica) return undefined;
-    const only = way.address === to.ipv6 ? "" : ", by IPv4 only while the replica is not ready";
+    const only = way.address === to.ipv6 ? "" : ", over IPv4 only while the replica is not ready";
     return {
       at: "fabric",
       passes: true,
-      detail: `leads ${way.isRemote ? "into the tunnel" : "to this node"}${only}`,
+      detail: `routes ${way.isRemote ? "into the tunnel" : "to this node"}${only}`,
     };
   }
 
@@ -177,21 +177,18 @@ export class PacketTrace {
       return {
         at: "tunnel",
         passes: false,
-        detail:
-          "that machine is not among those that this one reaches: it is dead, or has no part in the network",
-        ...stepAdvice(
-          advise`${{ kind: "list-nodes" }} and ${{ kind: "look-at-network" }} show how it stands`,
-        ),
+        detail: "that machine is not a peer of this one: it is dead, or has not joined the network",
+        ...stepAdvice(advise`${{ kind: "list-nodes" }} and ${{ kind: "look-at-network" }} show its state`),
       };
     const { address, port, roundTripMs } = way;
     const where = `UDP port ${port} of ${address}`;
     if (roundTripMs !== undefined)
-      return { at: "tunnel", passes: true, detail: `${where} answers after ${inMilliseconds(roundTripMs)}` };
+      return { at: "tunnel", passes: true, detail: `${where} replied in ${inMilliseconds(roundTripMs)}` };
     return {
       at: "tunnel",
       passes: false,
-      detail: `nothing comes back from ${where}`,
-      advice: `let UDP port ${port} in there, and in any firewall on the way`,
+      detail: `no reply from ${where}`,
+      advice: `allow UDP port ${port} on that machine, and in any firewall in between`,
     };
   }
 
@@ -200,7 +197,7 @@ export class PacketTrace {
     if (!(await tunnel.hears(from)))
       return { at: "tunnel", passes: false, detail: "none of its packets arrive here" };
     const way = tunnel.ways().find(({ node }) => node === from);
-    const advice = way && `let UDP port ${way.port} in on ${way.address}, and in any firewall on the way`;
+    const advice = way && `allow UDP port ${way.port} on ${way.address}, and in any firewall in between`;
     return { at: "tunnel", passes: true, detail: "its packets arrive here", ...(advice && { advice }) };
   }
 
@@ -222,9 +219,8 @@ interface Arrival {
 
 async function echoFrom(source: PacketSource, { ipv6 }: PacketTarget): Promise<Arrival> {
   const answer = await askForEcho(source, ipv6);
-  if (answer === undefined)
-    return { passes: false, detail: "an echo request was sent, and nothing came back" };
-  return { passes: true, detail: `an echo came back after ${inMilliseconds(answer)}` };
+  if (answer === undefined) return { passes: false, detail: "no reply to an echo request" };
+  return { passes: true, detail: `echo reply in ${inMilliseconds(answer)}` };
 }
 
 async function connectionTo(
@@ -240,12 +236,12 @@ async function connectionTo(
     tries.map(async ({ name, address }) => {
       const result = await tryConnection(source, address, port);
       if (typeof result === "number")
-        return { isTaken: true, words: `by ${name} taken after ${inMilliseconds(result)}` };
-      return { isTaken: false, words: `by ${name} ${result === "silent" ? "not answered" : result}` };
+        return { isTaken: true, words: `${name} accepted in ${inMilliseconds(result)}` };
+      return { isTaken: false, words: `${name} ${result === "silent" ? "timed out" : result}` };
     }),
   );
   const passes = results.some(({ isTaken }) => isTaken);
-  return { passes, detail: `a connection: ${results.map(({ words }) => words).join(", ")}` };
+  return { passes, detail: `TCP connection: ${results.map(({ words }) => words).join(", ")}` };
 }
 
 function bytesOf(address: string): Buffer {

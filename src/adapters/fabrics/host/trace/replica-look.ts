@@ -15,7 +15,7 @@ import { askForEcho, inMilliseconds } from "./real-packets.ts";
 
 const linkInside = "eth0";
 const madeAnew = stepAdvice(
-  advise`a program inside has changed it; ${{ kind: "restart" }} with the deployment's name makes new replicas, with new interfaces`,
+  advise`a process in the replica changed it; ${{ kind: "restart" }} with the deployment's name creates new replicas with new interfaces`,
 );
 
 export class ReplicaLook {
@@ -37,7 +37,7 @@ export class ReplicaLook {
       return {
         at: "interface",
         passes: false,
-        detail: `the replica's way to ${ipv6} is ${link === undefined ? "none" : `by ${link}`}, not by ${linkInside}`,
+        detail: `the replica's route to ${ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${linkInside}`,
         ...madeAnew,
       };
     });
@@ -48,12 +48,12 @@ export class ReplicaLook {
     const { space, wiring } = this.#ground;
     const link = space.routing && linkTowards(space.routing, ipv6Bytes(to.ipv6));
     if (link === wiring.linkName(to.id))
-      return { at: "fabric", passes: true, detail: "leads to the replica" };
+      return { at: "fabric", passes: true, detail: "routes to the replica" };
     return {
       at: "fabric",
       passes: false,
-      detail: `${to.ipv6} does not lead to the replica`,
-      advice: "the agent puts its routes back within seconds: what takes them away?",
+      detail: `${to.ipv6} is not routed to the replica`,
+      advice: "the agent restores its routes within seconds: check which program removes them",
     };
   }
 
@@ -63,12 +63,12 @@ export class ReplicaLook {
     const { space } = this.#ground;
     const answer = await askForEcho({ clock: this.#clock, within: (open) => space.within(open) }, to.ipv6);
     if (answer !== undefined)
-      return { ...isUp(to), detail: `${isUp(to).detail}; answers after ${inMilliseconds(answer)}` };
+      return { ...isUp(to), detail: `${isUp(to).detail}; replied in ${inMilliseconds(answer)}` };
     return {
       at: "interface",
       passes: false,
-      detail: `${linkInside} is up, and does not answer`,
-      advice: "has a program inside a firewall of its own?",
+      detail: `${linkInside} is up, but does not reply`,
+      advice: "check whether the replica has its own firewall",
     };
   }
 
@@ -84,15 +84,15 @@ export class ReplicaLook {
     const name = `port ${number}/${protocol}`;
     const [family] = families;
     if (family !== undefined) {
-      const only = families.size > 1 ? "" : `, by ${family === "ipv4" ? "IPv4" : "IPv6"} only`;
+      const only = families.size > 1 ? "" : `, over ${family === "ipv4" ? "IPv4" : "IPv6"} only`;
       return { at: "program", passes: true, detail: `listens on ${name}${only}` };
     }
     if (isHeld)
       return {
         at: "program",
         passes: false,
-        detail: `listens on ${name} for its own replica only (127.0.0.1)`,
-        advice: "let it listen on all addresses, 0.0.0.0 or ::",
+        detail: `listens on ${name} on loopback only (127.0.0.1)`,
+        advice: "make it listen on all addresses, 0.0.0.0 or ::",
       };
     return {
       at: "program",
@@ -142,6 +142,6 @@ function isUp({ ipv4, ipv6 }: Endpoint): PacketStep {
 function othersOf(open: readonly Listener[], protocol: Protocol): string {
   const ports = [...new Set(open.map(({ port }) => port))].slice(0, 8);
   return ports.length === 0
-    ? `its programs listen on no port of ${protocol.toUpperCase()}`
+    ? `its programs listen on no ${protocol.toUpperCase()} port`
     : `its programs listen on ${ports.join(", ")}`;
 }

@@ -67,7 +67,7 @@ export class MemberFilter {
       [entrySet]: new Map(marks),
       [blockSet]: new Map(blocks.map((block) => [networkBytes(block), ""])),
     };
-    const what = "let members speak to the tunnel";
+    const what = "update the tunnel's member sets";
     // Compute each diff just before it is applied, because a later call may overtake this one during a table
     // repair.
     await this.#machine.change(what, this.#changes(this.#machine, Object.values(memberSets)));

@@ -103,7 +103,7 @@ export class OwnedEntries {
     for (const [key, entry] of found) {
       if (this.#wanted.has(key) || !isOurs(entry)) continue;
       this.#tables.remove(entry);
-      repairs.push(`${describe(entry)} was nobody's`);
+      repairs.push(`${describe(entry)} was unexpected`);
     }
     return repairs;
   }

@@ -267,14 +267,13 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
 function plainReason(key: string | undefined): string {
   if (key === undefined) return "it does not encrypt";
   const port = readToldKey(key)?.port;
-  return `no answer by WireGuard so far; if it stays so, does a firewall let UDP port ${port} pass, both ways?`;
+  return `no reply over WireGuard yet; if this persists, check that firewalls allow UDP port ${port} in both directions`;
 }
 
 function problemOf({ peer, look, narrowBytes }: KnownPeer): string | undefined {
   const who = `${peer.name} (${peer.address})`;
   if ("problem" in look) return look.problem;
-  if (look.mtuBytes === undefined) return `this machine has no way to ${who}`;
-  if (narrowBytes === 0)
-    return `the way to ${who} loses packets that it should carry: only small ones arrive`;
+  if (look.mtuBytes === undefined) return `this machine has no route to ${who}`;
+  if (narrowBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;
   return undefined;
 }

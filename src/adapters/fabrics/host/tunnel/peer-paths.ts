@@ -44,20 +44,21 @@ export class PeerPaths {
     if (peer.block === block)
       return { problem: `${name} has claimed the IPv4 addresses of this node, ${block}` };
     const bytes = addressBytes(address);
-    if (bytes === undefined) return { problem: `${name} has no IP address but ${address}` };
+    if (bytes === undefined)
+      return { problem: `${name} has the address ${address}, which is not an IP address` };
     // The tunnel's own packets would be routed into the tunnel.
     if (bytes.startsWith(fleetPrefix) || (familyOf(bytes) === 4 && isWithin(bytes, peer.block)))
       return {
-        problem: `${name} is said to be at ${address}, which is an address inside the fleet's network`,
+        problem: `${name} advertises ${address}, which is an address inside the fleet's network`,
       };
     const path = pathTo(this.#ports.machine, bytes);
     if (path === undefined) return { mtuBytes: undefined };
-    if (path.isLocal) return { problem: `${name} is said to be at ${address}, which is this machine` };
+    if (path.isLocal) return { problem: `${name} advertises ${address}, which is this machine` };
     const family = familyOf(bytes);
     const overhead = overheadBytes[family];
     if (path.mtuBytes - overhead < mtuMinBytes)
       return {
-        problem: `the way to ${name} (${address}) takes packets of ${path.mtuBytes} bytes, and the network between machines needs ${mtuMinBytes + overhead}`,
+        problem: `the path to ${name} (${address}) has an MTU of ${path.mtuBytes} bytes, but the network between machines needs ${mtuMinBytes + overhead}`,
       };
     // Inside WireGuard, nodes use IPv6 addresses. If the WireGuard overhead does not fit as well, its packets
     // are fragmented.

@@ -18,5 +18,5 @@ test("failing to open a socket is logged and does not crash the agent", async ()
   const peers = new PeerBook(new PeerPaths({ clock, machine, within }), () => {});
   await new PeerPulse({ clock, log, peers, within }).beat("fd685dc9");
   machine.close();
-  expect(said).toEqual(["could not ask other machines"]);
+  expect(said).toEqual(["could not probe other machines"]);
 });

@@ -54,7 +54,7 @@ export class PeerPulse {
     try {
       this.#listen(fleetPrefix);
     } catch (error) {
-      this.#ports.log.warn("could not ask other machines", { error: String(error) });
+      this.#ports.log.warn("could not probe other machines", { error: String(error) });
       return;
     }
     if (this.#isAsking) return;
@@ -125,7 +125,7 @@ export class PeerPulse {
         this.#echo ??= new PeerEcho(this.#ports);
         await this.#ask(this.#echo, fleetPrefix, due);
       } catch (error) {
-        log.warn("could not ask other machines", { error: String(error) });
+        log.warn("could not probe other machines", { error: String(error) });
       }
       this.#isAsking = false;
     })();
@@ -149,9 +149,12 @@ export class PeerPulse {
       .map(([, { name, address }]) => `${name} (${address})`);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
-    log.warn(`no answer from other machines' replicas; ${commandName("look-at-network")} says what to do`, {
-      machines: silent.slice(0, namedMax).join(", ") + others,
-    });
+    log.warn(
+      `replicas on other machines are not responding; run ${commandName("look-at-network")} for details`,
+      {
+        machines: silent.slice(0, namedMax).join(", ") + others,
+      },
+    );
   }
 
   /** Records the senders of the echo requests that arrived since the last call. */

@@ -55,7 +55,7 @@ export class PeerTalk {
       // Probe the MTU again, because WireGuard makes the packets larger on the same path.
       if (answered.length > 0) await this.greet(answered);
     } catch (error) {
-      log.warn("could not greet other machines", { error: String(error) });
+      log.warn("could not probe the paths to other machines", { error: String(error) });
     }
   }
 

@@ -111,12 +111,12 @@ export class TunnelDevices {
       const isSized = found.mtuBytes === shape.mtuBytes;
       if (!isSized || !found.isUp) this.#bringUp(name, found.index, shape);
       if (!found.isUp) return `link ${name} was down`;
-      return isSized ? undefined : `link ${name} had packets of ${found.mtuBytes} bytes`;
+      return isSized ? undefined : `link ${name} had MTU ${found.mtuBytes}`;
     }
     if (found !== undefined) deleteLink(this.#ports.fabric, found.index, name);
     this.#add(name, shape);
     this.#bringUp(name, defined(this.#find(name, shape), "the link just made").index, shape);
-    return found === undefined ? `link ${name} was gone` : `link ${name} was another`;
+    return found === undefined ? `link ${name} was gone` : `link ${name} had different settings`;
   }
 
   #add(name: TunnelLink, shape: TunnelShape): void {
@@ -188,11 +188,8 @@ function explained(error: unknown, port: number): unknown {
       EOPNOTSUPP,
       "this machine's kernel has no VXLAN: load the module vxlan, which some distributions have in a package of extra modules",
     ],
-    [
-      EEXIST,
-      `another agent of this fleet has UDP port ${port} of this machine: each needs a port of its own`,
-    ],
-    [EADDRINUSE, `another program has UDP port ${port} of this machine`],
+    [EEXIST, `another agent of this fleet uses UDP port ${port} on this machine: each needs its own port`],
+    [EADDRINUSE, `another program uses UDP port ${port} on this machine`],
   ]);
   const reason = reasons.get(error.errno);
   return reason === undefined ? error : new Error(reason, { cause: error });

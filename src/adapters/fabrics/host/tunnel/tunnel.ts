@@ -221,7 +221,7 @@ export class Tunnel {
     const hadKey = this.#encryption?.key !== undefined;
     const isRemade = (await this.#encryption?.ensure(this.#mtuBytes)) === true;
     const devices = [
-      ...(isRemade && hadKey ? ["the link of WireGuard was gone"] : []),
+      ...(isRemade && hadKey ? ["the WireGuard link was gone"] : []),
       ...this.#watch.ignoring(() => this.#ensureDevices(place)),
     ];
     if (hadKey !== (this.#encryption?.key !== undefined)) await this.setPeers(this.#told, this.#absent);
@@ -303,7 +303,7 @@ export class Tunnel {
   }
 
   #joined(): OverlayPlace {
-    assert(this.#place !== undefined, "a node has its place before it has peers");
+    assert(this.#place !== undefined, "the tunnel must be joined before it has peers");
     return this.#place;
   }
 

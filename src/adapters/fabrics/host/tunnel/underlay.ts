@@ -26,7 +26,7 @@ export interface UnderlayPath {
  */
 export function pathTo(machine: NetlinkSocket, address: string): UnderlayPath | undefined {
   const way = findRoute(machine, Buffer.from(address, "hex"));
-  const link = way && machine.ask("ask for a link", netlinkType.getLink, linkHeader(way.link));
+  const link = way && machine.ask("look up a link", netlinkType.getLink, linkHeader(way.link));
   const ofLink = link && findAttribute(link, headerBytes + 16, 4)?.readUInt32LE(0);
   if (way === undefined || ofLink === undefined) return undefined;
   const { isLocal, mtuBytes = ofLink, source } = way;

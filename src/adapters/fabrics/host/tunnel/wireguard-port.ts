@@ -25,7 +25,8 @@ export class KeptPort {
   choose(taken: ReadonlySet<number>): void {
     const others = Array.from({ length: triesMax }, (_, index) => usualWireguardPort + index);
     const free = [this.#number, ...others].find((port) => !taken.has(port));
-    if (free === undefined) throw new Error(`no UDP port from ${usualWireguardPort} on is free`);
+    if (free === undefined)
+      throw new Error(`no free UDP port in the range starting at ${usualWireguardPort}`);
     this.#number = free;
     writeFileSync(this.#path, `${free}\n`, { mode: 0o600 });
   }

@@ -79,7 +79,7 @@ export class Wireguard {
       await this.#make();
     }
     const index = found?.index ?? fabric.link(name)?.index;
-    if (index === undefined) throw new Error(`the link ${name} was gone as soon as it was made`);
+    if (index === undefined) throw new Error(`the link ${name} disappeared right after it was created`);
     if (found?.mtuBytes !== mtuBytes) this.resize(index, mtuBytes);
     return { index, isNew: found === undefined };
   }
