@@ -159,7 +159,7 @@ done
 on n1 ps
 
 say "the history of the deployment since then, as its own replicated log has it"
-muster lab exec n1 -- muster events web | sed -n '/founded anew/,$p'
+muster lab exec n1 -- muster events web | sed -n '/recovered after quorum loss/,$p'
 
 say "done in $((SECONDS - started)) s; times until all three replicas ran again"
 for what in replica holder steward; do

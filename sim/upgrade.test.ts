@@ -62,7 +62,7 @@ async function voters(): Promise<readonly string[]> {
 test("a new field is refused while a machine lacks its version, also a dead machine", async () => {
   using _field = simulateNewHostnameField();
   await fleet(3, { hasOld: true });
-  const message = "n2 runs an earlier release that does not know this";
+  const message = "n2 runs an earlier release that does not support this";
   expect(await declare(newSpec)).toMatchObject({ error: { code: "unsupported", message } });
   expect(await declare(spec)).toMatchObject({ ok: true });
   world.powerOff(world.node(2));

@@ -146,7 +146,7 @@ describe("exit codes and failures", () => {
     const { code, errors } = await muster(tooLarge);
     expect(code).toBe(4);
     expect(errors).toContain(
-      "1 of 3 replicas run; not placed: 1 node: not enough memory (needs 600Mi, 424Mi free)",
+      "1 of 3 replicas run; not scheduled: 1 node: not enough memory (needs 600Mi, 424Mi free)",
     );
   });
 
@@ -167,7 +167,7 @@ describe("exit codes and failures", () => {
       interrupted: interrupt.signal,
     });
     expect(run.code).toBe(130);
-    expect(run.errors).toContain("what was asked for stays asked for");
+    expect(run.errors).toContain("the change remains in effect");
     const exec = muster(["exec", "-i", "redis", "--", "cat"], {
       interrupted: interrupt.signal,
     });
@@ -509,9 +509,9 @@ describe("read-only commands", () => {
   test("ps reports a deployment that has no leader", async () => {
     await muster(["run", "nginx", "--wait"]);
     show(({ freshness }) => ({ freshness: { ...freshness, source: "member" } }));
-    expect((await muster(["ps"])).out).toContain("no steward answers; last known: well");
+    expect((await muster(["ps"])).out).toContain("no leader responds; last known: healthy");
     show(({ freshness }) => ({ freshness: { ...freshness, source: "charter" } }));
-    expect((await muster(["ps"])).out).toContain("no member of its cohort answers");
+    expect((await muster(["ps"])).out).toContain("no member of its cohort responds");
   });
 
   test("stats of a missing deployment fails instead of printing an empty table", async () => {

@@ -41,5 +41,5 @@ export function aimed(text: string, { typed, reach, commands }: Aim): string {
  * containers.
  */
 export function inAdviceLines(text: string, change: (line: string) => string): string {
-  return text.replace(/^(?:muster|note|next|trouble): .*$/gm, (line) => change(line));
+  return text.replace(/^(?:muster|note|next|problem): .*$/gm, (line) => change(line));
 }

@@ -14,7 +14,8 @@ export async function* untilInterrupted(
   try {
     for (;;) {
       const next = await new Promise<IteratorResult<Uint8Array>>((resolve, reject) => {
-        giveUp = () => reject(new CommandFailure({ code: "interrupted", message: "reading was given up" }));
+        giveUp = () =>
+          reject(new CommandFailure({ code: "interrupted", message: "reading was interrupted" }));
         if (interrupted.aborted) giveUp();
         else iterator.next().then(resolve, reject);
       });

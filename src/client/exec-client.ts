@@ -54,7 +54,7 @@ export function openSession(
   socket.addEventListener("close", () => {
     const error = new ProblemError({
       code: "unreachable",
-      message: "the agent closed the session before the command had ended",
+      message: "the agent closed the session before the command exited",
     });
     started.reject(error);
     session.end(error);

@@ -109,7 +109,7 @@ test("the error for a retried write mentions the first attempt", async () => {
 
 test("a write without a request id is not retried on another machine", async () => {
   const { client, heard } = machines(["", whole("{}")]);
-  await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before its answer");
+  await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before it responded");
   expect(heard.map(({ at }) => at)).toEqual(["n1"]);
 });
 

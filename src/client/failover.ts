@@ -87,7 +87,7 @@ function hasCode(error: unknown, code: ProblemCode): boolean {
 }
 
 function afterAttemptAt(host: string, error: unknown): unknown {
-  const advice = `the request went to ${host} first, and may have been done there: look before you ask again`;
+  const advice = `the request went to ${host} first, and may have been done there: check before you retry`;
   if (error instanceof AgentUnreachable)
     return new AgentUnreachable(withNext(error.problem, `${advice}; ${error.problem.next ?? ""}`));
   return error instanceof ProblemError
@@ -109,8 +109,8 @@ function notSentAgain({ host, refusalOf }: Way, cause: unknown): ProblemError {
       code: "unreachable",
       message: isOfProxy
         ? cause.message
-        : `the connection to the agent on ${host} broke off before its answer`,
-      next: "the request may have been done, so it went to no other machine: look before you ask again",
+        : `the connection to the agent on ${host} broke off before it responded`,
+      next: "the request may have been done, so it was not sent to another machine: check before you retry",
     },
     { cause },
   );

@@ -32,7 +32,7 @@ function socketProblem(socketPath: string): Problem {
     : {
         code: "unreachable",
         message: `no agent answers on ${socketPath}`,
-        next: "start one with muster up, or name the socket of one that runs: --socket, --data-dir or MUSTER_SOCKET",
+        next: "start one with muster up, or select a running agent with --socket, --data-dir or MUSTER_SOCKET",
       };
 }
 

@@ -30,8 +30,8 @@ export async function unlessHung<T>(
     if (!(await isAwake(way, patienceMs)))
       throw new AgentSilent({
         code: "unreachable",
-        message: `the agent on ${way.host ?? way.socketPath} takes connections and does not answer`,
-        next: "muster.pid in its data directory names its process; when that goes on, what was asked for may still be done",
+        message: `the agent on ${way.host ?? way.socketPath} accepts connections but does not answer`,
+        next: "its process id is in muster.pid in its data directory; if the process resumes, the request may still be applied",
       });
   }
 }

@@ -43,7 +43,7 @@ export async function moveData(client: MusterClient, request: MoveRequest, watch
       throw new Stayed({
         code: "failed",
         message: `the data of ${joined(view.volumes.map((volume) => `${view.namespace}/${volume}`))} stays on ${view.fromName}: ${view.reason}`,
-        next: "its replicas go on there; run the command again when the cause is gone",
+        next: "its replicas keep running there; fix the cause and run the command again",
       });
     if (ready.length === 0) return view;
     await untilReady(client, view, ready, watch);
@@ -77,7 +77,7 @@ async function followed(
       throw new CommandFailure({
         code: "timeout",
         message: `${fromName} has the data, and does not answer`,
-        next: `the move ends by itself when ${fromName} is back; muster volume ls shows where the data is then`,
+        next: `the move finishes or is cancelled when ${fromName} is back; muster volume ls then shows where the data is`,
       });
   }
   return { view, stoppedAt };
@@ -105,7 +105,7 @@ async function endOf(client: MusterClient, view: MoveView): Promise<MoveView> {
       .some(({ name, volume }) => view.volumes.includes(name === undefined ? volume : `${name}/${volume}`));
   return has(view.to) || !has(view.from)
     ? { ...view, stage: "moved" }
-    : { ...view, stage: "given-up", reason: "its agent was started anew" };
+    : { ...view, stage: "given-up", reason: "its agent restarted" };
 }
 
 async function cancelled(client: MusterClient, move: MoveView): Promise<CommandFailure> {
@@ -113,12 +113,12 @@ async function cancelled(client: MusterClient, move: MoveView): Promise<CommandF
     await client.cancelMove(move);
     return new CommandFailure({
       code: "interrupted",
-      message: `the move is given up: the data stays on ${move.fromName}`,
+      message: `the move is cancelled: the data stays on ${move.fromName}`,
     });
   } catch (error) {
     return new CommandFailure({
       code: "interrupted",
-      message: `no longer waiting, and the move to ${move.toName} goes on: ${errorMessage(error)}`,
+      message: `stopped waiting, but the move to ${move.toName} continues: ${errorMessage(error)}`,
       next: "muster volume ls shows where the data is",
     });
   }

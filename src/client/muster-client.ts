@@ -468,9 +468,9 @@ export class MusterClient {
     const sent = { body: { references: [...references] } };
     const { body } = await this.#fetch("POST /v1/images/save", sent, { signal });
     return wholeOf(body ?? new Blob([]).stream(), (cause) => {
-      if (signal.aborted) throw new Interrupted("interrupted before the archive was whole", { cause });
-      const message = "the archive broke off before all of it had come";
-      const next = "ask again; the agent's log may say why";
+      if (signal.aborted) throw new Interrupted("interrupted before the archive was complete", { cause });
+      const message = "the archive broke off before it was complete";
+      const next = "try again; the agent's log may say why";
       throw new ProblemError({ code: "unreachable", message, next }, { cause });
     });
   }

@@ -28,7 +28,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   if (own !== undefined)
     return {
       ...problem,
-      next: `your own socket is ${own}: muster finds it when no flag or variable names another`,
+      next: `your own socket is ${own}: muster uses it unless a flag or variable selects another`,
     };
   const root = rootSocketIn(dirname(path));
   if (root === undefined) return problem;
@@ -36,7 +36,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   const socket = found(path);
   const help =
     accountFault(name) === undefined
-      ? `an operator may say: muster access add ${name} --role viewer`
+      ? `an operator can run: muster access add ${name} --role viewer`
       : "ask an operator for an account that can be given access";
   if (socket === undefined)
     return {
@@ -50,7 +50,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   if (root.ctimeMs > startedMs || socket.ctimeMs < startedMs) return problem;
   return {
     code: "unreachable",
-    message: `the access of ${name} has changed, and the agent has ended the connections that ${name} had`,
+    message: `the access of ${name} has changed, so the agent closed that user's connections`,
     next: "run the command again",
   };
 }

@@ -24,7 +24,7 @@ export async function refusalIn(way: Way, response: Response): Promise<Error> {
   const text = await response.text();
   const problem = ownProblemIn(text);
   if (way.refusalOf !== undefined) return way.refusalOf(response, problem);
-  const message = `the agent answered ${response.status} without a problem: ${text.slice(0, 200)}`;
+  const message = `the agent answered ${response.status} with an unexpected body: ${text.slice(0, 200)}`;
   return new ProblemError(problem ?? { code: "internal", message });
 }
 
@@ -46,8 +46,8 @@ export function throwCut(cause: unknown): never {
   throw new AgentSilent(
     {
       code: "unreachable",
-      message: "the agent ended before its answer did",
-      next: "muster status says whether it is back; then ask again",
+      message: "the agent exited before it finished responding",
+      next: "check with muster status that the agent is back, then try again",
     },
     { cause },
   );
@@ -57,8 +57,8 @@ export function brokenCopy(cause: unknown): ProblemError {
   return new ProblemError(
     {
       code: "unreachable",
-      message: "the copy broke off before all of it had come",
-      next: "run it again; the log of the agent that holds the replica may say why",
+      message: "the copy broke off before it was complete",
+      next: "run it again; the agent's log on the replica's node may say why",
     },
     { cause },
   );

@@ -73,7 +73,7 @@ test("a reader sends its versions to the next machine after a stream closes or s
     lines.push(line);
   }
   expect(lines).toEqual([...first, ...second]);
-  expect(breaks.join("\n")).toMatch(/ended the stream\n.*fallen silent/);
+  expect(breaks.join("\n")).toMatch(/closed the stream\n.*stopped responding/);
   const event = { "shop/web": "1.4" };
   const last = { have: { deployment: { "shop/db": "7", "shop/web": "2" }, event, node: {}, namespace: {} } };
   expect(asked).toEqual([

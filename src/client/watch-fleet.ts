@@ -32,7 +32,7 @@ export async function* watchFleet(
     };
     yield* client.watch(request, signal);
     if (!signal.aborted)
-      throw unreachable("the agent has ended the stream", "muster status says whether it is back");
+      throw unreachable("the agent closed the stream", "muster status says whether it is back");
   }
   for await (const line of resumed(client, { open, silenceMs }, resuming)) {
     isSynced ||= "synced" in line;

@@ -24,19 +24,19 @@ test("a node whose firewall blocks inbound packets is named once, with the port"
     told(3, { of: 1 }, { of: 2 }),
   ]);
   expect(ways).toEqual([
-    "no way to n3 from n1, n2: packets to its UDP port 7441 do not arrive, its own do. Let that port in on n3 (10.0.0.3); muster doctor there looks for the rule",
+    "no route to n3 from n1, n2: its UDP port 7441 is blocked for inbound packets. Open that port on n3 (10.0.0.3); run muster doctor there to find the rule",
   ]);
 });
 
 test("both nodes are suspected when neither receives the other's packets", () => {
-  const advice = "Let UDP port 7441 in on both sides, and in any firewall between them";
-  expect(brokenWays([told(1, { of: 2 })])).toEqual([`no way to n2 from n1: nothing comes back. ${advice}`]);
+  const advice = "Open UDP port 7441 on both sides, and in any firewall between them";
+  expect(brokenWays([told(1, { of: 2 })])).toEqual([`no route to n2 from n1: no reply. ${advice}`]);
   expect(
     brokenWays([told(1, { of: 2 }), told(2, { of: 1 }, { of: 3 }, { of: 4 }), told(3, { of: 2 })]),
-  ).toEqual([`no way to n2 from n1, n3, n4: nothing comes back. ${advice}`]);
+  ).toEqual([`no route to n2 from n1, n3, n4: no reply. ${advice}`]);
   const encrypted = [told(1, { of: 2, port: 51_821 }), told(2, { of: 1, port: 51_820 })];
   expect(brokenWays(encrypted)).toEqual([
-    expect.stringContaining("Let UDP port 51820 and 51821 in on both sides"),
+    expect.stringContaining("Open UDP port 51820 and 51821 on both sides"),
   ]);
 });
 
@@ -48,7 +48,7 @@ test("a node that is not in the overlay network is left to report its own proble
 test("a long list of nodes is truncated, and a healthy fleet produces no lines", () => {
   const many = Array.from({ length: 9 }, (_, index) => told(index + 1, { of: 10, isHeard: true }));
   expect(brokenWays(many)).toEqual([
-    expect.stringMatching(/^no way to n10 from n1, n2, n3, n4, n5 and 4 more: /),
+    expect.stringMatching(/^no route to n10 from n1, n2, n3, n4, n5 and 4 more: /),
   ]);
   expect(brokenWays([told(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
 });

@@ -40,13 +40,13 @@ export function brokenWays(
   return [
     ...[...closed.values()].map(({ peer: { nodeName, address, port }, senders }) =>
       [
-        `no way to ${nodeName} from ${listed(senders)}: packets to its UDP port ${port} do not arrive, its own do.`,
-        `Let that port in on ${nodeName} (${address}); muster doctor there looks for the rule`,
+        `no route to ${nodeName} from ${listed(senders)}: its UDP port ${port} is blocked for inbound packets.`,
+        `Open that port on ${nodeName} (${address}); run muster doctor there to find the rule`,
       ].join(" "),
     ),
     ...gathered([...unclear.values()]).map(
       ({ name, others, ports }) =>
-        `no way to ${name} from ${listed(others)}: nothing comes back. Let UDP port ${ports.join(" and ")} in on both sides, and in any firewall between them`,
+        `no route to ${name} from ${listed(others)}: no reply. Open UDP port ${ports.join(" and ")} on both sides, and in any firewall between them`,
     ),
   ];
 }

@@ -41,7 +41,7 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
       : [`give each container, init containers too, a limit of ${lacking.join(" and ")}`]),
     ...(lacking.length === breaches.length
       ? []
-      : ["ask for less, or first scale down or delete something else"]),
+      : ["request less, or first scale down or delete another deployment"]),
   ];
   return {
     code: "over-quota",
@@ -50,7 +50,7 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
       path: resourceWords[breach.resource],
       message: breachWords(breach),
     })),
-    ...advise`${remedies.join("; ")}; ${{ kind: "show-quota", namespace }} shows the use, and an operator changes the quota with it`,
+    ...advise`${remedies.join("; ")}; ${{ kind: "show-quota", namespace }} shows the usage, and lets an operator change the quota`,
   };
 }
 
@@ -76,7 +76,7 @@ function someOf(all: readonly string[]): string {
 export function unknownUseProblem(namespace: string, machines: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `${namespace} has a quota, and its use is not known while ${machines.join(", ")} cannot be reached; nothing was changed`,
-    ...advise`ask another machine, or run the command again when these answer; for one that never comes back: ${brieflyForEach("forget-node", machines)}`,
+    message: `${namespace} has a quota, and its usage is not known while ${machines.join(", ")} cannot be reached; nothing was changed`,
+    ...advise`use another machine, or run the command again when these respond; for a machine that is gone for good: ${brieflyForEach("forget-node", machines)}`,
   };
 }

@@ -52,7 +52,7 @@ function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | unde
 }
 
 test("a starting replica shows the image that it pulls, unless it has its own message", () => {
-  expect(wordsOf({})).toBe("pulls nginx:1.27");
+  expect(wordsOf({})).toBe("pulling nginx:1.27");
   expect(wordsOf({ message: "no such image" })).toBe("no such image");
   expect(wordsOf({ phase: "running" })).toBeUndefined();
   // The node has not reported the containers yet.

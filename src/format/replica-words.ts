@@ -8,5 +8,5 @@ import { formatReason } from "./event-cause.ts";
 export function waitsFor(view: DeploymentView, replica: ReplicaView): string | undefined {
   const images = pullsOf(outlineOf(view.spec.template), replica);
   if (replica.message !== undefined) return formatReason(replica.message);
-  return images.length === 0 ? undefined : `pulls ${images.join(", ")}`;
+  return images.length === 0 ? undefined : `pulling ${images.join(", ")}`;
 }

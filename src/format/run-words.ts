@@ -25,7 +25,7 @@ export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "
     ...(reason === undefined ? [] : [result === "working" ? `the last try failed: ${reason}` : reason]),
     ...(isPart ? [`${completed} of ${completions} done`] : []),
   ];
-  return `${result === "working" ? "at work" : result}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;
+  return `${result === "working" ? "running" : result}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;
 }
 
 /**
@@ -43,7 +43,7 @@ export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
       ? lastWords
       : []),
-    ...(waiting === undefined ? [] : [`run ${waiting.number} waits`]),
+    ...(waiting === undefined ? [] : [`run ${waiting.number} is waiting`]),
     ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),
   ];
 }
@@ -59,7 +59,7 @@ export function workWords(
   const spanMs = nowMs - (begunMs ?? nowMs);
   const span = spanMs < 86_400_000 ? formatAge(spanMs) : `${Math.floor(spanMs / 3_600_000)}h`;
   return [
-    `run ${number} ${begunMs === undefined ? "has not begun yet" : `at work for ${span}`}`,
+    `run ${number} ${begunMs === undefined ? "has not started yet" : `running for ${span}`}`,
     ...(completions > 1 ? [`${completed} of ${completions} done`] : []),
     ...(skipped === undefined ? [] : [`${counted(skipped, "time")} skipped`]),
   ].join(", ");

@@ -102,7 +102,7 @@ test("the diagnosis is linear in the number of replicas, because it runs on the 
 });
 
 test("the status is not ok while an old version runs, or the replica count is wrong", () => {
-  expect(said({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas run what is declared [time]");
+  expect(said({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas are up to date [time]");
   expect(said({ desired: 2 })).toBe("changing [time]");
   expect(said({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
     "changing [time]",
@@ -112,9 +112,9 @@ test("the status is not ok while an old version runs, or the replica count is wr
 test("after a rollback the status starts with ok, and ends with the failure", () => {
   const failure = { version: 2, templateHash: "bad", cause: "it exits" };
   expect(said({ rollout: { ...rollout, failure } })).toBe(
-    "ok; version 2 has failed and was taken back: it exits [person]",
+    "ok; version 2 failed and was rolled back: it exits [person]",
   );
-  expect(said({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 has failed");
+  expect(said({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 failed");
 });
 
 test("an update that a failed prerequisite cancelled is reported as cancelled", () => {
@@ -125,7 +125,7 @@ test("an update that a failed prerequisite cancelled is reported as cancelled", 
     wasHeld: true,
   } as const;
   expect(said({ rollout: { ...rollout, failure } })).toBe(
-    "ok; version 2 was taken back before it began: shop/migrate has failed [person]",
+    "ok; update to version 2 cancelled: shop/migrate has failed [person]",
   );
 });
 
@@ -149,15 +149,15 @@ test("a node that has the data but refuses the replica is reported with the volu
     [
       "person",
       {
-        what: "not placed: replica 0 has its data on n2, which is without disk=big (volume data)",
-        next: expect.stringMatching(/^change n2 or the declaration .*muster volume rm on n2/),
+        what: "not scheduled: replica 0 has its data on n2, which does not have disk=big (volume data)",
+        next: expect.stringMatching(/^change n2 or the spec .*muster volume rm on n2/),
       },
     ],
   ]);
   // The leader reports only text, without structured reasons.
-  expect(said({ replicas: [], unplaced: ["words"] })).toBe("not placed: words [attention]");
+  expect(said({ replicas: [], unplaced: ["words"] })).toBe("not scheduled: words [attention]");
   expect(said({ replicas: [replica({ misfit: "without disk=big" })] })).toStartWith(
-    "misplaced: replica 0 runs on n2, which is without disk=big",
+    "misplaced: replica 0 runs on n2, which does not have disk=big",
   );
 });
 
@@ -167,16 +167,16 @@ test("a network problem is shown whichever node reports it", () => {
     return { network: { nodes: [{ ...one, heldPorts: [], ...more }], unreachable: [] } };
   };
   const held = { port: 80, protocol: "tcp", namespace: "shop", name: "db", holder: "nginx" };
-  expect(said({}, node({ heldPorts: [held] }))).toBe("on n3 port 80/tcp leads to nginx [person]");
+  expect(said({}, node({ heldPorts: [held] }))).toBe("port 80/tcp on n3 is in use by nginx [person]");
   expect(said({}, node({ heldPorts: [{ ...held, name: "web" }] }))).toBe("ok [nothing]");
   const silent = { node: "b", nodeName: "n2", address: "", port: 1, isHeard: false };
-  expect(said({}, node({ silent: [silent] }))).toBe("no way to its replicas on n2 from n3 [attention]");
+  expect(said({}, node({ silent: [silent] }))).toBe("its replicas on n2 are unreachable from n3 [attention]");
   expect(said({}, node({ silent: [{ ...silent, node: "a" }] }))).toBe("ok [nothing]");
 });
 
 test("the status of a deployment without a leader does not end with ok", () => {
   expect(said({ freshness: { source: "member", node: "a", index: 1 } })).toBe(
-    "no steward answers; last known: well [attention]",
+    "no leader responds; last known: healthy [attention]",
   );
 });
 
@@ -192,9 +192,9 @@ test("a firewall is reported only if it blocks the deployment's traffic", () => 
   };
   const port = { container: 80, published: 8080, protocol: "tcp" } as const;
   expect([behind("n2", [port]), behind("n2", []), behind("n1", [port])]).toEqual([
-    "on n2 a firewall cuts published ports and the way out (ip filter FORWARD) [attention]",
-    "on n2 a firewall cuts the way out (ip filter FORWARD) [attention]",
-    "on n1 a firewall cuts published ports (ip filter FORWARD) [attention]",
+    "a firewall on n2 blocks published ports and outbound traffic (ip filter FORWARD) [attention]",
+    "a firewall on n2 blocks outbound traffic (ip filter FORWARD) [attention]",
+    "a firewall on n1 blocks published ports (ip filter FORWARD) [attention]",
   ]);
   expect([behind("n1", []), behind("n1", [{ ...port, local: true }])]).toEqual([
     "ok [nothing]",

@@ -6,13 +6,7 @@ import type { DeploymentName } from "../model/ids.ts";
 import { formatOpenRun } from "../model/jobs/open-run.ts";
 import { limitWords } from "../model/limit-hits.ts";
 import { loadImageAdvice } from "../model/images/missing-image.ts";
-import {
-  fitNodeWords,
-  refusedDataWords,
-  removeDataAdvice,
-  waitingForDataWords,
-  waitingUpdateWords,
-} from "../model/obstacle.ts";
+import { waitingForDataWords } from "../model/obstacle.ts";
 import { placeWords } from "../model/network/port-place.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Symptom, Help, Trouble } from "../model/trouble.ts";
@@ -52,26 +46,26 @@ export function details(troubles: readonly Trouble[], words = symptomWords): Ret
 /** Returns key-value rows: each problem, followed by its hint. */
 export function troubleFacts(key: Key, troubles: readonly Trouble[]): readonly [string, string][] {
   return details(troubles).flatMap(({ trouble, what }): [string, string][] => {
-    if (trouble.needs === "time") return [["under way", what]];
+    if (trouble.needs === "time") return [["in progress", what]];
     const { next } = troubleWords(key, trouble);
-    return next === ""
-      ? [["trouble", what]]
-      : [
-          ["trouble", what],
-          ["next", next],
-        ];
+    // The status of a reported problem starts with the same word as the label.
+    const row: [string, string] = [
+      "problem",
+      trouble.kind === "reported" ? what.replace(/^problem: /, "") : what,
+    ];
+    return next === "" ? [row] : [row, ["next", next]];
   });
 }
 
 /** Formats the error with which a wait fails, including the deployment's name. */
 export function dismissalWords(key: Key, symptom: Symptom): string {
   const name = deploymentName(key);
-  if (symptom.kind === "awaits") return `${name} does not begin: it ${symptomWords(symptom)}`;
+  if (symptom.kind === "awaits") return `${name} cannot start: it ${symptomWords(symptom)}`;
   if (symptom.kind === "cannot-start")
-    return `${name}/${symptom.replica} will not run as it is declared: ${symptom.message ?? "it cannot start"}`;
+    return `${name}/${symptom.replica} cannot start with this spec${symptom.message === undefined ? "" : `: ${formatReason(symptom.message)}`}`;
   if (symptom.kind !== "failed") return `${name}: ${symptomWords(symptom)}`;
-  const how = symptom.exitCode === undefined ? "and nobody saw how" : `with exit code ${symptom.exitCode}`;
-  return `${name}/${symptom.replica} has ended ${how}, and its restart policy does not start it again`;
+  const how = symptom.exitCode === undefined ? "with an unknown status" : `with code ${symptom.exitCode}`;
+  return `${name}/${symptom.replica} exited ${how}, and its restart policy does not restart it`;
 }
 
 /** Formats the one-line status. It ends with `ok` only if nothing is wrong. */
@@ -83,7 +77,7 @@ export function statusWords(
 ): string {
   const [first, ...rest] = troubles;
   if (first?.kind === "no-steward")
-    return `${symptomWords(first)}; last known: ${rest.length === 0 ? "well" : statusWords(view, rest, nowMs, words)}`;
+    return `${symptomWords(first)}; last known: ${rest.length === 0 ? "healthy" : statusWords(view, rest, nowMs, words)}`;
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
       [...briefWords(view, troubles, words), ...jobStatusWords(view.job, nowMs)].join("; ") || "no run yet"
@@ -117,22 +111,22 @@ export function briefWords(key: Key, troubles: readonly Trouble[], words = sympt
  * scripts match it.
  */
 export function plainSymptomWords(symptom: Symptom): string {
-  return symptom.kind === "backoff" ? replicaWords("starts again and again", symptom) : symptomWords(symptom);
+  return symptom.kind === "backoff" ? replicaWords("keeps restarting", symptom) : symptomWords(symptom);
 }
 
 export function symptomWords(symptom: Symptom): string {
   switch (symptom.kind) {
     case "no-member":
-      return "no member of its cohort answers";
+      return "no member of its cohort responds";
     case "no-steward":
-      return "no steward answers";
+      return "no leader responds";
     case "deleting":
     case "changing":
       return symptom.kind;
     case "paused":
       return "updates are paused";
     case "overloaded":
-      return `overloaded: the load asks for more replicas than scale.max, which is ${symptom.max}`;
+      return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
     case "reported":
       return `problem: ${symptom.message}`;
     case "run-failed":
@@ -145,33 +139,33 @@ export function symptomWords(symptom: Symptom): string {
     case "run-overdue":
       return workWords(symptom, symptom.nowMs);
     case "circle":
-      return `never begins: ${circleWords(symptom.circle)}`;
+      return `dependency cycle: ${circleWords(symptom.circle)}`;
     case "awaits":
       return formatSchedulingReasons(symptom.reasons);
     case "held":
       return `the update to ${symptom.images} ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-place":
-      return `not placed: ${formatSchedulingReasons(symptom.reasons)}`;
+      return `not scheduled: ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-image":
-      return waitingUpdateWords([`${symptom.nodeName}: ${symptom.detail}`]);
+      return `the update is blocked, and the old replicas keep running; ${symptom.nodeName}: ${symptom.detail}`;
     case "data-away":
-      return `not placed: ${waitingForDataWords(symptom)}${volumeWords(symptom)}`;
+      return `not scheduled: ${waitingForDataWords(symptom)}${volumeWords(symptom)}`;
     case "data-refused":
-      return `not placed: ${refusedDataWords(symptom)}${volumeWords(symptom)}`;
+      return `not scheduled: ${formatRefusedData(symptom)}${volumeWords(symptom)}`;
     case "moving":
       return `moving: replica ${symptom.replica} is stopped on ${symptom.nodeName} while its data moves`;
     case "misplaced":
       if (symptom.move !== undefined)
-        return `stays on ${symptom.nodeName} for its data: ${commandOf(symptom.move)}`;
-      return `misplaced: replica ${symptom.replica} runs on ${symptom.nodeName}, which is ${symptom.misfit}`;
+        return `misplaced: stays on ${symptom.nodeName}, which has its data; run ${commandOf(symptom.move)}`;
+      return `misplaced: replica ${symptom.replica} runs on ${symptom.nodeName}, which ${formatMisfit(symptom.misfit)}`;
     case "cut-off":
-      return `no way to its replicas on ${symptom.nodeName} from ${listed(symptom.from)}`;
+      return `its replicas on ${symptom.nodeName} are unreachable from ${listed(symptom.from)}`;
     case "updating":
-      return `updating: ${symptom.updated} of ${symptom.desired} replicas run what is declared`;
+      return `updating: ${symptom.updated} of ${symptom.desired} replicas are up to date`;
     case "version-failed":
       if (symptom.wasHeld === true)
-        return `version ${symptom.version} was taken back before it began: ${formatReason(symptom.cause)}`;
-      return `version ${symptom.version} has failed and ${symptom.isTakenBack ? "was taken back" : "is paused"}: ${formatReason(symptom.cause)}`;
+        return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
+      return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${formatReason(symptom.cause)}`;
     case "lost":
     case "backoff":
     case "failed":
@@ -181,28 +175,49 @@ export function symptomWords(symptom: Symptom): string {
     case "not-ready":
       return replicaWords("not ready", symptom);
     case "starting": {
-      const pulls = symptom.pulls.length === 0 ? {} : { message: `pulls ${symptom.pulls.join(", ")}` };
+      const pulls = symptom.pulls.length === 0 ? {} : { message: `pulling ${symptom.pulls.join(", ")}` };
       return replicaWords("starting", { ...pulls, ...symptom });
     }
     case "restarted":
       return replicaWords(`restarted ${formatAge(symptom.agoMs)} ago`, symptom);
     case "limited":
-      return replicaWords(`at a limit ${formatAge(symptom.agoMs)} ago`, {
+      return replicaWords(`hit a limit ${formatAge(symptom.agoMs)} ago`, {
         ...symptom,
         message: limitWords(symptom),
       });
     case "port-taken":
-      return `on ${symptom.nodeName} port ${placeWords(symptom)} leads to ${symptom.holder}`;
+      return `port ${placeWords(symptom)} on ${symptom.nodeName} is in use by ${symptom.holder}`;
     case "firewall": {
       const { nodeName, chains, stopsIn, stopsOut } = symptom;
-      const cut = [...(stopsIn ? ["published ports"] : []), ...(stopsOut ? ["the way out"] : [])];
-      return `on ${nodeName} a firewall cuts ${cut.join(" and ")} (${chains.join(", ")})`;
+      const cut = [...(stopsIn ? ["published ports"] : []), ...(stopsOut ? ["outbound traffic"] : [])];
+      return `a firewall on ${nodeName} blocks ${cut.join(" and ")} (${chains.join(", ")})`;
     }
     case "port-nowhere":
-      return `port ${placeWords(symptom)} leads nowhere: no machine that answers has this address`;
+      return `port ${placeWords(symptom)} is not served: no reachable machine has this address`;
     default:
       return unreachable(symptom);
   }
+}
+
+/** The display form of `refusedDataWords`, whose text is stored in the cohort's state. */
+function formatRefusedData({
+  replicas,
+  nodeName,
+  detail,
+  isLasting,
+}: Extract<Symptom, { readonly kind: "data-refused" }>): string {
+  const who =
+    replicas.length === 1 ? `replica ${replicas[0]} has its` : `${replicas.length} replicas have their`;
+  const why = isLasting ? formatMisfit(detail) : `refuses: ${formatSchedulingReasons([detail])}`;
+  return `${who} data on ${nodeName}, which ${why}`;
+}
+
+/** Turns a result of `misfit`, such as `without disk=ssd`, into a phrase whose subject is the node. */
+function formatMisfit(misfit: string): string {
+  return `is ${misfit}`
+    .replace(/^is without /, "does not have ")
+    .replace(/^is with (?=\S+$)/, "has ")
+    .replace(/^is tainted /, "has the taint ");
 }
 
 function volumeWords({ volumes = [] }: { readonly volumes?: readonly string[] }): string {
@@ -221,25 +236,25 @@ export function helpWords(key: Key, help: Help): string {
   const name = deploymentName(key);
   switch (help.kind) {
     case "declare-anew":
-      return "declare it anew with what is missing";
+      return "fix the spec and apply it again";
     case "declare-working":
-      return "declare a version that runs";
+      return "apply a version that works";
     case "apply-again":
-      return "see to what it waited for, then apply both again";
+      return "fix the deployment that it waited for, then apply both again";
     case "follow-program":
       return help.text;
     case "make-room":
-      return "add or change a machine so that it fits, or declare it otherwise";
+      return "add or change a machine so that the replica fits, or change the spec";
     case "raise-max":
-      return "declare it anew with a higher scale.max, or with more CPU for each replica";
+      return "raise scale.max, or give each replica more CPU";
     case "raise-limit":
-      return `muster stats ${name} shows what it uses; declare it anew with a higher limit`;
+      return `muster stats ${name} shows its usage; raise the limit and apply again`;
     case "start-node":
       return `start ${help.nodeName} again`;
     case "fit-node":
-      return fitNodeWords(help.nodeName);
+      return `change ${help.nodeName} or the spec so that they match`;
     case "mend-awaited":
-      return `see to ${help.names.join(" and ")} and apply it again; this one begins by itself then`;
+      return `fix ${help.names.join(" and ")} and apply again; this deployment then starts automatically`;
     default:
       return adviceWords(name, help);
   }
@@ -250,32 +265,32 @@ function adviceWords(deployment: DeploymentName, advice: Advice): string {
   const machine = ("nodeName" in advice ? advice.nodeName : undefined) ?? "that machine";
   switch (advice.kind) {
     case "read-logs":
-      return `${command} shows what it wrote`;
+      return `${command} shows its output`;
     case "read-events":
       return `${command} shows what happened`;
     case "load-image":
       return loadImageAdvice(advice.image).next;
     case "remove-data":
-      return `or ${removeDataAdvice(machine).next}`;
+      return `or abandon the data: ${commandOf({ kind: "list-volumes" })} lists it, and ${command} on ${machine} removes it`;
     case "move-data":
       return `${command} moves the data`;
     case "forget-data":
-      return `or give the data up: ${command}`;
+      return `or abandon the data: ${command}`;
     case "list-runs":
       return `${command} lists its runs`;
     case "end-run":
-      return `${command} ends it`;
+      return `${command} stops the run`;
     case "begin-run":
     case "restart":
       return `${command} runs it again`;
     case "resume":
-      return `${command} lets updates go on`;
+      return `${command} resumes updates`;
     case "recover":
-      return `${commandOf({ kind: "show-cohort", deployment })} says who is missing; ${command} begins anew without them`;
+      return `${commandOf({ kind: "show-cohort", deployment })} shows which voters are missing; ${command} recovers without them`;
     case "look-at-network":
-      return `${command} shows how each machine stands`;
+      return `${command} shows each machine's network status`;
     case "run-doctor":
-      return `${command} on ${machine} names the commands that allow it`;
+      return `${command} on ${machine} prints the commands that allow the traffic`;
     default:
       return command;
   }

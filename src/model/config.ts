@@ -10,7 +10,7 @@ export type ConfigKind = (typeof configKinds)[number];
 
 /** Accepts Docker's secret names. */
 export const configNamePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
-export const configNameWords = "a name of 63 letters, digits, dots, hyphens and underscores at most";
+export const configNameWords = "a name of at most 63 letters, digits, dots, hyphens and underscores";
 
 /** Small enough that the sealed content and its version metadata fit into one store value. */
 export const configBytesMax = 95 * 1024;

@@ -86,7 +86,7 @@ export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string
   const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
   return ending === undefined || ending.members.includes(id)
     ? undefined
-    : "the fleet's keys have changed while it was unknown here: it has to join anew, by an invite";
+    : "the fleet's keys changed while this node was not a known member: it must join again with an invite";
 }
 
 /**

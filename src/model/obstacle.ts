@@ -1,4 +1,7 @@
-/** Reasons why replicas cannot be scheduled, as the leader determined them. */
+/**
+ * Reasons why replicas cannot be scheduled, as the leader determined them. The text in this file is stored
+ * in the cohort's state, and `formatSchedulingReasons` matches it to reword it for display.
+ */
 import { advise } from "./advice-words.ts";
 import type { Advised } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";

@@ -53,6 +53,7 @@ export function isReached(milestone: Milestone, standing: Standing): boolean {
   return standing === milestone;
 }
 
+/** This text is stored in histories, so it must not change. `formatCause` rewords it for display. */
 const words: Readonly<Record<Milestone, { readonly aim: string; readonly reached: string }>> = {
   running: { aim: "to be started", reached: "has been started" },
   ready: { aim: "to be ready", reached: "is ready" },
@@ -80,12 +81,15 @@ export function waitingWords(name: DeploymentName, milestone: Milestone, standin
 }
 
 /**
- * Formats milestones as `migrate has ended well and db is ready`. Names in `namespace` are shown without it.
+ * Formats milestones as `migrate has completed and db is ready`. Names in `namespace` are shown without it.
  */
 export function onceWords(awaited: Prerequisites, namespace: string): string {
   const own = `${namespace}/`;
   return Object.entries(awaited)
-    .map(([name, milestone]) => reachedWords(name.startsWith(own) ? name.slice(own.length) : name, milestone))
+    .map(([name, milestone]) => {
+      const shown = name.startsWith(own) ? name.slice(own.length) : name;
+      return milestone === "ended" ? `${shown} has completed` : reachedWords(shown, milestone);
+    })
     .join(" and ");
 }
 

@@ -119,7 +119,7 @@ export function behindProblem(names: readonly string[]): Problem {
   const [are, them] = names.length === 1 ? ["runs", "it"] : ["run", "them"];
   return {
     code: "unsupported",
-    message: `${names.join(", ")} ${are} an earlier release that does not know this`,
+    message: `${names.join(", ")} ${are} an earlier release that does not support this`,
     next: `upgrade ${them}, then run the command again`,
   };
 }

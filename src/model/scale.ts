@@ -79,12 +79,12 @@ export function scaleConflict(spec: {
   if (scale === undefined) return undefined;
   if (scale.min > scale.max) return `has a min (${scale.min}) above its max (${scale.max})`;
   if (place?.everywhere === true)
-    return "cannot stand beside place.everywhere, by which the machines decide the number: leave one of them out";
+    return "cannot be combined with place.everywhere, which runs one replica per machine: remove one of them";
   if ("job" in spec && spec.job !== undefined)
-    return "cannot stand beside job: job.parallel says how many work at a time";
+    return "cannot be combined with job: use job.parallel to set how many replicas run at a time";
   if (template.restart === "never")
-    return "cannot stand beside restart: never: each new replica would do the work once more";
+    return "cannot be combined with restart: never: each new replica would repeat the work";
   return reservedCpuOf(template) === 0
-    ? "measures against the reserved CPU, and none is reserved: set resources.cpuReservation (--cpu-reservation, or deploy.resources.reservations.cpus in a Compose file)"
+    ? "is relative to the reserved CPU, but none is reserved: set resources.cpuReservation (--cpu-reservation, or deploy.resources.reservations.cpus in a Compose file)"
     : undefined;
 }

@@ -114,7 +114,7 @@ export interface StoreView extends StoreKey {
 /** Describes the writes that a recovery of a store with these voters loses. */
 export function recoveryLoss({ voters }: { readonly voters: readonly string[] }): string {
   return voters.length === 1
-    ? "the writes that the voter took while the other machine was off or cut off"
+    ? "the writes that the voter accepted while the other machine was off or unreachable"
     : "the last writes, which only the lost voters may have";
 }
 

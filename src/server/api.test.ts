@@ -364,7 +364,7 @@ test("the client reports an agent that exits mid-response, for streams and plain
   const events = cut.events(key, { follow: true, sinceIndex: 0, signal });
   const calls = [events.next(), cut.status()].map((call) => call.catch((failure: unknown) => failure));
   for (const error of await Promise.all(calls)) {
-    expect(error instanceof Error && error.message).toBe("the agent ended before its answer did");
+    expect(error instanceof Error && error.message).toBe("the agent exited before it finished responding");
   }
   dying.stop(true);
 });

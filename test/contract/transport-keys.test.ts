@@ -170,8 +170,8 @@ test("members call each other without a failure while their keys change; the for
   expect(await call(n1, n3)).toContain("the fleet has forgotten n3");
   // What the thief can make with the keys that it has.
   const forged = await start("forged", await certified(n3));
-  expect(await call(forged, n1)).toContain("it has to join anew");
-  expect(await call(forged, n2)).toContain("it has to join anew");
+  expect(await call(forged, n1)).toContain("it must join again");
+  expect(await call(forged, n2)).toContain("it must join again");
 });
 
 /** Returns the kernel's lines for the TCP sockets on a port of 127.0.0.1 that a process has open. */
@@ -275,7 +275,7 @@ test("a machine that nobody knew when the keys changed comes in again by an invi
   const [n1, n2, n3] = await fleet();
   const chain = await without(n1, n3, [n1]);
   await n1.keyring.adopt(chain);
-  expect(await call(n2, n1)).toContain("it has to join anew, by an invite");
+  expect(await call(n2, n1)).toContain("it must join again with an invite");
   const invite = (): string =>
     createInvite(issuerOf(n1.identity, n1.keyring.chain), {
       ttlMs: 60_000,

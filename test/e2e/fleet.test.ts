@@ -160,7 +160,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const failed = await write("command: [sh, -c, echo no database; exit 3]\n");
     expect([failed.code, failed.errors]).toEqual([
       1,
-      expect.stringMatching(/version 2 has failed and was taken back: default\/site\/\d .*exited with 3/),
+      expect.stringMatching(/version 2 failed and was rolled back: default\/site\/\d .*exited with 3/),
     ]);
     await fleet.untilExactly("n1", "site", 3);
     expect(await fleet.text("n3", "rollout", "history", "site")).toMatch(/^2 +.* failed: /m);

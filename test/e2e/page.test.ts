@@ -227,7 +227,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
       }),
     );
     await fleet.text("n1", "apply", "-f", file);
-    await shows(named.locator(".needs"), "muster add entrance");
+    await shows(named.locator(".needs"), "muster add ingress");
     expect(await named.locator(".names .site").getAttribute("href")).toBe("https://shop.example.org/api");
     expect(await accessibilityFaults(named)).toEqual([]);
     await named.locator(".names").getByRole("link", { name: "default/shop:80" }).click();

@@ -135,7 +135,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
 
     await root("access", "rm", "wall");
     await shows(page, "This page needs another token.");
-    await shows(page, "taken back");
+    await shows(page, "revoked");
     expect(await accessibilityFaults(page)).toEqual([]);
     await page.getByLabel("Token").fill(` ${tokens.ci} `);
     await page.keyboard.press("Enter");

@@ -133,7 +133,7 @@ describe("a fleet of two", () => {
 
   test("without an entrance the declared names are listed, with how to add one", async () => {
     expect(await out("entrance")).toContain(
-      "the ingress is not installed\nnext: an operator adds one: muster add entrance",
+      "the ingress is not installed\nnext: an operator can add one: muster add ingress",
     );
     expect((await watched(({ sight }) => sight.isSynced)).sight.entrance).toBeUndefined();
     const hosts = ["shop.example.org", "new.example.org", "*.old.example.org"].map((host) => ({
@@ -147,7 +147,7 @@ describe("a fleet of two", () => {
     );
     const listed = await out("entrance");
     expect(listed).toContain("NAME LEADS TO READY\n*.old.example.org shop/web:80 1/1\n");
-    expect(listed).toContain("the names of shop/web lead nowhere\nnext: an operator adds one");
+    expect(listed).toContain("the hosts of shop/web are not served\nnext: an operator can add one");
     expect(connections).toBe(0);
   });
 
@@ -159,13 +159,13 @@ describe("a fleet of two", () => {
       "shop.example.org:993 shop/web:993 1/1 (1 down) the replica's 2 ",
       "on n2 the proxy reaches no replica of shop/web for shop.example.org:993: timed out",
       "new.example.org shop/web:80 1/1 waiting for certificate",
-      "figures are of the last 5m to 10m",
-      "on n1 the proxy has refused the newest configuration, and serves the one before: line 7",
-      "does not lead to blog/web: the namespace shop has claimed it first",
-      "Once shop has dropped it, muster entrance release shop.example.org frees it",
+      "counters cover the last 5m to 10m",
+      "on n1 the proxy rejected the latest configuration and still uses the previous one: line 7",
+      "is not routed to blog/web: the namespace shop has claimed it first",
+      "Once shop has dropped it, muster ingress release shop.example.org frees it",
       "new.example.org is waiting for its certificate: 192.0.2.9 answers",
       "\nnext: correct its A record\n",
-      "ends in 3d, and is your own, which nothing renews\nnext: give a new one, or have one ordered\n",
+      "expires in 3d, and is not renewed automatically because you uploaded it\nnext: give a new one, or have one ordered\n",
     ])
       expect(listed).toContain(words);
     for (const words of ["\u001b", "\nnext: rm", "an old reason"]) expect(listed).not.toContain(words);
@@ -192,7 +192,7 @@ describe("a fleet of two", () => {
     await bob.close();
     expect([code, connections]).toEqual([0, before]);
     expect(listed).toContain("shop.example.org  blog/web:80  1/1\n");
-    expect(listed).toContain("are shown to operators");
+    expect(listed).toContain("Only operators can see");
     expect(listed).not.toContain("shop/web");
   });
 
@@ -220,7 +220,7 @@ describe("a fleet of two", () => {
     expect(narrow.join("\n")).toMatch(/\n! shop.example.org +300 +2 +3 +17 ms +1.4 s/);
     const lines = new Teller().news(fleet).join("\n");
     expect(lines).toContain("shop.example.org routes to shop/web:80; its certificate expires on");
-    expect(lines).toContain("blog/web needs attention: shop.example.org does not lead to blog/web");
+    expect(lines).toContain("blog/web needs attention: shop.example.org is not routed to blog/web");
     expect(screen + lines).not.toContain("\u001b");
     expect(new Teller().news(await watched(isRead, "blog")).join("\n")).toContain(
       "The ingress needs attention: on n1",
@@ -275,9 +275,9 @@ test("where the voter is dead the figures lack it, and the store's recovery is n
       [(await runAgainst(socketPath, ["entrance"])).out].find((one) => one.includes("the machine is dead")),
     ).finally(() => api.close(0));
     expect(listed).toMatch(/shop.example.org +shop\/web:80 .* 200 /);
-    expect(listed).toContain("note: the figures lack n1: the machine is dead\n");
+    expect(listed).toContain("note: counters do not include n1: the machine is dead\n");
     expect(listed).toMatch(
-      /no certificate is ordered or renewed.*\nnext: .*muster store recover muster\/entrance/,
+      /certificates cannot be issued or renewed.*\nnext: .*muster store recover muster\/entrance/,
     );
   } finally {
     end.abort();
@@ -286,8 +286,8 @@ test("where the voter is dead the figures lack it, and the store's recovery is n
 });
 
 test.each([
-  ["is silent", "", "no answer within"],
-  ["says something else", '{"names":7}\n', "not understood"],
+  ["is silent", "", "no response within"],
+  ["says something else", '{"names":7}\n', "cannot parse its response"],
 ])("a feeder that %s is told as such", async (_how, answer, words) => {
   const server = createServer((socket) =>
     socket.on("error", () => {}).on("data", () => socket.write(answer)),

@@ -119,7 +119,7 @@ test("a rolled-back update is reported, and so is a failed run even if the next 
   await within(40);
   await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
   expect(await within(90)).toEqual([
-    expect.stringMatching(/^default\/app: version 2 has failed and was taken back/),
+    expect.stringMatching(/^default\/app: version 2 failed and was rolled back/),
   ]);
 
   await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job, '7'], job: {tries: 1}}");

@@ -48,7 +48,7 @@ test("a deployment that cannot start is reported together with those that run", 
   const words = ["apply", "-f", "-", "--wait", "--timeout", "1s"];
   const { code, out, errors } = await runAgainst(node.socketPath, words, some);
   expect([code, out]).toEqual([1, "default/c: running, 1 replica\n"]);
-  expect(errors).toContain("muster: default/a/0 will not run as it is declared");
+  expect(errors).toContain("muster: default/a/0 cannot start with this spec");
 });
 
 test("losing the agent is reported once, not once per deployment", async () => {

@@ -35,16 +35,14 @@ test("a failed job cancels dependent updates, completed updates are reported, an
   expect(await stepsOf("plan -f -", release(2, 9))).toEqual([
     "1. default/migrate: runs once",
     "1. default/cache: change, 1 replica replaced",
-    "2. default/web: change, 1 replica replaced once migrate has ended well",
+    "2. default/web: change, 1 replica replaced once migrate has completed",
     "3. default/worker: change, 1 replica replaced once web is ready",
   ]);
   const { code, errors } = await node.muster("apply -f - --wait", release(2, 9));
   expect(code).toBe(1);
   expect(errors).toContain("default/web was rolled back: default/migrate has failed: exited with 9");
-  expect(errors).toContain(
-    "default/web: version 2 was taken back before it began: default/migrate has failed",
-  );
-  expect(errors).toContain("next: see to what it waited for, then apply both again");
+  expect(errors).toContain("default/web: update to version 2 cancelled: default/migrate has failed");
+  expect(errors).toContain("next: fix the deployment that it waited for, then apply both again");
   expect(errors).toContain(
     "default/cache was updated and keeps its new version; muster rollout undo cache -n default --to 1 rolls it back",
   );
@@ -62,7 +60,7 @@ test("a partial apply locks nothing, and ps shows what the next update waits for
   const endless = release(2).replace("image: job", "image: web");
   await node.muster("apply migrate -f -", endless);
   expect((await node.muster("apply web -f -", endless)).out).toBe(
-    "default/web: accepted, 1 replica once migrate has ended well\ndefault/migrate: unchanged, 1 replica\n",
+    "default/web: accepted, 1 replica once migrate has completed\ndefault/migrate: unchanged, 1 replica\n",
   );
   expect((await node.muster("ps")).out).toContain(
     "ok; the update to web waits for default/migrate to complete",
@@ -79,7 +77,7 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
   const endless = withJob(2).replace("image: job", "image: web");
   await node.muster("apply -f -", endless);
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
-  const said = /version 2 was taken back before it began: default\/migrate has failed: run 2 ended: by \w/;
+  const said = /update to version 2 cancelled: default\/migrate has failed: run 2 ended: by \w/;
   await waitFor("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
   expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: failed, will run again");
 });

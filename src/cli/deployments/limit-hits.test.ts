@@ -25,7 +25,7 @@ test("OOM kills and refused forks produce an event, a metric and a temporary sta
     const view: DeploymentView = JSON.parse((await node.muster("inspect pool --json")).out);
     const { atMs } = defined(view.replicas[0]?.containers[0]?.limitHits, "its hits");
     const after = (ms: number): string => statusWords(view, troublesOf(view, { nowMs: atMs + ms }));
-    expect(after(4_000)).toBe(`at a limit 4s ago: ${words} (replica 0 on n1)`);
+    expect(after(4_000)).toBe(`hit a limit 4s ago: ${words} (replica 0 on n1)`);
     expect(after(600_000)).toBe("ok");
     const kills = (await node.agent.fleet.metrics()).find(
       ({ name }) => name === "muster_container_memory_kills_total",

@@ -53,9 +53,9 @@ test("--wait fails early when a dependency has failed permanently", async () => 
     `${job}---\nname: web\nimage: web\nafter: {migrate: ended}\n`,
   );
   expect(code).toBe(1);
-  expect(errors).toContain("default/migrate/0 has ended with exit code 4");
+  expect(errors).toContain("default/migrate/0 exited with code 4");
   expect(errors).toContain(
-    "default/web does not begin: it waits for default/migrate to complete: it has failed, and is not started again",
+    "default/web cannot start: it waits for default/migrate to complete: it has failed, and is not started again",
   );
   expect((await node.muster("apply -f - --wait", job.replace("4", "0"))).code).toBe(0);
   expect((await node.muster("scale web 2 --wait")).out).toBe("default/web: running, 2 replicas\n");
@@ -64,7 +64,9 @@ test("--wait fails early when a dependency has failed permanently", async () => 
 test("a dependency cycle is reported", async () => {
   await node.muster("run web --name a --after b=ready");
   await node.muster("run web --name b --after a=running");
-  expect(await statusOf("a")).toBe("never begins: default/a waits for default/b, default/b for default/a");
+  expect(await statusOf("a")).toBe(
+    "dependency cycle: default/a waits for default/b, default/b for default/a",
+  );
   expect((await node.muster("run web --name c --after c=ready")).code).toBe(2);
   expect((await node.muster("run web --after b=done")).errors).toContain("NAME=ready");
   expect((await node.muster("delete a --wait")).out).toBe("default/a: gone\n");

@@ -155,6 +155,6 @@ test("a deleted deployment is not reported as gone while its leader is unrespons
   isSilent = true;
   expect(await viewOf("slow")).toMatchObject({ status: "deleting", freshness: { source: "charter" } });
   const { code, errors } = await node.muster("delete slow --wait --timeout 1ms");
-  expect(errors).toContain("default/slow is not gone yet");
+  expect(errors).toContain("default/slow is still not deleted");
   expect(code).not.toBe(0);
 });

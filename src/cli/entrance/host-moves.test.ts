@@ -117,7 +117,7 @@ test("plan, apply and run report that a claimed host name is not routed, until a
     new Map(owners).set("h.test", { namespace: "h", places: {}, unnamedSinceMs }),
   );
   expect(await said("apply -f -", web("i/web", ["h.test"]))).toContain(
-    "an operator can free it now: muster entrance release h.test",
+    "an operator can free it now: muster ingress release h.test",
   );
   expect(await said("entrance release h.test other.test")).toContain(
     "no namespace owns the host name other.test",

@@ -124,7 +124,7 @@ function below({ notes, troubles }: Shown): string {
     ...notes.map((note) => `note: ${note}\n`),
     // Consecutive problems with the same hint print it only once.
     ...troubles.map(
-      ({ what, next }, at) => `trouble: ${what}\n${troubles[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
+      ({ what, next }, at) => `problem: ${what}\n${troubles[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
     ),
   ];
   return lines.length === 0 ? "" : `\n${lines.join("")}`;

@@ -21,7 +21,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     await shows("1/1");
     expect((await muster("volume move db --to n2")).errors).toContain("n2: without node=n1");
     await apply("node=n2");
-    await shows("stays on n1 for its data: muster volume move db --to n2 -n default");
+    await shows("misplaced: stays on n1, which has its data; run muster volume move db --to n2 -n default");
     const moved = await muster("volume move db --to n2 -n default");
     expect(moved.errors).toContain("expect db to be down for a stop, one more such pass and a start");
     expect(moved.out).toStartWith("default/db/data: moved from n1 to n2; db down for ");
@@ -92,7 +92,7 @@ test("users can move, list and remove data only in their namespaces, and editors
       { namespace: "shop", stage: "moved" },
     ]);
     expect((await editor.muster("events shop/db --story")).out).toContain(
-      `to ${own.toName}, asked for by ann`,
+      `to ${own.toName}, requested by ann`,
     );
   } finally {
     await editor.close();

@@ -46,7 +46,7 @@ test("net prints one line per problem", async () => {
   looking.mockRestore();
   expect(out).toMatch(/1, last 5s ago: a route\n/);
   expect(out.split("\n").slice(2)).toEqual([
-    expect.stringMatching(/^no way to n3 from n1: packets to its UDP port 7441 do not arrive/),
+    expect.stringMatching(/^no route to n3 from n1: its UDP port 7441 is blocked for inbound packets/),
     "n1: the fleet has no free address block left",
     "n1: port 8080/tcp is not forwarded to shop/web: it is in use by a program of this machine",
     "not answering: n2",
@@ -195,7 +195,7 @@ test("applying a published port queries all machines only if a node gossips that
   const walled = node.agent.fleet.nodes().map((one) => ({ ...one, hasFirewall: true as const }));
   using _told = spyOn(node.agent.fleet, "nodes").mockReturnValue(walled);
   const { out, errors } = await node.muster("apply -f -", manifest);
-  expect(out + errors).toContain("on n1 a firewall cuts published ports (ip filter FORWARD)");
+  expect(out + errors).toContain("a firewall on n1 blocks published ports (ip filter FORWARD)");
   await node.muster("delete blog -n other --wait");
 });
 
@@ -221,7 +221,7 @@ test("plan names the owner of a port, and ps shows where another process holds i
     unreachable: [],
   });
   expect((await node.muster("ps -n shop")).out).toMatch(
-    /  on n1 port 8080\/tcp leads to nginx of the machine\n$/,
+    /  port 8080\/tcp on n1 is in use by nginx of the machine\n$/,
   );
   looking.mockRestore();
 });

@@ -215,12 +215,12 @@ test("a context or $MUSTER_HOST can name the host, and the contexts file stores 
 test("client-side errors are reported before anything is sent", async () => {
   const { url, sockets } = await entrance();
   const cases: readonly (readonly [string, string, Options["env"], string])[] = [
-    [url.replace("https", "http"), "ps", {}, `nothing was sent: say ${url}`],
-    [url.replace("//", `//${token}@`), "ps", {}, "no user, path or token"],
-    [`${url}/#${token}`, "ps", {}, "no user, path or token"],
+    [url.replace("https", "http"), "ps", {}, `nothing was sent: use ${url}`],
+    [url.replace("//", `//${token}@`), "ps", {}, "must not contain a user, path or token"],
+    [`${url}/#${token}`, "ps", {}, "must not contain a user, path or token"],
     [url, "ps", { MUSTER_TOKEN: undefined }, "$MUSTER_TOKEN is not set"],
     [url, "ps", { MUSTER_TOKEN: "" }, "is empty"],
-    [url, "ps", { MUSTER_TOKEN: token.slice(0, -2) }, "has 69 characters in place of 71"],
+    [url, "ps", { MUSTER_TOKEN: token.slice(0, -2) }, "has 69 characters instead of 71"],
     [url, "ps", { MUSTER_TOKEN: `"${token}"` }, "more than the token"],
     [url, "ps", { MUSTER_TOKEN: `${token}\nci is editor` }, "more than the token"],
     [url, "ps", { SSL_CERT_FILE: at("none") }, "cannot be read"],
@@ -241,7 +241,7 @@ test("a token with a line break works with a note, and an invalid token gets a h
   const { url } = await entrance();
   expect(await muster(url, "ps", { env: { MUSTER_TOKEN: `\ufeff${token}\r\n` } })).toMatchObject({
     code: 0,
-    errors: expect.stringContaining("has a line break"),
+    errors: expect.stringContaining("ignoring whitespace"),
   });
   for (const words of ["ps", "exec web -- cat", "logs -f web"])
     expect((await muster(url, words, { env: { MUSTER_TOKEN: `muster_${"0".repeat(64)}` } })).errors).toMatch(
@@ -257,9 +257,9 @@ test("no request is sent to a server without a trusted certificate for the hostn
     0,
   );
   for (const [url, file, said] of [
-    [right.url, "", "of no authority that this computer trusts"],
+    [right.url, "", "not signed by a trusted authority"],
     [wrong.url, at("other.crt"), "is not for 127.0.0.1"],
-    [`https://127.0.0.1:${plain.port}`, "", "and no TLS"],
+    [`https://127.0.0.1:${plain.port}`, "", "but does not serve TLS"],
   ] as const)
     expect(await muster(url, "ps", { env: { SSL_CERT_FILE: file } })).toMatchObject({
       code: 3,
@@ -336,7 +336,7 @@ test("addresses that are down, unresponsive, have a wrong certificate or serve n
   expect(openToSilent).toBe(1);
   await expect(clientOf(port, hosts(2, 4, 5)).self()).rejects.toMatchObject({
     problem: {
-      places: ["was refused", "no authority", "503"].map((words) => ({
+      places: ["was refused", "not signed by a trusted authority", "503"].map((words) => ({
         message: expect.stringContaining(words),
       })),
     },

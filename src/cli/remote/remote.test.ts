@@ -165,7 +165,7 @@ test.each([
   ...[
     "muster up, muster down --forget",
     "systemctl start muster or so",
-    "muster finds it",
+    "muster uses it",
     "root or another operator can run: muster access add ann",
   ].map((text) => [text, text]),
 ])("suggested commands get the typed --host where it applies: %s", (text, wanted) => {

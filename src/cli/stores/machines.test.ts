@@ -50,7 +50,7 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
   );
 
   for (const words of ["store set web k w", "store recover web"])
-    expect((await node.muster(words)).errors).toContain("give up the writes that the voter took while");
+    expect((await node.muster(words)).errors).toContain("give up the writes that the voter accepted while");
   expect((await node.muster("node forget n2")).errors).toContain("no quorum for the store default/web");
   await expect(savedStores(client.stores, false)).rejects.toThrow("no backup was written");
   expect(await savedStores(client.stores, true)).toMatchObject({

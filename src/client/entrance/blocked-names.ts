@@ -24,10 +24,10 @@ export function formatBlock(
     const cause = `${owner} no longer declares ${reserved}, but keeps it for ${formatAge(hostReleaseMs)}`;
     return { cause, next: `an operator can free it now: ${command}`, command };
   }
-  const command = `muster entrance ${quoted(host)}`;
+  const command = `muster ingress ${quoted(host)}`;
   const shows = `${command} shows who declares it`;
   if (isExclusive === true) {
-    const cause = `the host belongs to an operator's deployment (${isNamespace ? "in " : ""}${owner}), which shares no path of it`;
+    const cause = `the host belongs to an operator's deployment (${isNamespace ? "in " : ""}${owner}), so its paths cannot be shared`;
     return { cause, next: `use another host name; ${shows}`, command };
   }
   const release = isNamespace ? `. Once ${takenBy} has dropped it, ${releaseCommand(host)} frees it` : "";
@@ -36,7 +36,7 @@ export function formatBlock(
 }
 
 export function releaseCommand(host: string): string {
-  return `muster entrance release ${quoted(host)}`;
+  return `muster ingress release ${quoted(host)}`;
 }
 
 /** Quotes a wildcard, which a shell would expand. */

@@ -33,14 +33,14 @@ export function certificateWords(
   { kind, certificate }: { readonly kind: NameRow["kind"]; readonly certificate?: Certificate },
   nowMs: number,
 ): string {
-  if (kind === "tls") return "the replica's";
+  if (kind === "tls") return "served by the replica";
   if (certificate === undefined) return "";
   const { served, missingOn } = certificate;
   if (served === undefined) return "waiting for certificate";
   const { notAfterMs, isOwn } = served;
   const end =
     notAfterMs <= nowMs
-      ? `ended ${dayWords(notAfterMs)}`
+      ? `expired ${dayWords(notAfterMs)}`
       : `until ${dayWords(notAfterMs)} (${formatAge(notAfterMs - nowMs)})`;
   return [end, ...(isOwn ? ["your own"] : []), ...(missingOn ? [`not on ${joined(missingOn)}`] : [])].join(
     ", ",

@@ -122,7 +122,7 @@ export class Feeders {
       return { node, silence: `its replica is not running (${phase})`, isExpected: true };
     const signal = AbortSignal.timeout(this.#answerMs);
     const late = Promise.withResolvers<never>();
-    const giveUp = (): void => late.reject(new Error(`no answer within ${this.#answerMs / 1000} s`));
+    const giveUp = (): void => late.reject(new Error(`no response within ${this.#answerMs / 1000} s`));
     signal.addEventListener("abort", giveUp);
     try {
       const kept = this.#take(promise);
@@ -153,7 +153,7 @@ export class Feeders {
       signal.throwIfAborted();
       await session.write(Buffer.from("\n"));
       const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), await lineOf(output));
-      if (!read.success) throw new Error("its answer is not understood; it may be of a later release");
+      if (!read.success) throw new Error("cannot parse its response; it may run a newer release");
       if (this.#isClosed || this.#kept.size >= keptMax) end();
       else this.#kept.set(promise, connection);
       return read.output;
@@ -171,10 +171,10 @@ async function lineOf(output: Connection["output"]): Promise<string> {
   const parts: Uint8Array[] = [];
   for (let bytes = 0; bytes <= answerBytesMax;) {
     const next = await output.next();
-    if (next.done === true) throw new Error("the connection ended before the answer");
+    if (next.done === true) throw new Error("the connection closed before the response");
     parts.push(next.value.data);
     bytes += next.value.data.length;
     if (next.value.data.includes(0x0a)) return Buffer.concat(parts).toString();
   }
-  throw new Error(`its answer is longer than ${answerBytesMax / 2 ** 20} MiB`);
+  throw new Error(`its response is longer than ${answerBytesMax / 2 ** 20} MiB`);
 }

@@ -247,25 +247,27 @@ function sumOf(all: readonly Counters[]): Counters | undefined {
 /** Returns the footnotes of the table: which data is missing, and which period the counters cover. */
 export function notesOf(reading: EntranceReading | undefined): readonly string[] {
   if (reading === undefined || reading.kind === "absent") return [];
-  if (reading.kind === "failed") return [harmless(`only what is declared is shown: ${reading.message}`)];
+  if (reading.kind === "failed") return [harmless(`showing only the declared hosts: ${reading.message}`)];
   if (reading.kind === "withheld")
     return [
-      `only what is declared is shown. ${reading.isSeen ? "Certificates" : "Whether the fleet has an entrance, certificates"}, requests, and claims of other namespaces are shown to operators`,
+      `showing only the declared hosts. Only operators can see ${reading.isSeen ? "certificates" : "whether the fleet has an ingress, certificates"}, requests, and the hosts of other namespaces`,
     ];
   const spans = answersOf(reading).flatMap(({ status }) => status.countedMs ?? []);
   const [least, most] = [formatAge(Math.min(...spans)), formatAge(Math.max(...spans))];
   const over =
     least === most
-      ? `figures are of the last ${most}`
-      : `figures are of the last ${least} to ${most}, by machine`;
+      ? `counters cover the last ${most}`
+      : `counters cover the last ${least} to ${most}, depending on the machine`;
   const lacking = reading.feeders.flatMap((one) => {
     if ("silence" in one) return [{ node: one.node, why: one.silence }];
-    return one.status.countedMs === undefined ? [{ node: one.node, why: "its proxy tells no counters" }] : [];
+    return one.status.countedMs === undefined
+      ? [{ node: one.node, why: "its proxy reports no counters" }]
+      : [];
   });
   return [
-    ...(spans.length === 0 ? [] : [`${over}; a reload or restart of a proxy sets its figures to zero`]),
+    ...(spans.length === 0 ? [] : [`${over}; a proxy resets its counters when it reloads or restarts`]),
     ...[...Map.groupBy(lacking, ({ why }) => why)].map(([why, all]) =>
-      harmless(`the figures lack ${joined(all.map(({ node }) => node))}: ${why}`),
+      harmless(`counters do not include ${joined(all.map(({ node }) => node))}: ${why}`),
     ),
   ];
 }

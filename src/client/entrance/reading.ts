@@ -51,7 +51,7 @@ async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefine
     // Drop the API's hint: it suggests a stale read first, which does not help to renew certificates.
     const { code, message } = error.problem;
     return code === "no-quorum"
-      ? { code, message: `no certificate is ordered or renewed: ${message}` }
+      ? { code, message: `certificates cannot be issued or renewed: ${message}` }
       : undefined;
   }
 }

@@ -41,7 +41,7 @@ function helping(command: string, words: string): Helping {
   return { command, next: words.replace("%", () => command) };
 }
 
-export const addingHelp = helping("muster add entrance mail=YOU@EXAMPLE.ORG", "an operator adds one: %");
+export const addingHelp = helping("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
 const inspectingHelp = helping(`muster inspect ${entranceName}`, "% shows its replicas");
 const loggedHelp = (what: string): Helping => helping(`muster logs ${entranceName}`, `% shows ${what}`);
 
@@ -67,7 +67,7 @@ export function entranceTroubles(
 }
 
 function unserved({ deployment }: Declarer): EntranceTrouble {
-  const what = `the fleet has no entrance, so the names of ${deployment} lead nowhere`;
+  const what = `the fleet has no ingress, so the hosts of ${deployment} are not served`;
   return { kind: "no-entrance", deployment, what, ...addingHelp };
 }
 
@@ -75,7 +75,7 @@ function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrou
   if (reading?.kind !== "read") return [];
   const deployment = entranceName;
   if (reading.feeders.every((one) => "silence" in one && one.isExpected))
-    return [{ kind: "no-feeder", deployment, what: "no replica of the entrance runs", ...inspectingHelp }];
+    return [{ kind: "no-feeder", deployment, what: "no ingress replica is running", ...inspectingHelp }];
   const faults = reading.feeders.flatMap((one) => {
     const { node } = one;
     if ("silence" in one) return one.isExpected ? [] : [{ node, kind: "feeder", message: one.silence }];
@@ -85,10 +85,10 @@ function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrou
     const on = `on ${joined(alike.map(({ node }) => node))}`;
     const message = alike[0]?.message;
     if (kind === "reload") {
-      const what = `${on} the proxy has refused the newest configuration, and serves the one before: ${message}`;
-      return { kind, deployment, what, ...loggedHelp("the proxy's complaint") };
+      const what = `${on} the proxy rejected the latest configuration and still uses the previous one: ${message}`;
+      return { kind, deployment, what, ...loggedHelp("the proxy's error") };
     }
-    const what = `${on} the ${kind === "feeder" ? "entrance tells no status" : "proxy does not answer"}: ${message}`;
+    const what = `${on} the ${kind === "feeder" ? "ingress controller reports no status" : "proxy does not respond"}: ${message}`;
     return { kind: "silent", deployment, what, ...inspectingHelp };
   });
 }
@@ -104,11 +104,11 @@ function ofStore(reading: EntranceReading | undefined): readonly EntranceTrouble
     fault.code === "no-quorum"
       ? helping(
           command,
-          "bring a voter back; or make sure that the lost ones are off, and give up the writes that only they have: %",
+          "bring a voter back; or make sure that the lost voters are off, and discard the writes that only they have: %",
         )
       : loggedHelp("each attempt");
   const told = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
-  const what = `${fault.message}; the certificates that exist are served on`;
+  const what = `${fault.message}; existing certificates are still served`;
   return [{ kind: "store", deployment: entranceName, what, ...(told || usual) }];
 }
 
@@ -142,7 +142,7 @@ function ofTarget(row: NameRow): readonly EntranceTrouble[] {
   const { name, host, deployment, takenBy, replicas } = row;
   if (takenBy !== undefined) {
     const { cause, ...help } = formatBlock(host, { ...row, takenBy });
-    const what = `${name} does not lead to ${deployment}: ${cause}`;
+    const what = `${name} is not routed to ${deployment}: ${cause}`;
     return [{ kind: "taken", deployment, host, what, ...help }];
   }
   if (replicas === undefined || replicas.ready > 0) return [];
@@ -150,7 +150,7 @@ function ofTarget(row: NameRow): readonly EntranceTrouble[] {
     replicas.desired === 0
       ? helping(`muster scale ${deployment} 1`, "% starts one")
       : helping(`muster inspect ${deployment}`, "% says why");
-  const what = `visitors of ${name} get an error: ${deployment} has no ready replica`;
+  const what = `requests to ${name} fail: ${deployment} has no ready replica`;
   return [{ kind: "no-replica", deployment, host, what, ...help }];
 }
 
@@ -174,12 +174,12 @@ function ofCertificate(
   if (certificate === undefined) return [];
   const { served, obstacle } = certificate;
   const about = { deployment, host };
-  const bringing = `muster entrance certificate ${quoted(host)} < FILE`;
+  const bringing = `muster ingress certificate ${quoted(host)} < FILE`;
   const retryMs = (obstacle?.retryAtMs ?? 0) - nowMs;
   const why = `${obstacle?.message}${retryMs > 0 ? ` (next attempt in ${formatAge(retryMs)})` : ""}`;
   const help =
     obstacle?.next === undefined
-      ? helping(bringing, "mend that, or give a certificate of your own: %")
+      ? helping(bringing, "fix that, or upload your own certificate: %")
       : { next: obstacle.next };
   if (served === undefined)
     return obstacle === undefined
@@ -194,14 +194,14 @@ function ofCertificate(
         ];
   const { notBeforeMs, notAfterMs, isOwn } = served;
   const leftMs = notAfterMs - nowMs;
-  const ends = `the certificate of ${host} ${leftMs > 0 ? `ends in ${formatAge(leftMs)}` : `has ended on ${dayWords(notAfterMs)}`}`;
-  const unrenewed = `${ends}, and ${isOwn ? "is your own, which nothing renews" : "has not been renewed"}`;
+  const ends = `the certificate of ${host} ${leftMs > 0 ? `expires in ${formatAge(leftMs)}` : `expired on ${dayWords(notAfterMs)}`}`;
+  const unrenewed = `${ends}, and ${isOwn ? "is not renewed automatically because you uploaded it" : "has not been renewed"}`;
   // For an uploaded certificate, `obstacle` only reports its expiry.
   if (obstacle !== undefined && isOwn)
     return [{ kind: "certificate-ends", ...about, what: unrenewed, ...help }];
   if (obstacle !== undefined)
     return [{ kind: "not-renewed", ...about, what: `${ends}, and is not renewed: ${why}`, ...help }];
   if (leftMs > Math.min(endingMsMax, (notAfterMs - notBeforeMs) * endingShare)) return [];
-  const renewing = isOwn ? helping(bringing, "give a new one: %") : loggedHelp("each attempt");
+  const renewing = isOwn ? helping(bringing, "upload a new one: %") : loggedHelp("each attempt");
   return [{ kind: "certificate-ends", ...about, what: unrenewed, ...renewing }];
 }

@@ -8,7 +8,7 @@ import { CommandFailure } from "../failures.ts";
 
 type Env = Readonly<Record<string, string | undefined>>;
 
-export const newTokenWords = "an operator makes one: muster access add NAME --role ROLE --token";
+export const newTokenWords = "an operator can create one: muster access add NAME --role ROLE --token";
 
 /**
  * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable, because it may hold
@@ -20,13 +20,11 @@ export function tokenIn(env: Env, url: string, note: (line: string) => void): st
   if (!tokenPattern.test(token))
     throw new CommandFailure({
       code: "usage",
-      message: `${url} takes a token, and $MUSTER_TOKEN ${given === undefined ? "is not set" : faultOf(token)}`,
+      message: `${url} requires a token, and $MUSTER_TOKEN ${given === undefined ? "is not set" : faultOf(token)}`,
       next: `set it to the token alone; ${newTokenWords}`,
     });
   if (token !== given)
-    note(
-      "note: $MUSTER_TOKEN has a line break or blank around the token, which is left out; store it without",
-    );
+    note("note: ignoring whitespace around the token in $MUSTER_TOKEN; store the token without it");
   return token;
 }
 
@@ -34,10 +32,10 @@ function faultOf(text: string): string {
   if (text === "") return "is empty";
   const digits = 2 * tokenBytes;
   if (text.startsWith(tokenPrefix) && /^\w*$/.test(text) && text.length !== tokenPrefix.length + digits)
-    return `has ${text.length} characters in place of ${tokenPrefix.length + digits}`;
+    return `has ${text.length} characters instead of ${tokenPrefix.length + digits}`;
   return text.split(/\W+/).some((word) => tokenPattern.test(word))
     ? "has more than the token, such as quotes, the word Bearer or a second line"
-    : `has none: a token is ${tokenPrefix} and ${digits} hex digits`;
+    : `contains no token: a token is ${tokenPrefix} followed by ${digits} hex digits`;
 }
 
 /**
@@ -61,7 +59,7 @@ function authoritiesIn(env: Env, variable: string): readonly string[] | undefine
     new CommandFailure({
       code: "usage",
       message: `$${variable} names ${path}, which ${why}`,
-      next: "name a file with certificates in PEM, or unset the variable",
+      next: "set it to a PEM file with certificates, or unset it",
     });
   let bytes: Uint8Array;
   try {

@@ -17,11 +17,11 @@ function codeOf(error: unknown): string {
 export function noAddress({ name }: HttpsHost, error: unknown): Problem {
   return problem(
     `DNS has no address for ${name} (${codeOf(error) || "no answer"})`,
-    "check the name; its records are to lead to the machines of the entrance",
+    "check the name; its DNS records must point to the ingress machines",
   );
 }
 
-const onMachine = "on a machine of the fleet, muster entrance";
+const onMachine = "on a machine of the fleet, muster ingress";
 
 /** `where` is the host, plus the address if the host has several. An undefined `error` means a timeout. */
 export function notConnected({ name, port }: HttpsHost, where: string, error: Error | undefined): Problem {
@@ -37,17 +37,17 @@ export function notConnected({ name, port }: HttpsHost, where: string, error: Er
     );
   if (/CERT|SIGNATURE|INVALID_CA/.test(code))
     return wrong(
-      `is of no authority that this computer trusts (${code})`,
-      `for a private authority, name its certificate in $SSL_CERT_FILE; otherwise ${onMachine} says why the name has none yet`,
+      `is not signed by a trusted authority (${code})`,
+      `for a private authority, set $SSL_CERT_FILE to its certificate; otherwise ${onMachine} says why the name has no certificate yet`,
     );
   if (/SSL|TLS|EPROTO|ECONNRESET/.test(code))
     return problem(
-      `${where} takes connections, and no TLS for ${name} (${code})`,
+      `${where} accepts connections, but does not serve TLS for ${name} (${code})`,
       `check the port; ${onMachine} lists the names and their certificates`,
     );
   return problem(
     `${where} was not reached: ${code === "ECONNREFUSED" ? "the connection was refused" : (error?.message ?? "no answer in time")}`,
-    `the entrance is to run there, with port ${port} open to this computer; $HTTPS_PROXY is not used`,
+    `check that the ingress runs there, with port ${port} open to this computer; $HTTPS_PROXY is not used`,
   );
 }
 
@@ -61,30 +61,30 @@ export function foreignAnswer({ name }: HttpsHost, where: string, { status, head
   if (status >= 300 && status < 400) {
     const target = URL.parse(headers.get("location") ?? "", `https://${name}`)?.host ?? name;
     return problem(
-      `${where} answers ${status}, a redirect${target === name ? "" : ` to ${target}`}, and a token follows none`,
-      "name the host of the API itself, with no login page in front of it",
+      `${where} answers ${status}, a redirect${target === name ? "" : ` to ${target}`}; requests with a token do not follow redirects`,
+      "use the host of the API itself, with no login page in front of it",
     );
   }
   if (isOfGateway(status))
     return problem(
       `a proxy at ${where} answers ${status}: the API behind it does not answer`,
-      `ask again; ${onMachine} shows whether ${name} leads to a ready replica of muster/ui`,
+      `try again; ${onMachine} shows whether ${name} routes to a ready replica of muster/ui`,
     );
   if (status === 401 || status === 403 || status === 413 || status === 429)
     return problem(
       `a proxy at ${where} refuses the request with ${status}`,
-      "take its password or limit off this name: the API has its own",
+      "remove the proxy's password or limit for this host: the API has its own",
     );
   return problem(
-    `${where} answers ${status} with a page that is not of Muster's API`,
-    `check the name; an operator gives it to the API: muster add ui host=${name}`,
+    `${where} answers ${status} with a page that is not Muster's API`,
+    `check the name; an operator can serve the API there: muster add ui host=${name}`,
   );
 }
 
 export function tokenRefused({ url }: HttpsHost): Problem {
   return {
     code: "unauthorized",
-    message: `${url} does not accept $MUSTER_TOKEN: it is not of this fleet, has expired, or was replaced or taken back`,
-    next: `set it to a token that holds; ${newTokenWords}`,
+    message: `${url} does not accept $MUSTER_TOKEN: it belongs to another fleet, has expired, or was replaced or revoked`,
+    next: `set it to a valid token; ${newTokenWords}`,
   };
 }

@@ -24,10 +24,12 @@ export function parseHttpsHost(text: string): Outcome<HttpsHost, string> {
   if (url === null || url.port === "0") return refused(`the host is not of the form ${httpsHostForm}`);
   if (url.protocol !== "https:")
     return refused(
-      `http:// would show the token to the network, so nothing was sent: say https://${url.host}`,
+      `http:// would expose the token to the network, so nothing was sent: use https://${url.host}`,
     );
   if (url.username + url.password + url.search + url.hash !== "" || url.pathname !== "/")
-    return refused(`a host has no user, path or token in it: say ${url.origin}, and set $MUSTER_TOKEN`);
+    return refused(
+      `the host must not contain a user, path or token: use ${url.origin}, and set $MUSTER_TOKEN`,
+    );
   const name = url.hostname.replace(/^\[(.*)\]$/, "$1");
   if (!/^\w[\w.-]*$/.test(name) && !isIPv6(name))
     return refused(`the host is not of the form ${httpsHostForm}`);

@@ -116,8 +116,8 @@ async function* requestLock(
 
 const endedProblem = {
   code: "unreachable",
-  message: "the agent ended its answer before the lock was held",
-  next: "muster status says whether it is back; then ask again",
+  message: "the agent closed the stream before the lock was acquired",
+  next: "check with muster status that the agent is back, then try again",
 } as const;
 
 interface Lease {
@@ -171,11 +171,12 @@ function watchLease(
   const read = async (): Promise<void> => {
     for await (const told of lines) {
       if (isOver()) return;
-      if (!("fence" in told) || told.fence !== first.fence) return lose("the agent says that it is over");
+      if (!("fence" in told) || told.fence !== first.fence)
+        return lose("the agent reports that the lease has ended");
       until = told.until;
       onLease?.(until);
     }
-    lose("the agent has ended its answer");
+    lose("the agent closed the stream");
   };
   const look = async (): Promise<void> => {
     while (!isOver()) await sleep(lookMs);

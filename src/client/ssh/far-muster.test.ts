@@ -32,7 +32,7 @@ test("arguments arrive unchanged, and the account's greeting and context are ign
 
 test.each([
   [undefined, "has no muster in its PATH", "install it there"],
-  ["echo broken >&2; exit 9", "code 9 and no answer that can be read: broken", "ssh ann@n1"],
+  ["echo broken >&2; exit 9", "code 9 and unreadable output: broken", "ssh ann@n1"],
   [
     `echo '{"problem":{"code":"forbidden","message":"no"}}' >&2; exit 1`,
     "ssh://ann@n1: no",

@@ -98,23 +98,23 @@ function failureOf(
   if (code === sshFailed)
     return new AgentUnreachable({
       code: "unreachable",
-      message: `${what} was not run to its end: the connection broke off, or sshd allows no commands`,
-      next: `run the command again; ${ssh} true has to work`,
+      message: `${what} did not finish: the connection broke off, or sshd allows no commands`,
+      next: `run the command again; check that ${ssh} true works`,
     });
   if (!hasBegun)
     return failed(
-      `${name} runs on the machine, and the account of ${host.url} runs no commands`,
-      "name an account with a shell",
+      `${name} must run on the machine, but the account of ${host.url} cannot run commands`,
+      "use an account with a shell",
     );
   if (code === notFound)
     return failed(
-      `${name} runs on the machine, and ${host.url} has no muster in its PATH`,
-      `install it there; ${ssh} 'echo $PATH' shows where it is looked for`,
+      `${name} must run on the machine, but ${host.url} has no muster in its PATH`,
+      `install it there; ${ssh} 'echo $PATH' shows the search path`,
     );
   const said = v.safeParse(failureSchema, last);
   if (!said.success)
     return failed(
-      `${what} ended with code ${code} and no answer that can be read${last === "" ? "" : `: ${last}`}`,
+      `${what} exited with code ${code} and unreadable output${last === "" ? "" : `: ${last}`}`,
       `run it on that machine: ${ssh}`,
     );
   const { problem } = said.output;
@@ -127,7 +127,7 @@ function failureOf(
     });
   // Rewrite the hint, because `--data-dir` cannot be combined with `--host`.
   const next = problem.next?.replace(
-    /directory with --data-dir$/,
+    /(data )?directory with --data-dir$/,
     "socket in the host: ssh://USER@MACHINE/DATA-DIR/muster.sock",
   );
   const told = { ...problem, message, ...(next === undefined ? {} : { next }) };

@@ -23,7 +23,7 @@ export const socketPathMax = 107;
 /** Errors are complete sentences, and never quote a password. */
 export function parseHost(url: string): Outcome<Host, string> {
   if (/^(\w+:\/\/)?[^/@]*:[^/@]*@/.test(url))
-    return refused("a host has no password in it: ssh asks for one, or takes a key");
+    return refused("the host must not contain a password: ssh prompts for one, or uses a key");
   const wrong = (why: string) => refused(`${JSON.stringify(url)} ${why}`);
   if (/^[\w.@-]+(:\d+)?$/.test(url) && !url.startsWith("-"))
     return wrong(
@@ -32,14 +32,14 @@ export function parseHost(url: string): Outcome<Host, string> {
   const parts = /^ssh:\/\/(?:([^/]*)@)?(?:\[([^\]]*)\]|([^/:]*))(?::([^/]*))?(\/.*)?$/.exec(url);
   if (parts === null) return wrong(`is not of the form ${hostForm}`);
   const [, user, address, name = address ?? "", port, path] = parts;
-  if (user !== undefined && !/^\w[\w.@-]*$/.test(user)) return wrong("has no user's name before the @");
+  if (user !== undefined && !/^\w[\w.@-]*$/.test(user)) return wrong("has an invalid user name before the @");
   if (!(address === undefined ? /^\w[\w.-]*$/ : /^[\da-f]*:[\da-f:.]+(%[\w.-]+)?$/i).test(name))
-    return wrong("names no machine: a name, an IPv4 address, or an IPv6 address in brackets");
+    return wrong("has an invalid machine: use a name, an IPv4 address, or an IPv6 address in brackets");
   if (port !== undefined && !(/^[1-9]\d{0,4}$/.test(port) && Number(port) <= 65_535))
-    return wrong("has no port from 1 to 65535 behind the colon");
+    return wrong("has an invalid port: use 1 to 65535");
   const socketPath = path === "/" ? undefined : path;
   if (socketPath !== undefined && !isPlainPath(socketPath))
-    return wrong(`has no path of a socket: at most ${socketPathMax} letters, digits and . _ - + @ /`);
+    return wrong(`has an invalid socket path: use at most ${socketPathMax} letters, digits and . _ - + @ /`);
   return ok({ url, name, user, port: port === undefined ? undefined : Number(port), socketPath });
 }
 

@@ -10,8 +10,8 @@ function problem(message: string, next: string): Problem {
 }
 
 export const noSsh = problem(
-  "there is no ssh on this computer, and other machines are reached by it",
-  "install OpenSSH's client, such as by apt install openssh-client",
+  "there is no ssh on this computer, and it is needed to reach other machines",
+  "install the OpenSSH client, for example with apt install openssh-client",
 );
 
 const hostKey = /^Host key verification failed/;
@@ -45,7 +45,7 @@ export function notLoggedIn(host: Host, said: readonly string[]): Problem {
       `check the name and the port, and that the machine is up and runs sshd; ${ssh} has to work first`,
     );
   return problem(
-    `ssh to ${host.url} failed: ${said.at(-1) ?? "it ended without a word"}`,
+    `ssh to ${host.url} failed: ${said.at(-1) ?? "it exited without a message"}`,
     `${ssh} has to work first`,
   );
 }
@@ -61,8 +61,8 @@ export function notForwarded(
 ): Problem {
   const allow =
     "sshd needs AllowTcpForwarding and AllowStreamLocalForwarding (yes or local) and no DisableForwarding, and a key with restrict needs port-forwarding";
-  const start = "start the agent on that machine, by systemctl start muster or muster up";
-  const give = `an operator gives access by muster access add ${user} --role viewer`;
+  const start = "start the agent on that machine with systemctl start muster or muster up";
+  const give = `an operator can grant access with muster access add ${user} --role viewer`;
   const isOwn = host.socketPath === undefined && user !== "root";
   switch (state) {
     case "listening":
@@ -70,7 +70,7 @@ export function notForwarded(
     case "closed":
       return problem(
         `${user} may not open ${path} on ${host.url}`,
-        isOwn ? give : "leave the path out: each person with access has a socket of their own",
+        isOwn ? give : "omit the path: each user with access has their own socket",
       );
     case "left":
       return problem(`no agent runs on ${host.url}: nothing listens on ${path}`, start);
@@ -98,14 +98,14 @@ function hostWithSocket({ url, socketPath = "" }: Host): string {
 
 export function notAnswering(host: Host): Problem {
   return problem(
-    `the agent on ${host.url} takes connections and does not answer`,
-    `look at it on that machine: ${loginWords(host)}`,
+    `the agent on ${host.url} accepts connections but does not answer`,
+    `check it on that machine: ${loginWords(host)}`,
   );
 }
 
 export function noSocketName(host: Host, user: string): Problem {
   return problem(
-    `the user ${JSON.stringify(user)} of ${host.url} has a name that no socket has`,
+    `the user name ${JSON.stringify(user)} of ${host.url} cannot be used as a socket name`,
     `name the socket: ${hostWithSocket(host)}`,
   );
 }

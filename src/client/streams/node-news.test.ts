@@ -39,9 +39,9 @@ test("each state change of a node produces an event", () => {
   ).toEqual([
     "joined: n2 joined",
     "dead: n2 is dead, last heard 1.1 s ago",
-    "back: n2 is back, with its agent started anew",
-    "cordoned: n2 is cordoned, and takes nothing new",
-    "open: n2 takes replicas again",
+    "back: n2 is back, after an agent restart",
+    "cordoned: n2 is cordoned, and accepts no new replicas",
+    "open: n2 accepts replicas again",
     "left: n2 has left the fleet",
   ]);
   expect(told({ status: "dead" }, "gone").at(-1)).toBe("forgotten: n2 is no longer listed");
@@ -49,7 +49,7 @@ test("each state change of a node produces an event", () => {
 
 test("a death or restart between two watch lines is still reported", () => {
   expect(told({}, { returnedMs: 105_000 })).toEqual(["dead: n2 was dead for a while", "back: n2 is back"]);
-  expect(told({}, { life: 2 })).toEqual(["restarted: n2 has started its agent anew, version 0.2.0"]);
+  expect(told({}, { life: 2 })).toEqual(["restarted: n2 restarted its agent, version 0.2.0"]);
 });
 
 test("another agent's view of the same fleet produces no events", () => {

@@ -38,12 +38,12 @@ interface Known {
 const sameReturnMs = 1_000;
 
 const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
-  open: "takes replicas again",
-  cordoned: "is cordoned, and takes nothing new",
+  open: "accepts replicas again",
+  cordoned: "is cordoned, and accepts no new replicas",
   draining: "is being drained",
   leaving: "is leaving the fleet",
-  stalled: "stands still: its disk takes no writes",
-  lost: "counts as lost: its disk takes no writes",
+  stalled: "is stalled: its disk rejects writes",
+  lost: "counts as lost: its disk rejects writes",
 };
 
 export class NodeNews {
@@ -121,14 +121,13 @@ function changes(
     return [after.standing === "dead" ? death(view, nowMs) : farewell];
   }
   const isAnew = before.life !== undefined && after.life !== undefined && before.life !== after.life;
-  const agent = isAnew ? ", with its agent started anew" : "";
+  const agent = isAnew ? ", after an agent restart" : "";
   const news: News[] = [];
   if (before.standing === "left") news.push({ kind: "joined", cause: "joined again" });
   else if (before.standing === "dead") news.push({ kind: "back", cause: `is back${agent}` });
   else if (after.upSinceMs > before.upSinceMs + sameReturnMs)
     news.push({ kind: "dead", cause: "was dead for a while" }, { kind: "back", cause: `is back${agent}` });
-  else if (isAnew)
-    news.push({ kind: "restarted", cause: `has started its agent anew, version ${view.version}` });
+  else if (isAnew) news.push({ kind: "restarted", cause: `restarted its agent, version ${view.version}` });
   const kind = after.condition ?? "open";
   if (after.condition !== before.condition && !(kind === "open" && before.standing === "left"))
     news.push({ kind, cause: conditionWords[kind] });

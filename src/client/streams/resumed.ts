@@ -97,7 +97,7 @@ async function* attempt<T>(
   }
   throw new ProblemError({
     code: "unreachable",
-    message: "the agent has fallen silent",
-    next: "muster status says whether it is back; then ask again",
+    message: "the agent has stopped responding",
+    next: "check with muster status that the agent is back, then try again",
   });
 }

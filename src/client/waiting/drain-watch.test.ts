@@ -28,7 +28,7 @@ test("the wait fails when the node dies before its replicas have moved", () => {
   expect(watch.look(draining, 2, 100)).toBeUndefined();
   expect(watch.look({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
   expect(watch.look({ ...draining, status: "dead" }, 0, 300)?.message).toBe(
-    "n1 is dead, and 2 replicas did not serve elsewhere yet",
+    "n1 is dead, and 2 replicas had not moved yet",
   );
 });
 

@@ -26,7 +26,7 @@ export class DrainWatch {
     if (status === "dead" && before > 0)
       return {
         code: "unreachable",
-        message: `${name} is dead, and ${before === 1 ? "1 replica" : `${before} replicas`} did not serve elsewhere yet`,
+        message: `${name} is dead, and ${before === 1 ? "1 replica" : `${before} replicas`} had not moved yet`,
         next: "muster ps -A shows what runs again, and what waits for the machine",
       };
     if (condition === "draining") this.#isHeard = true;
@@ -35,8 +35,8 @@ export class DrainWatch {
     if (!this.#isHeard && nowMs - this.#sinceMs < hearsayMs) return undefined;
     return {
       code: "changed",
-      message: `${name} is not drained any more: muster node ${condition === "cordoned" ? "cordon" : "uncordon"} lets its replicas stay`,
-      next: `run muster node drain ${name} again if they are to go`,
+      message: `${name} is no longer draining: muster node ${condition === "cordoned" ? "cordon" : "uncordon"} lets its replicas stay`,
+      next: `run muster node drain ${name} again to move them`,
     };
   }
 }

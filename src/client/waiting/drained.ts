@@ -59,5 +59,5 @@ function reasonToStay({ spec }: DeploymentView): string | undefined {
   // A replica of a deployment that runs on every node belongs to this node, and simply stops.
   if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
   if (template.restart === "never") return "runs once";
-  return keepsData(template) ? dataReason : "writes to the machine, or has a device of it";
+  return keepsData(template) ? dataReason : "writes to the host or uses one of its devices";
 }

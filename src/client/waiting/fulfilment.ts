@@ -96,11 +96,11 @@ export class Fulfilment {
     const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
     const reasons = [
       ...briefWords(view, troubles.filter(saysMore)).slice(0, 3),
-      ...(surplus > 0 && !isUpdate ? [`${surplus} more still to end`] : []),
-      ...(restarts === 0 ? [] : [`started again ${restarts === 1 ? "once" : `${restarts} times`}`]),
+      ...(surplus > 0 && !isUpdate ? [`${surplus} more still to stop`] : []),
+      ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
     ];
     const running = view.replicas.length - waiting.length;
-    const run = isUpdate ? "run what is declared" : "run";
+    const run = isUpdate ? "are up to date" : "run";
     return [`${running} of ${view.desired} replicas ${run}`, ...reasons].join("; ");
   }
 }
@@ -151,14 +151,14 @@ function refuseOthers(view: DeploymentView, write: WriteAnswer): void {
   if (status === "active" && isSameTemplate && (isSpread || desired === write.desired)) return;
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;
   const change = isSameTemplate
-    ? `it is to have ${replicas}, not ${write.desired}`
-    : `another declaration holds, ${replicas} of ${imageWords(spec.template)}`;
+    ? `it now requests ${replicas}, not ${write.desired}`
+    : `it now has another spec, ${replicas} of ${imageWords(spec.template)}`;
   throw new CommandFailure({
     code: "conflict",
     message:
       status === "active"
-        ? `${deploymentName(view)} was changed by somebody else since: ${change}`
-        : `${deploymentName(view)} is being deleted: somebody else asked for that since`,
-    next: `muster inspect ${name} -n ${namespace} shows what holds now; run the command again if yours shall hold`,
+        ? `${deploymentName(view)} was changed by another request: ${change}`
+        : `${deploymentName(view)} is being deleted by another request`,
+    next: `muster inspect ${name} -n ${namespace} shows the current spec; run the command again to overwrite it`,
   });
 }

@@ -32,6 +32,6 @@ export function runFailure(key: Key, run: Run): CommandFailure {
   return new CommandFailure({
     code: "failed",
     message: `${deployment}: run ${run.number} ${resultWords(run)}`,
-    next: run.tries === 0 ? again : `${logs} shows what it wrote; ${again}`,
+    next: run.tries === 0 ? again : `${logs} shows its output; ${again}`,
   });
 }

@@ -16,9 +16,9 @@ export function waitUntilOver(
   options: WaitOptions,
 ): Promise<RunView> {
   const deployment = deploymentName(key);
-  const next = `${commandOf({ kind: "list-runs", deployment })} shows what becomes of it`;
+  const next = `${commandOf({ kind: "list-runs", deployment })} shows its status`;
   return poll(
-    { name: `run ${number} of ${deployment}`, lacks: "is not over yet", next },
+    { name: `run ${number} of ${deployment}`, lacks: "has not finished", next },
     options,
     async () => {
       const { runs } = await client.runs(key);

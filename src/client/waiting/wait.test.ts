@@ -74,8 +74,8 @@ test("a wait fails when another write supersedes it", async () => {
     code: 1,
     out: "",
     errors:
-      `${note}muster: default/web was changed by somebody else since: it is to have 2 replicas, not 5\n` +
-      "next: muster inspect web -n default shows what holds now; run the command again if yours shall hold\n",
+      `${note}muster: default/web was changed by another request: it now requests 2 replicas, not 5\n` +
+      "next: muster inspect web -n default shows the current spec; run the command again to overwrite it\n",
   });
   atFirstLook(() => muster("apply -f -", "{name: web, image: web, replicas: 3, env: {A: 1}}"));
   const { code, errors } = await muster("scale web 3 --wait --json");
@@ -83,7 +83,7 @@ test("a wait fails when another write supersedes it", async () => {
     1,
     {
       code: "conflict",
-      message: "default/web was changed by somebody else since: another declaration holds, 3 replicas of web",
+      message: "default/web was changed by another request: it now has another spec, 3 replicas of web",
     },
   ]);
   show(() => ({ status: "deleting", desired: 0 }));
@@ -105,7 +105,7 @@ test("a failed version is reported even if the next version is already rolling o
     rollout: { version: 4, declaredMs: 0, status: "under-way", former: [{ ...failed, templateHash }] },
   }));
   const { errors } = await muster("apply -f - --wait", "{name: web, image: web, env: {A: 1}}");
-  expect(errors).toContain("default/web: version 2 has failed and was taken back: exited with 3");
+  expect(errors).toContain("default/web: version 2 failed and was rolled back: exited with 3");
 });
 
 test("a deployment that exits during the wait for another one is not reported as running", async () => {
@@ -132,7 +132,7 @@ test("a deployment that exits during the wait for another one is not reported as
     "{name: web, image: web}\n---\n{name: slow, image: web}\n",
   );
   expect([code, out]).toEqual([1, "default/slow: running, 1 replica\n"]);
-  expect(errors).toContain("default/web/0 has ended with exit code 1");
+  expect(errors).toContain("default/web/0 exited with code 1");
 });
 
 test("a wait continues after an identical write, and while only the directory record is available", async () => {
@@ -170,15 +170,15 @@ test("a wait survives a restart of the agent", async () => {
     code: 4,
     out: "",
     errors:
-      `${note}muster: default/web is not there yet after 0s: no agent answers on ${node.socketPath}\n` +
-      "next: what was asked for stays asked for; muster events web -n default shows what happens\n",
+      `${note}muster: default/web is still not ready after 0s: no agent answers on ${node.socketPath}\n` +
+      "next: the change remains in effect; muster events web -n default shows its progress\n",
   });
 });
 
 test("a scale-down waits for surplus replicas to stop, and a timeout reports them", async () => {
   await muster("run deaf --name web --replicas 3 --stop-timeout 1h --wait");
   const { errors } = await muster("scale web 1 --wait --timeout 300ms");
-  expect(errors).toContain("1 of 1 replicas run; 2 more still to end");
+  expect(errors).toContain("1 of 1 replicas run; 2 more still to stop");
 });
 
 test("a deleted deployment counts as gone once its name is reused", async () => {
@@ -198,8 +198,8 @@ test("a slow deletion suggests the command that shows the remaining replicas", a
     code: 4,
     out: "",
     errors:
-      "muster: default/web is not gone yet after 0s: 1 replica is still there\n" +
-      "next: what was asked for stays asked for; muster inspect web -n default shows what is left\n",
+      "muster: default/web is still not deleted after 0s: 1 replica is still there\n" +
+      "next: the deletion continues; muster inspect web -n default shows what is left\n",
   });
 });
 
@@ -211,8 +211,8 @@ test("a wait fails when the process fails and is not restarted", async () => {
     code: 1,
     out: "",
     errors:
-      `${note}muster: default/web/0 has ended with exit code 4, and its restart policy does not start it again\n` +
-      "next: muster logs default/web/0 shows what it wrote; muster restart default/web runs it again\n",
+      `${note}muster: default/web/0 exited with code 4, and its restart policy does not restart it\n` +
+      "next: muster logs default/web/0 shows its output; muster restart default/web runs it again\n",
   });
   expect((await withoutReadiness(node.agent, () => muster("run job --restart never --wait"))).out).toBe(
     "default/job: completed, 1 replica\n",
@@ -224,8 +224,8 @@ test("a wait fails immediately when the image does not exist", async () => {
   expect({ code, errors }).toEqual({
     code: 1,
     errors:
-      `${note}muster: default/web/0 will not run as it is declared: cannot get the image: there is no image nosuch\n` +
-      "next: declare it anew with what is missing; if you built the image yourself, load it on each machine that may run it: docker save nosuch | muster image load -\n",
+      `${note}muster: default/web/0 cannot start with this spec: cannot get the image: there is no image nosuch\n` +
+      "next: fix the spec and apply it again; if you built the image yourself, load it on each machine that may run it: docker save nosuch | muster image load -\n",
   });
 });
 
@@ -233,12 +233,14 @@ test("an update to a missing image fails the wait immediately, and reapplying th
   await muster("apply -f - --wait", "{name: web, image: web}");
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: 'app:2'}");
   expect([code, errors]).toEqual([1, expect.stringContaining("docker save app:2 | muster image load -\n")]);
-  expect((await muster("ps")).out).toMatch(/ 1\/1 +web +n1 +the update waits, .*there is no image app:2/);
+  expect((await muster("ps")).out).toMatch(
+    / 1\/1 +web +n1 +the update is blocked, .*there is no image app:2/,
+  );
   expect(JSON.parse((await muster("inspect web --json")).out).troubles[0]).toMatchObject({
     ...{ kind: "no-image", nodeName: "n1", image: "app:2", needs: "person" },
     helps: [{ kind: "declare-anew" }, { kind: "load-image", image: "app:2" }],
   });
-  expect((await muster("events web")).errors).toMatch(/^trouble: the update waits.*\nnext: /);
+  expect((await muster("events web")).errors).toMatch(/^problem: the update is blocked.*\nnext: /);
   expect(
     (await node.agent.fleet.metrics()).find(({ name }) => name === "muster_deployment_well"),
   ).toMatchObject({
@@ -270,10 +272,7 @@ test("a paused rollout is reported immediately, and fails the wait", async () =>
 
 test("image load is not suggested for an image that is pulled at every start", async () => {
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: nosuch, pull: always}");
-  expect([code, errors]).toEqual([
-    1,
-    expect.stringMatching(/there is no image nosuch\n.*what is missing\n$/),
-  ]);
+  expect([code, errors]).toEqual([1, expect.stringMatching(/there is no image nosuch\n.*apply it again\n$/)]);
 });
 
 test("a failure includes the last output of the process", async () => {
@@ -287,7 +286,7 @@ test("a failure includes the last output of the process", async () => {
     muster("run job --name web --restart never --wait -- 4"),
   );
   expect(errors).toContain(
-    "last output of default/web/0:\n  no password: set PGPASSWORD\nmuster: default/web/0 has ended",
+    "last output of default/web/0:\n  no password: set PGPASSWORD\nmuster: default/web/0 exited",
   );
   expect(asked.mock.lastCall?.[1]).toMatchObject({ replica: 0, tail: 5, follow: false });
 });
@@ -312,5 +311,5 @@ test("a crash-looping replica does not count as running, and a timeout reports i
   using _clock = holdClockUntilSecondPoll();
   const { code, errors } = await muster("scale job 1 --wait --timeout 1s");
   expect(code).toBe(4);
-  expect(errors).toMatch(/ 0 of 1 replicas run; .*started again \d+ times\n/);
+  expect(errors).toMatch(/ 0 of 1 replicas run; .*restarted \d+ times\n/);
 });

@@ -38,14 +38,14 @@ export interface Aim {
 }
 
 function arrival({ name, namespace }: DeploymentKey): Aim {
-  const next = `what was asked for stays asked for; muster events ${name} -n ${namespace} shows what happens`;
-  return { name: `${namespace}/${name}`, lacks: "is not there yet", next };
+  const next = `the change remains in effect; muster events ${name} -n ${namespace} shows its progress`;
+  return { name: `${namespace}/${name}`, lacks: "is still not ready", next };
 }
 
 /** The hint suggests `inspect`, because a deployment's history is not served while it is being deleted. */
 function deletion({ name, namespace }: DeploymentKey): Aim {
-  const next = `what was asked for stays asked for; muster inspect ${name} -n ${namespace} shows what is left`;
-  return { name: `${namespace}/${name}`, lacks: "is not gone yet", next };
+  const next = `the deletion continues; muster inspect ${name} -n ${namespace} shows what is left`;
+  return { name: `${namespace}/${name}`, lacks: "is still not deleted", next };
 }
 
 /** Transient errors that occur while a cohort recovers. */

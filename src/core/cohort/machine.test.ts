@@ -377,7 +377,7 @@ describe("requests", () => {
       ok: false,
       error: {
         code: "unsupported",
-        message: "old runs an earlier release that does not know this",
+        message: "old runs an earlier release that does not support this",
         next: "upgrade it, then run the command again",
       },
     });

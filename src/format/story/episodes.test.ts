@@ -25,7 +25,7 @@ test.each([
     "holder-dies-and-returns",
     [
       "n3 died: 1 replica moved to n1 (1.1 s)",
-      "n3 is back and has let go of replica 2",
+      "n3 is back and has released replica 2",
       "1 replica moved from n1 to n3: n3 has fewer replicas (0.1 s)",
     ],
   ],
@@ -34,16 +34,16 @@ test.each([
   [
     "two-die-and-return",
     [
-      "n1 and n2 died: founded anew, 2 replicas moved to n3 (6.8 s)",
-      "n1 and n2 are back and have let go of replicas 0 and 1",
+      "n1 and n2 died: recovered after quorum loss, 2 replicas moved to n3 (6.8 s)",
+      "n1 and n2 are back and have released replicas 0 and 1",
     ],
   ],
   [
     "data-away",
     [
-      "! n3 died: 1 replica without a place",
-      "n3 is back and goes on with replica 1 (0.4 s)",
-      "! n2 died: 1 replica without a place",
+      "! n3 died: 1 replica not scheduled",
+      "n3 is back and has resumed replica 1 (0.4 s)",
+      "! n2 died: 1 replica not scheduled",
     ],
   ],
   ["update", ["updated: version 2 (web) is running (10 s)"]],
@@ -64,19 +64,19 @@ test("the steps and lanes of a failover are timed from the last contact with the
   const death = told(transcript("steward-dies")).at(-1);
   expect(death?.steps.map(({ afterMs, words }) => `${formatOffset(afterMs)} ${words}`)).toEqual([
     "+0.00 n1 was last heard",
-    "+1.05 n4 was elected and leads",
-    "+1.05 replica 0: n1's promise is broken, n1 is dead",
-    "+1.05 replica 0 goes to n4: best of 3 offers from 3 queried nodes",
-    "+1.05 replica 0: n4 promises it",
+    "+1.05 n4 was elected leader",
+    "+1.05 replica 0 on n1 is lost: n1 is dead",
+    "+1.05 replica 0 is assigned to n4: best of 3 offers from 3 queried nodes",
+    "+1.05 n4 accepted replica 0",
     "+1.10 replica 0 runs on n4",
-    "+1.23 n3 votes now",
-    "+1.23 n1 votes no more",
+    "+1.23 n3 became a voter",
+    "+1.23 n1 is no longer a voter",
   ]);
   expect(
     death?.lanes.flatMap(({ stretches }) => stretches.map(({ words, fromMs }) => [words, fromMs])),
   ).toEqual([
     ["lost with n1", 0],
-    ["goes to n4", 1051],
+    ["assigned to n4", 1051],
     ["runs on n4", 1099],
   ]);
 });
@@ -106,7 +106,7 @@ test("an incident keeps its key while it grows, and its headline shows the progr
   const from = history.findLastIndex(({ kind }) => kind === "steward");
   const growing = [1, 2, 3, 5].flatMap((count) => told(history.slice(0, from + count)).slice(-1));
   expect(growing.map(lineOf)).toEqual([
-    "n4 leads now",
+    "n4 is the new leader",
     "! n1 died: 1 replica lost",
     "n1 died: 1 replica starting on n4",
     "n1 died: 1 replica moved to n4 (1.1 s)",

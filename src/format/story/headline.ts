@@ -89,9 +89,9 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
   });
   const parts = [...Map.groupBy(fates, ({ fate }) => fate)].map(([fate, alike]) => {
     const where = `${fate} ${joined(alike.map(({ nodeName }) => nodeName).toSorted())}`;
-    return `${counted(alike.length, "replica")} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "without a place"}`;
+    return `${counted(alike.length, "replica")} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "not scheduled"}`;
   });
-  const anew = lastOf(events, "founded") === undefined ? [] : ["founded anew"];
+  const anew = lastOf(events, "founded") === undefined ? [] : ["recovered after quorum loss"];
   return {
     kind: "death",
     isBad: fates.some(({ fate }) => fate === "lost" || fate === "failing on"),
@@ -168,9 +168,8 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
   const nodes = new Set(back.map(({ node }) => node));
   // The node resumes a replica in place, or with a new promise if the replica waited for its data there.
   const kept = events.filter(({ kind, node }) => kind === "promised" && nodes.has(node));
-  const [is, has, goes] = nodes.size === 1 ? ["is", "has", "goes"] : ["are", "have", "go"];
-  const what =
-    kept.length > 0 ? `${goes} on with ${replicasOf(kept)}` : `${has} let go of ${replicasOf(back)}`;
+  const [is, has] = nodes.size === 1 ? ["is", "has"] : ["are", "have"];
+  const what = kept.length > 0 ? `${has} resumed ${replicasOf(kept)}` : `${has} released ${replicasOf(back)}`;
   return { kind: "return", isBad: false, words: `${nodesOf(back, names)} ${is} back and ${what}` };
 }
 
@@ -182,7 +181,7 @@ function ofLead({ events, names }: Material): Headline | undefined {
   return {
     kind: "lead",
     isBad: false,
-    words: `${names(steward.node)} leads now${why === undefined ? "" : `: ${why}`}`,
+    words: `${names(steward.node)} is the new leader${why === undefined ? "" : `: ${why}`}`,
   };
 }
 

@@ -19,7 +19,7 @@ const states = new Map<string, Stretch["state"]>([
 
 const verbs: Readonly<Record<Stretch["state"], string>> = {
   lost: "lost with",
-  promised: "goes to",
+  promised: "assigned to",
   starting: "starts on",
   running: "runs on",
   failing: "fails on",

@@ -38,21 +38,21 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
   const why = news === "" ? "" : `: ${news}`;
   switch (event.kind) {
     case "steward":
-      return `${node} was elected and leads`;
+      return `${node} was elected leader`;
     case "handing-over":
-      return `the lead goes to ${node}${why}`;
+      return `leadership moves to ${node}${why}`;
     case "voter-added":
-      return `${node} votes now`;
+      return `${node} became a voter`;
     case "voter-removed":
-      return `${node} votes no more`;
+      return `${node} is no longer a voter`;
     case "broken":
-      return `${replica}: ${node}'s promise is broken, ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
+      return `${replica} on ${node} is lost: ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
     case "awarded":
-      return `${replica} goes to ${node}${why}`;
+      return `${replica} is assigned to ${node}${why}`;
     case "promised":
-      return `${replica}: ${node} promises it${why}`;
+      return `${node} accepted ${replica}${why}`;
     case "refused":
-      return `${replica}: ${node} refuses it${why}`;
+      return `${node} refused ${replica}${why}`;
     case "starting":
     case "running": {
       if (event.cause === moveCause) return `${replica} on ${node} is ${moveCause}`;
@@ -65,27 +65,27 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
     case "unready":
       return `${replica} is not ready on ${node}${why}`;
     case "limited":
-      return `${replica} is at a limit on ${node}${why}`;
+      return `${replica} hit a limit on ${node}${why}`;
     case "backoff":
       return event.cause === moveCause
         ? `${replica} on ${node} is ${moveCause}`
         : endWords(`${replica} on ${node}`, event.cause);
     case "completed":
-      return `${replica} on ${node} is over${why}`;
+      return `${replica} on ${node} has finished${why}`;
     case "replacing":
-      return `${replica} on ${node} gets a successor${why}`;
+      return `${replica} on ${node} is being replaced${why}`;
     case "kept":
       return `${replica} stays on ${node}${why}`;
     case "releasing":
       return `${replica} stops on ${node}${why}`;
     case "released":
-      return `${node} has let go of ${replica}`;
+      return `${node} has released ${replica}`;
     case "unplaceable":
-      return `no place${why}`;
+      return `cannot schedule${why}`;
     case "moving":
     case "moved":
     case "stayed":
-      return `${formatCause(event)}${event.by === undefined ? "" : `, asked for by ${event.by}`}`;
+      return `${formatCause(event)}${event.by === undefined ? "" : `, requested by ${event.by}`}`;
     case "founded":
     case "placeable":
     case "failed":

@@ -30,17 +30,19 @@ test.each([
   [{ scale: { ...scale, cpu: "0.6" } }, "such as 60%"],
   [{ resources: { cpuReservation: "0" } }, "none is reserved"],
   [{ place: { everywhere: "true" } }, "place.everywhere"],
-  [{ job: {} }, "cannot stand beside job"],
-  [{ job: { tries: "1" } }, "cannot stand beside job"],
+  [{ job: {} }, "cannot be combined with job"],
+  [{ job: { tries: "1" } }, "cannot be combined with job"],
   [{ restart: "never" }, "restart: never"],
 ])("%j is refused", (fields, words) => {
   expect(JSON.stringify(read(fields))).toContain(words);
 });
 
 test("scale combined with job gives one error, in a manifest and in a request", () => {
-  expect(JSON.stringify(read({ job: {} })).match(/cannot stand beside job/g)).toHaveLength(1);
+  expect(JSON.stringify(read({ job: {} })).match(/cannot be combined with job/g)).toHaveLength(1);
   const job = read({ job: {}, scale: undefined });
   if (!job.ok) throw new Error(JSON.stringify(job.error));
   const { issues } = v.safeParse(specSchema, { ...job.value, scale: { min: 1, max: 2, cpuPercent: 60 } });
-  expect(issues?.map(({ message }) => message)).toEqual([expect.stringContaining("cannot stand beside job")]);
+  expect(issues?.map(({ message }) => message)).toEqual([
+    expect.stringContaining("cannot be combined with job"),
+  ]);
 });

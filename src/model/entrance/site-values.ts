@@ -83,20 +83,19 @@ function all<Value>(values: readonly Read<Value>[], max: number): Read<readonly 
 
 /** Normalizes a host name. Accepts any case, a trailing dot, and internationalized names. */
 export function parseHost(text: string): Read<string> {
-  if (text.includes("://")) return refused("is an address: leave the scheme out, and write the name alone");
+  if (text.includes("://")) return refused("is a URL: omit the scheme, and write only the host name");
   if (/^[^:]+:\d+$/.test(text))
     return refused(
-      "has a port: visitors come to 80 and 443, and the replica's port is the field port, as in {host: NAME, port: 8080}",
+      "has a port: clients connect to 80 and 443; set the replica's port in the field port, as in {host: NAME, port: 8080}",
     );
-  if (text.includes("/")) return refused("has a path: that is the field path");
+  if (text.includes("/")) return refused("has a path: use the field path");
   const wild = text.startsWith("*.") ? "*." : "";
   const rest = text.slice(wild.length);
   if (rest.includes("*")) return refused("has a * that is not its whole first label, as in *.example.org");
-  const noName = refused("is no host name: use letters, digits and hyphens, with dots between labels");
+  const noName = refused("is not a host name: use letters, digits and hyphens, with dots between labels");
   if (text.length > 1024 || !/^(?:[\w.-]|[^\p{ASCII}\s])+$/u.test(rest)) return noName;
   const name = URL.parse(`http://${rest}`)?.hostname.replace(/\.$/, "") ?? "";
-  if (parseIpv4(name) !== undefined)
-    return refused("is an IP address: the entrance tells sites apart by their names");
+  if (parseIpv4(name) !== undefined) return refused("is an IP address: the ingress routes by host name");
   const labels = name.split(".");
   if (!labels.every((label) => /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/.test(label))) return noName;
   return wild.length + name.length > 253 ? refused("is longer than 253 characters") : ok(wild + name);
@@ -109,7 +108,7 @@ function parsePath(text: string): Read<SitePath> {
   if (path.length > 256) return refused("is longer than 256 characters");
   if (!/^(?:\/[\w.~@-]+)*$/.test(path) || /\/\.\.?(?:\/|$)/.test(path))
     return refused(
-      "is no path of a site: use letters, digits and -._~@ between single slashes, and * only at the end",
+      "is not a valid path: use letters, digits and -._~@ between single slashes, and * only at the end",
     );
   return ok({ path: path || "/", prefix: isPartial ? path : `${path}/` });
 }
@@ -139,7 +138,7 @@ function parseBytes(text: string): Read<number> | undefined {
   const bytes = Math.floor(Number(count) * (binary === undefined ? 1000 : 1024) ** power);
   return bytes >= 1 && bytes <= 2 ** 40
     ? ok(bytes)
-    : refused("is not between 1 byte and 1Ti; leave the field out for no limit");
+    : refused("is not between 1 byte and 1Ti; omit the field for no limit");
 }
 
 function parseRate(text: string): Read<RateLimit> | undefined {
@@ -177,7 +176,7 @@ const network = scalar("an address or a network such as 192.0.2.0/24", (text): R
 
 /** Rejects an empty list, which would allow everybody although its author may have meant nobody. */
 function guards<Value>(values: readonly Read<Value>[]): Read<readonly Value[]> {
-  return values.length === 0 ? refused("is empty: leave the field out to let everybody in") : all(values, 64);
+  return values.length === 0 ? refused("is empty: omit the field to allow everybody") : all(values, 64);
 }
 
 /** Headers that frame the message. A wrong value would allow request smuggling. */
@@ -187,14 +186,14 @@ function headers(given: Json): Read<readonly Header[]> {
   if (!isMap(given)) return refused(`expected a map such as {X-Frame-Options: DENY}, found ${shown(given)}`);
   const names = Object.keys(given).map((name) => name.toLowerCase());
   const read = Object.entries(given).map(([name, value], index): Read<Header> => {
-    if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) return refused(`${shown(name)} is no name of a header`);
-    if (framing.test(name)) return refused(`${name} belongs to the connection, and cannot be set`);
+    if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) return refused(`${shown(name)} is not a valid header name`);
+    if (framing.test(name)) return refused(`${name} controls the connection, and cannot be set`);
     if (names.indexOf(name.toLowerCase()) < index) return refused(`${name} is set a second time`);
     const text = typeof value === "object" ? undefined : String(value).trim();
     return text !== undefined && /^[ -[\]-~]{0,2048}$/.test(text)
       ? ok({ name, value: text })
       : refused(
-          `${name} needs one line of ASCII without a backslash, 2048 characters at most; "" takes it away`,
+          `${name} needs one line of ASCII without a backslash, 2048 characters at most; "" removes the header`,
         );
   });
   return all(read, 32);
@@ -209,12 +208,12 @@ function hashFault(hash: string): string | undefined {
   const [sha, kind, rounds = "5000", sum = ""] =
     /^\$([56])\$(?:rounds=([1-9]\d{3,8})\$)?[./A-Za-z\d]{1,16}\$([./A-Za-z\d]+)$/.exec(hash) ?? [];
   if (Number(cost) > bcryptCostMax || Number(rounds) > shaRoundsMax)
-    return `has a hash that takes too long for each request: at most cost ${bcryptCostMax}, or ${shaRoundsMax} rounds`;
+    return `has a hash that takes too long to check on each request: use at most cost ${bcryptCostMax}, or ${shaRoundsMax} rounds`;
   if (cost !== undefined || (sha !== undefined && sum.length === (kind === "5" ? 43 : 86))) return undefined;
   if (/^\$1\$[./A-Za-z\d]{1,8}\$[./A-Za-z\d]{22}$/.test(hash)) return undefined;
   return /^(?:\$apr1\$|\{SHA\})/.test(hash)
-    ? "has a hash of Apache's own (apr1 or SHA), which the entrance cannot check"
-    : "has no whole hash of bcrypt or SHA-crypt; in a Compose file each $ is written $$";
+    ? "has an Apache-specific hash (apr1 or SHA), which the ingress cannot check"
+    : "has no complete bcrypt or SHA-crypt hash; in a Compose file, write each $ as $$";
 }
 
 export const userPattern = /^\w[\w.@+-]{0,63}$/;
@@ -257,17 +256,19 @@ export const siteValues = {
   }),
   sticky: flag,
   maxBody: scalar("a size such as 10Mi", parseBytes),
-  timeout: scalar("a span of time such as 60s or 5m", parseSpan),
+  timeout: scalar("a duration such as 60s or 5m", parseSpan),
   headers,
   requestHeaders: headers,
   redirect: (given: Json) => {
     const value = flag(given);
-    return value.ok ? value : refused(`${value.error}; redirectTo sends visitors to another address`);
+    return value.ok
+      ? value
+      : refused(`${value.error}; use redirectTo to redirect clients to another address`);
   },
   redirectTo: scalar("an address such as example.org or https://example.org/shop", parseTarget),
   users,
   addresses: (given: Json) => guards((isList(given) ? given : [given]).map(network)),
-  rateLimit: scalar("requests in a span of time, such as 100/s or 600/5m", parseRate),
+  rateLimit: scalar("a rate such as 100/s or 600/5m", parseRate),
   listen: scalar("a port, 1 to 65535", (text) =>
     text === "80" ? refused("is the port of plain HTTP") : parsePort(text),
   ),

@@ -64,17 +64,17 @@ test("every field is parsed to its value", () => {
 });
 
 test.each<[Json, string]>([
-  ["https://a.org/x", "leave the scheme out"],
+  ["https://a.org/x", "omit the scheme"],
   ["a.org:8080", "has a port"],
   ["192.0.2.1", "is an IP address"],
   ["a.*.org", "whole first label"],
-  ["a.org/../x", "is no path"],
+  ["a.org/../x", "is not a valid path"],
   [{ host: "a.org", users: [] }, "is empty"],
   [{ host: "a.org", users: ["ann:$apr1$abc$0123456789012345678901"] }, "apr1"],
   [{ host: "a.org", users: [`ann:${hash.replace("05", "14")}`] }, "takes too long"],
   [{ host: "a.org", addresses: ["010.0.0.1"] }, "expected an address"],
-  [{ host: "a.org", headers: { "Content-Length": 1 } }, "belongs to the connection"],
-  [{ host: "a.org", redirectTo: "a.org" }, "without end"],
+  [{ host: "a.org", headers: { "Content-Length": 1 } }, "controls the connection"],
+  [{ host: "a.org", redirectTo: "a.org" }, "endless loop"],
   [{ host: "a.org", protocol: "tls", users: [`ann:${hash}`] }, "sees no requests"],
   [{ host: "a.org", listen: 993 }, "only for protocol: tls"],
 ])("%j is refused", (item, words) => {

@@ -115,8 +115,8 @@ const fieldsOf: Readonly<Record<Exclude<Site["kind"], "closed">, readonly SiteFi
 };
 const misplaced = {
   web: "is only for protocol: tls",
-  redirect: "cannot stand beside redirectTo: no request reaches a replica",
-  tls: "cannot stand beside protocol: tls, where the entrance sees no requests",
+  redirect: "cannot be combined with redirectTo: no request reaches a replica",
+  tls: "cannot be combined with protocol: tls, where the ingress sees no requests",
 };
 
 const root: SitePath = { path: "/", prefix: "/" };
@@ -177,7 +177,7 @@ function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly Sit
   const needsHttps = (one: Site): boolean => one.kind === "closed" || (one.kind !== "tls" && one.redirect);
   const isRival = (other: Site): boolean =>
     other.host === site.host && (isPassed(site) ? needsHttps(other) : needsHttps(site) && isPassed(other));
-  const message = `${site.host} is passed on as TLS on port ${httpsPort}, so the entrance cannot answer its requests too; an item with redirect: false serves its plain HTTP`;
+  const message = `${site.host} uses TLS passthrough on port ${httpsPort}, so the ingress cannot also serve its HTTPS requests; an item with redirect: false serves its plain HTTP`;
   return [...earlier.values()].some(isRival) ? [{ at: [], message }] : [];
 }
 
@@ -199,7 +199,7 @@ function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonl
     if (!isField(key)) {
       faults.push({
         at: [],
-        message: `a host has no field ${shown(key)}; known are ${fieldsOf[kind].join(", ")}`,
+        message: `a host has no field ${shown(key)}; valid fields are ${fieldsOf[kind].join(", ")}`,
       });
       continue;
     }
@@ -219,7 +219,7 @@ function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outco
   if (values.redirectTo !== undefined) {
     const isCircle = `${values.redirectTo}/`.startsWith(`https://${host}${path.prefix}`);
     return isCircle || values.redirectTo === `https://${host}`
-      ? refused({ at: ["redirectTo"], message: "leads back to this host and path, without end" })
+      ? refused({ at: ["redirectTo"], message: "redirects to this same host and path, in an endless loop" })
       : ok({ kind: "redirect", ...answers, to: values.redirectTo });
   }
   const port = values.port === undefined ? onlyPort(ports) : ok(values.port);
@@ -242,6 +242,6 @@ function onlyPort(ports: readonly PortSpec[]): Outcome<number, string> {
   if (only !== undefined && numbers.length === 1) return ok(only);
   const has = only === undefined ? "no TCP port" : `the ports ${numbers.join(", ")}`;
   return refused(
-    `the deployment names ${has}; say where its program listens, as in {host: NAME, port: ${only ?? 80}}`,
+    `the deployment declares ${has}; specify the port on which it listens, as in {host: NAME, port: ${only ?? 80}}`,
   );
 }

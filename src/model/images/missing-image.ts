@@ -8,7 +8,7 @@ export function lacksImageWords(reference: string): string {
 
 /** Returns a phrase whose subject is the registry. */
 export function refusesImageWords(reference: string): string {
-  return `does not let us at ${reference}`;
+  return `denies access to ${reference}`;
 }
 
 export function loadImageAdvice(image: string): Advised {

@@ -81,7 +81,7 @@ test.each([
   ["0 30 2 * * ?", "has 6 fields"],
   ["30 2 * *", "needs five fields"],
   ["", "needs five fields"],
-  ["@reboot", "is no time"],
+  ["@reboot", "is not supported"],
   ["@every 5m", "*/10"],
   ["@dayly", "@daily"],
   ["CRON_TZ=Europe/Berlin 30 2 * * *", "timeZone: Europe/Berlin"],

@@ -31,6 +31,6 @@ export function openRunOf({ replica, nodeName, phase, containers }: ReplicaView)
 }
 
 export function formatOpenRun({ container, exitCode, running }: OpenRun): string {
-  const end = exitCode === undefined ? "has ended" : `exited with ${exitCode}`;
-  return `${container} ${end}, but the run stays open for ${running.join(", ")}: set sidecar: true on a container that never ends`;
+  const end = exitCode === undefined ? "has exited" : `exited with ${exitCode}`;
+  return `${container} ${end}, but the run stays open for ${running.join(", ")}: set sidecar: true on a container that never exits`;
 }

@@ -94,20 +94,20 @@ function shapeFault(given: readonly string[], fields: readonly string[]): string
   const [first = ""] = fields;
   const zone = /^(?:CRON_)?TZ=(.*)/i.exec(given[0] ?? "")?.[1];
   if (zone !== undefined)
-    return `begins with a time zone, which has a field of its own: write timeZone: ${zone}`;
+    return `begins with a time zone, which is a separate field: write timeZone: ${zone}`;
   if (first === "@reboot")
-    return "is no time: a job without a schedule runs once, and a service starts again with its machine";
-  if (first === "@every") return 'is a pause, and no time: for each 10 minutes write "*/10 * * * *"';
+    return "is not supported: a job without a schedule runs once, and a service restarts with its machine";
+  if (first === "@every") return 'is not supported: for every 10 minutes, write "*/10 * * * *"';
   if (first.startsWith("@") && !shorthands.has(first))
-    return `is none of ${[...shorthands.keys()].join(", ")}`;
+    return `is not one of ${[...shorthands.keys()].join(", ")}`;
   const length = first.startsWith("@") ? 1 : columns.length;
   if (fields.length === length) return undefined;
   const five = "minute, hour, day of the month, month and day of the week";
   if (fields.length < length) return `needs five fields: ${five}, such as "30 2 * * *"`;
   const isField = /^([\d*]|(sun|mon|tue|wed|thu|fri|sat)\b)/.test(fields[length] ?? "");
   return isField && length > 1
-    ? `has ${fields.length} fields, and a schedule has five: ${five}. Leave out seconds and years`
-    : `goes on behind its time: write "${given.slice(0, length).join(" ")}", and the program as command`;
+    ? `has ${fields.length} fields, but a schedule has five: ${five}. Omit seconds and years`
+    : `has extra text after the time: write "${given.slice(0, length).join(" ")}", and put the program in command`;
 }
 
 function valuesOf(field: string, column: Column): Outcome<readonly number[], string> {
@@ -133,10 +133,10 @@ function rangeOf(item: string, column: Column): Outcome<readonly number[], strin
     return refused(`write a number from ${min} to ${max}${named}, a range, a list, * or */2`);
   }
   const last = column === weekday && end === 0 && first > 0 ? 7 : end;
-  if (last < first) return refused(`a range goes upwards, so write ${first}-${max},${min}-${last}`);
+  if (last < first) return refused(`a range must ascend, so write ${first}-${max},${min}-${last}`);
   const stride = Number(step ?? 1);
   if (stride < 1 || stride > max - min + 1)
-    return refused(`a step is 1 to ${max - min + 1}, and the count begins anew at ${min}`);
+    return refused(`a step is 1 to ${max - min + 1}, and counting restarts at ${min}`);
   return ok(Array.from({ length: Math.floor((last - first) / stride) + 1 }, (_, at) => first + at * stride));
 }
 

@@ -80,7 +80,7 @@ export function declarationProblem(
 export function unknownReachProblem(subject: DeploymentName): Problem {
   return {
     code: "forbidden",
-    message: `nobody can tell whether ${subject} reaches the machine, so it takes an operator`,
+    message: `cannot determine whether ${subject} has access to the machine, so this requires an operator`,
   };
 }
 

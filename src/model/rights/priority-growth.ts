@@ -45,7 +45,7 @@ export function growthProblem(growth: Growth, quota: Quota = {}): Problem | unde
   if (unbounded.length === 0) return undefined;
   return {
     code: "forbidden",
-    message: `${namespace}/${name} has the priority ${place?.priority}, so ${unbounded.map(({ gain }) => gain).join(" and ")} could evict other deployments; this takes an operator or a quota`,
+    message: `${namespace}/${name} has the priority ${place?.priority}, so ${unbounded.map(({ gain }) => gain).join(" and ")} could evict other deployments; this requires an operator or a quota`,
     next: `ask an operator to make the change, or to give the namespace ${namespace} a quota of ${unbounded.map(({ limit }) => limit).join(" and ")}`,
   };
 }

@@ -34,6 +34,6 @@ export function isExpired(token: KeptToken | undefined, wallMs: number): boolean
 /** All invalid tokens get the same error, so that it reveals nothing about current or former tokens. */
 export const unknownTokenProblem: Problem = {
   code: "unauthorized",
-  message: "the token is not accepted: it is unknown here, has expired, or was replaced or taken back",
+  message: "the token is not accepted: it is unknown here, has expired, or was replaced or revoked",
   next: "ask an operator for a new token",
 };

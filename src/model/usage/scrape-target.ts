@@ -31,10 +31,10 @@ export function scrapePlaceOf({
   const text = labels["metrics"];
   if (text === undefined) return undefined;
   const unlisted = (reason: string) =>
-    ({ ok: false, error: `its replicas are no targets for Prometheus: ${reason}` }) as const;
+    ({ ok: false, error: `Prometheus will not scrape its replicas: ${reason}` }) as const;
   const [, port, path = "/metrics"] = placePattern.exec(text) ?? [];
   if (port === undefined || Number(port) > portMax)
     return unlisted("the label metrics is not a port with an optional path, such as 9100 or 9100/stats");
-  if (networkMode === "none") return unlisted("they have the label metrics, and no network");
+  if (networkMode === "none") return unlisted("they have the label metrics, but no network");
   return ok({ port: Number(port), path });
 }

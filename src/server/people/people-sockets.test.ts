@@ -125,7 +125,7 @@ describe("a user's socket", () => {
     expect((await as("late", "ps -n shop")).code).toBe(0);
     lookUpFails = false;
     await stream.ended;
-    expect((await as("late", "ps")).errors).toContain("an operator may say: muster access add late");
+    expect((await as("late", "ps")).errors).toContain("an operator can run: muster access add late");
   });
 
   test("is recreated if its owner makes it accessible to others", async () => {

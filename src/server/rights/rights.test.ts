@@ -376,7 +376,7 @@ test("an editor cannot remove a volume while its deployment's spec is unavailabl
     refused({ code: "no-quorum", message: "nobody answers" } as const),
   ]) {
     inspect.mockResolvedValueOnce(answer);
-    expect(await refusalOf(volumes.remove(spec, "data"))).toContain("nobody can tell whether shop/silent");
+    expect(await refusalOf(volumes.remove(spec, "data"))).toContain("cannot determine whether shop/silent");
   }
   inspect.mockRestore();
   expect(await refusalOf(volumes.remove({ ...spec, name: "gone" }, "data"))).toContain("has no volume");

@@ -18,7 +18,7 @@ test("the fleet is not called healthy before the initial sync, and a deployment 
   picture.take({ synced: true, unsure: ["shop/db"] });
   expect(sightOf(picture, 0)).toMatchObject({
     headline: "One deployment needs attention.",
-    rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort answers" }],
+    rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort responds" }],
   });
 });
 
@@ -96,7 +96,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     expect(sightOf(picture, 0).rows[1]).toMatchObject({
       needsYou: true,
       leader: undefined,
-      status: "no steward answers; last known: well",
+      status: "no leader responds; last known: healthy",
     });
   } finally {
     end.abort();

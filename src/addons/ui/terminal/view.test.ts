@@ -131,12 +131,12 @@ test("a problem is listed first with its hint, and the other deployments form a 
     "One of three deployments needs attention.  4 replicas run on 3 nodes      via n1",
     "",
     "  DEPLOYMENT  RUNS     CPU    MEMORY    n1    n2    n3",
-    "! mailer      0/1                      starts again and again: exited with 1 (r…",
+    "! mailer      0/1                      keeps restarting: exited with 1 (replica…",
     "  api         1/1                      [  ]* [● ]  [  ]",
     "  web         3/3                      [●●]* [  ]  [● ]",
     "                                       ● replica  [ ] voter  * leader",
     "mailer  page:1",
-    "! starts again and again: exited with 1 (replica 0 on n3)",
+    "! keeps restarting: exited with 1 (replica 0 on n3)",
     "→ press l for its logs",
     "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
     "  0  n3  restarting    6m  3 restarts  exited with 1",
@@ -282,9 +282,7 @@ test("line mode prints the fleet once, and then only changes", () => {
     "One of three deployments needs attention.",
     "Connected to n1.",
     ...["n1", "n2", "n3"].map((name) => `Node ${name} is alive.`),
-    expect.stringMatching(
-      /^mailer needs attention: starts again and again: exited with 1 .* Next: muster logs /,
-    ),
+    expect.stringMatching(/^mailer needs attention: keeps restarting: exited with 1 .* Next: muster logs /),
   ]);
   expect(
     news(
