@@ -1,4 +1,7 @@
-/** Grants and revocations on whole fleets: under cuts, deaths and old disks every node ends with the same, and nothing comes back. */
+/**
+ * Access grants and revocations in simulated fleets. Despite partitions, node failures and rolled-back disks,
+ * all nodes converge and no revoked grant returns.
+ */
 import { afterEach, expect, test } from "bun:test";
 import { membershipDefaults } from "../src/core/membership/options.ts";
 import { rightWords, type AccessChange, type WantedGrant } from "../src/model/rights/access.ts";
@@ -39,7 +42,9 @@ const wordsAt = (node: SimulatedNode): string =>
     .current()
     .map((grant) => `${grant.name} ${rightWords(grant)}`)
     .join("; ");
-/** One text where all go by the same. */
+/**
+ * Returns the distinct sets of grants on the nodes, as text. The result has one element if all nodes agree.
+ */
 const inForce = (nodes = world.live): readonly string[] => [...new Set(nodes.map(wordsAt))];
 
 function cutOff(side: readonly SimulatedNode[]): void {
@@ -55,7 +60,7 @@ async function heal(): Promise<void> {
   await world.run(caughtUpWithinMs);
 }
 
-test("a change holds on all machines when it is answered, and after a power cut everywhere", async () => {
+test("a change is in effect on all nodes when it is acknowledged, and survives a fleet-wide power loss", async () => {
   await fleet(7);
   expect(await add(world.node(2), ann)).toMatchObject({ changed: true, unreachable: [] });
   expect(inForce()).toEqual(["ann editor of blog, shop"]);
@@ -68,7 +73,7 @@ test("a change holds on all machines when it is answered, and after a power cut 
   expect(inForce()).toEqual(["bob viewer of all namespaces"]);
 });
 
-test("a machine that was away is named, allows nothing until it has heard, and then not what was taken back", async () => {
+test("an offline node is reported, allows nothing until it has synced, and then honours the revocation", async () => {
   await fleet(3);
   const away = world.node(3);
   await add(world.node(1), ann);
@@ -87,7 +92,7 @@ test("a machine that was away is named, allows nothing until it has heard, and t
   }
 });
 
-test("a machine that is listed no more is still named, unless it has left", async () => {
+test("a dead node is still reported as unreachable after it is dropped from the member list, unless it left", async () => {
   await fleet(3);
   await add(world.node(1), ann);
   world.leave(world.node(2));
@@ -98,7 +103,7 @@ test("a machine that is listed no more is still named, unless it has left", asyn
   expect((await remove(world.node(1), "ann")).unreachable).toEqual(["n3"]);
 });
 
-test("a revocation outlasts all that the other side of a cut does, whatever the clocks say", async () => {
+test("a revocation wins over concurrent changes across a partition, regardless of clock skew", async () => {
   await fleet(3);
   const [here, there] = [world.node(1), world.node(3)];
   there.skewMs = 60_000;
@@ -118,7 +123,7 @@ test("a revocation outlasts all that the other side of a cut does, whatever the 
   expect(inForce()).toEqual(["ann editor of blog, shop; cy viewer of shop"]);
 });
 
-test("a backup brings back no access that was taken back, before it or after it", async () => {
+test("restoring a backup does not restore access that was revoked before or after the backup", async () => {
   await fleet(2);
   const [lost, sleeper] = [world.node(1), world.node(2)];
   for (const name of ["ann", "bob", "cy"]) await add(lost, { name, role: "viewer" });
@@ -138,13 +143,13 @@ test("a backup brings back no access that was taken back, before it or after it"
 });
 
 test.each(seeds(2, 40))(
-  "seed %d: changes under cuts, deaths and old disks end the same everywhere",
+  "seed %d: all nodes converge after changes during partitions, node failures and disk rollbacks",
   async (seed) => {
     await fleet([8, 3, 12, 6][(seed - 1) % 4] ?? 8, seed);
     const { rng } = world;
     const any = <T>(all: readonly T[]): T => defined(all[rng.int(all.length)], "one of them");
     const names = ["ann", "bob", "cy"];
-    // It keeps its disk, and so what it has confirmed.
+    // This node's disk is never rolled back, so it keeps the changes that it acknowledged.
     const steady = world.node(1);
     const disks = new Map(world.nodes.map((node) => [node, node.disk.image()]));
     for (const name of ["gone", "kept"]) await add(any(world.live), { name, role: "viewer" });
@@ -167,7 +172,7 @@ test.each(seeds(2, 40))(
       await any(steps)();
       if (step === 15) {
         await tryToAdd(any(world.live), { name: "gone", role: "operator" });
-        // It replaces that grant or does not know of it: either way it wins.
+        // The revocation either replaces the grant or is concurrent with it, and wins in both cases.
         await remove(steady, "gone");
       }
       await world.run(rng.int(2_000));
@@ -181,7 +186,7 @@ test.each(seeds(2, 40))(
   },
 );
 
-test("no token that one side of a cut has replaced or taken back comes back with the other side's change", async () => {
+test("a concurrent change across a partition does not restore a replaced or revoked token", async () => {
   await fleet(3);
   const [here, there] = [world.node(1), world.node(3)];
   const editor = (name: string): WantedGrant => ({ name, role: "editor" });

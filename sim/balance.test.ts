@@ -1,4 +1,4 @@
-/** A machine that joins takes its share of what runs, and then nothing moves any more. */
+/** Rebalancing: a new node takes over its share of the replicas, and then no replica moves again. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -9,7 +9,7 @@ import { lanLink, World } from "./world/world.ts";
 const deployments = 12;
 
 test.each(seeds(1, 3))(
-  "seed %d: of two machines a third takes a third, slowly, and nobody is without a replica meanwhile",
+  "seed %d: a third node gradually takes a third of the replicas, and no deployment is ever without one",
   async (seed) => {
     const world = new World({ seed, nodes: 2, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {

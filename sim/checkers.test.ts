@@ -1,4 +1,6 @@
-/** Each checker can fail: here is a fleet with one part that does wrong, and what the checker says of it. */
+/**
+ * Tests that each checker can fail. Each test runs a fleet with one faulty component and expects a violation.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -23,7 +25,7 @@ interface Rig {
   readonly safety: SafetyChecker;
 }
 
-/** A fleet of three with one deployment of three. */
+/** Runs `play` on a three-node fleet with one deployment of three replicas. */
 async function withFleet(doubles: Doubles, play: (rig: Rig) => Promise<void>): Promise<void> {
   const world = new World({
     seed: 7,
@@ -40,7 +42,7 @@ async function withFleet(doubles: Doubles, play: (rig: Rig) => Promise<void>): P
     await write(rig, "r1", "declare 3 v0", async (agent) =>
       agent.deployments.declare(spec, { requestId: "r1", createOnly: false }),
     );
-    // The cohort's members are made a moment after the answer.
+    // The cohort's members are created shortly after the response.
     const areMade = (): boolean => world.live.every(({ agent }) => agent?.cohorts().length === 1);
     expect(await world.until(areMade, 5_000)).toBe(true);
     await play(rig);
@@ -71,7 +73,7 @@ const scaled = async (rig: Rig, requestId: string, replicas: number): Promise<vo
     agent.deployments.scale(key, replicas, { requestId }),
   );
 
-test("a healthy fleet has nothing to object to", async () => {
+test("a healthy fleet has no violations", async () => {
   await withFleet({}, async ({ world, ledger, safety }) => {
     expect(await world.until(() => difference(world, ledger, ["web"]) === undefined, 10_000)).toBe(true);
     const before = activity(world);
@@ -86,7 +88,7 @@ test("a healthy fleet has nothing to object to", async () => {
   });
 });
 
-test("W1: a runtime that starts everything twice", async () => {
+test("W1 detects a runtime that starts every container twice", async () => {
   const twice = (runtime: ContainerRuntime): ContainerRuntime => ({
     ...runtime,
     create: async (spec) => {
@@ -107,7 +109,7 @@ test("W1: a runtime that starts everything twice", async () => {
   });
 });
 
-test("convergence: a runtime that stops nothing", async () => {
+test("convergence detects a runtime that never stops containers", async () => {
   const stubborn = (runtime: ContainerRuntime): ContainerRuntime => ({
     ...runtime,
     signal: async () => {},
@@ -122,7 +124,7 @@ test("convergence: a runtime that stops nothing", async () => {
   });
 });
 
-test("X1: disks that forget the log after having said that they have it", async () => {
+test("X1 detects disks that lose acknowledged log entries", async () => {
   const forgetful = (store: Store): Store => ({
     commit: async (writes) => store.commit(writes.filter(({ kind }) => kind !== "append")),
     get: async (table, at) => store.get(table, at),
@@ -142,7 +144,7 @@ test("X1: disks that forget the log after having said that they have it", async 
   });
 });
 
-test("X1: an acknowledgement that nobody has in the log, and one that stands elsewhere", async () => {
+test("X1 detects an acknowledged write that is in no log, or at another index", async () => {
   await withFleet({}, async (rig) => {
     const { ledger } = rig;
     ledger.sent("r2", "web", "scale 9");
@@ -155,7 +157,7 @@ test("X1: an acknowledgement that nobody has in the log, and one that stands els
   });
 });
 
-test("X2: writes in another order than their users saw", async () => {
+test("X2 detects writes that are logged in a different order than their users observed", async () => {
   await withFleet({}, async (rig) => {
     const { world, ledger } = rig;
     await scaled(rig, "r2", 4);
@@ -167,7 +169,7 @@ test("X2: writes in another order than their users saw", async () => {
   });
 });
 
-test("X4: a cohort that begins beside another one could hear of it, unless somebody is cut off", () => {
+test("X4: a new cohort could have known of an existing one only if the fleet was fully connected", () => {
   const charterOf = (group: string): Charter => ({
     ...{ deployment: "d", namespace: "default", name: "web", group, epoch: 1, version: 1 },
     ...{ founder: "a", voters: ["a"], deleted: false },
@@ -175,7 +177,7 @@ test("X4: a cohort that begins beside another one could hear of it, unless someb
   const fleets = [
     { isConnected: true, status: "alive", couldHear: true },
     { isConnected: false, status: "alive", couldHear: false },
-    // The cut is healed, and its sides have not met yet.
+    // The partition has healed, but the sides still consider each other dead.
     { isConnected: true, status: "dead", couldHear: false },
   ] as const;
   for (const { isConnected, status, couldHear } of fleets) {
@@ -204,7 +206,7 @@ test("X4: a cohort that begins beside another one could hear of it, unless someb
   }
 });
 
-test("X5: a steward that knows less than its users", async () => {
+test("X5 detects a leader whose read misses an acknowledged write", async () => {
   await withFleet({}, async (rig) => {
     const { world, ledger } = rig;
     await scaled(rig, "r2", 4);
@@ -225,7 +227,7 @@ test("a machine whose deadline is always now does not hang the simulator", () =>
   expect(run).toThrow("time stands still at 1 ms");
 });
 
-test("X1: a deployment that is gone although nobody deleted it", async () => {
+test("X1 detects a deployment that disappears without a delete request", async () => {
   await withFleet({}, async ({ world, ledger }) => {
     await world.run(1_000);
     for (const node of world.nodes) world.powerOff(node);
@@ -234,7 +236,7 @@ test("X1: a deployment that is gone although nobody deleted it", async () => {
   });
 });
 
-test("convergence: a replica whose program ends again and again", async () => {
+test("convergence detects a replica whose process keeps exiting", async () => {
   await withFleet({}, async ({ world, ledger }) => {
     await world.until(() => difference(world, ledger, ["web"]) === undefined, 10_000);
     const before = activity(world);
@@ -246,7 +248,7 @@ test("convergence: a replica whose program ends again and again", async () => {
   });
 });
 
-test("Q1: a node that talks too much", async () => {
+test("Q1 detects a node that sends too many messages", async () => {
   await withFleet({}, async ({ world }) => {
     const quiet = new QuietChecker(world);
     await world.run(5_000);
@@ -255,7 +257,7 @@ test("Q1: a node that talks too much", async () => {
   });
 });
 
-test("W5: a container that nobody promised", async () => {
+test("W5 detects a container without a promise", async () => {
   const blind = (runtime: ContainerRuntime): ContainerRuntime => ({ ...runtime, list: async () => [] });
   await withFleet({ runtime: blind }, async ({ world, safety }) => {
     await world.run(3_000);
@@ -274,7 +276,7 @@ test("W5: a container that nobody promised", async () => {
   });
 });
 
-/** Once it has led to a replica, it goes on doing so. */
+/** Wraps an overlay so that it never stops routing to a replica. */
 function clinging(overlay: Overlay): Overlay {
   const known = new Map<string, OverlayService["replicas"]>();
   return {
@@ -289,7 +291,7 @@ function clinging(overlay: Overlay): Overlay {
   };
 }
 
-test("N2: a kernel that goes by other namespaces, or lets others in", async () => {
+test("N2 detects wrong allow lists, private deployments and open namespaces in the kernel", async () => {
   await withFleet({}, async ({ world, ledger }) => {
     const said = (): string | undefined => networkDifference(world, ledger, ["web"]);
     expect(await world.until(() => said() === undefined, 10_000)).toBe(true);
@@ -309,7 +311,7 @@ test("N2: a kernel that goes by other namespaces, or lets others in", async () =
   });
 });
 
-test("N1 and N2: an overlay that leads to replicas that are gone", async () => {
+test("N1 and N2 detect an overlay that routes to replicas that are gone", async () => {
   for (const overlay of [undefined, clinging]) {
     await withFleet(overlay === undefined ? {} : { overlay }, async ({ world, ledger }) => {
       const network = new NetworkChecker(world);
@@ -335,7 +337,7 @@ test("N1 and N2: an overlay that leads to replicas that are gone", async () => {
   }
 });
 
-test("V1: a runtime that makes containers of another image is seen", async () => {
+test("V1 detects a runtime that creates containers from the wrong image", async () => {
   const runtime = (inner: ContainerRuntime): ContainerRuntime =>
     new Proxy(inner, {
       get: (target, name: keyof ContainerRuntime) =>

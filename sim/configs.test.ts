@@ -1,4 +1,7 @@
-/** Versions of a secret and of a reloaded config, while machines die: users get them, others stay, and a bad one stays out. */
+/**
+ * New versions of a secret and of a reloaded config during node failures. Deployments that use them are
+ * updated, others are untouched, and a bad version is rolled back.
+ */
 import { expect, test } from "bun:test";
 import { waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createRng } from "../src/core/rng.ts";
@@ -19,7 +22,7 @@ const containers: Readonly<Record<string, Partial<ContainerTemplate>>> = {
 };
 
 test.each(seeds(2, 30))(
-  "seed %d: each version reaches its users, and the bad one goes back for good",
+  "seed %d: each version reaches its consumers, and the bad version stays rolled back",
   async (seed) => {
     const rng = createRng(seed);
     let badStarts = 0;
@@ -80,7 +83,7 @@ test.each(seeds(2, 30))(
       await world.until(() => seen() === wanted, lookEveryMs + 60_000, 500);
       expect(seen()).toBe(wanted);
     };
-    /** Before the change, or while it is on its way. */
+    /** Injects a fault before the change or while it is in progress. */
     const underFault = async (change: () => Promise<unknown>): Promise<void> => {
       const victim = world.node(1 + rng.int(3));
       const isBefore = rng.int(2) === 0;
@@ -120,7 +123,7 @@ test.each(seeds(2, 30))(
     const isDeclaredAgain = seed % 2 === 0;
     if (isDeclaredAgain) expect((await declare("user")).changed).toBe(false);
 
-    // One machine alone starts what it has promised, with what was reloaded.
+    // A node that is alone restarts its promised replicas with the reloaded config.
     const holder = defined(
       world.nodes.find(({ machine }) => machine.all().some((one) => of("reader").includes(one))),
       "a holder",
@@ -147,7 +150,7 @@ test.each(seeds(2, 30))(
   },
 );
 
-test("a steward that was not told finds a version within ten minutes", async () => {
+test("a leader that missed the notification finds a new version within ten minutes", async () => {
   const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
   await world.boot();
   const { configs, deployments, stores } = defined(world.node(1).agent, "an agent");
@@ -160,7 +163,7 @@ test("a steward that was not told finds a version within ten minutes", async () 
   const spec = { namespace, name: "user", replicas: 1, template };
   await world.settle(deployments.declare(spec, { requestId: "declare", createOnly: true }), 5_000);
   await world.run(5_000);
-  // As a node leaves it that dies right after its write.
+  // Write the version without a notification, like a node that dies right after its write.
   const bytes = Buffer.from(`{"setMs":${Math.round(world.clock.wallMs())}}\ntwo`);
   const value = { key: "pw@2", bytes, secret: false };
   await world.settle(stores.put({ namespace, name: "config" }, value, {}, { requestId: "put" }), 5_000);

@@ -1,4 +1,4 @@
-/** A machine that was cloned together with its agent's data runs under the identity of another one. */
+/** A machine that was cloned with its agent's data, so that two machines have the same node identity. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -15,7 +15,7 @@ test.each([
   { seed: 3, isMoved: false },
   { seed: 4, isMoved: true },
   { seed: 5, isMoved: true },
-])("seed $seed: the copy of a machine ends, the original goes on", async ({ seed, isMoved }) => {
+])("seed $seed: the clone stops and the original keeps running", async ({ seed, isMoved }) => {
   const said: string[] = [];
   const world = new World({
     seed,
@@ -39,7 +39,7 @@ test.each([
     await world.startAgent(copy);
     await world.run(10_000);
     if (isMoved) {
-      // The machine has another address now, and nobody else is there: it is no copy.
+      // The original is off, so this is the same machine with a new address and not a clone.
       expect(copy.originalAt).toBeUndefined();
       expect(world.running().filter(({ node }) => node === copy)).toHaveLength(1);
     } else {
@@ -66,7 +66,7 @@ test.each([
   }
 });
 
-test("the copy of a machine never starts what may run only once", async () => {
+test("a clone never starts an exclusive replica", async () => {
   for (let seed = 1; seed <= rounds(7, 14); seed++) {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     let most = 0;

@@ -1,15 +1,20 @@
-/** Whether a cohort, when it began, could have heard that there was another one of its deployment. */
+/**
+ * Tracks whether a cohort, when it was created, could have known of another cohort of the same deployment.
+ */
 import type { GroupId, NodeId } from "../../src/model/ids.ts";
 import type { Charter } from "../../src/model/charter.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 
 /**
- * Who leads by now may have asked the guardians this long ago: its claim, and then its charter, wait for those that are
- * silent.
+ * How long the fleet must have been free of faults. A new leader may have queried the directory nodes this
+ * long ago, because its claim and then its directory record each wait for unresponsive nodes.
  */
 const calmMs = 1_000;
-/** Between two looks one cohort may take the place of another. */
+/**
+ * One cohort may replace another between two observations, so a cohort counts as led for this long after it
+ * was last seen with a leader.
+ */
 const lookMs = 500;
 
 interface Member {
@@ -17,7 +22,7 @@ interface Member {
   readonly isCurrentSteward: boolean;
 }
 
-/** What this looks at of a simulated world. */
+/** The parts of a simulated world that this checker reads. */
 export interface WatchedFleet {
   readonly clock: Pick<Clock, "now">;
   readonly live: readonly {
@@ -39,7 +44,7 @@ export interface WatchedFleet {
 
 interface Led {
   readonly deployment: string;
-  /** When it was seen last to have a steward. */
+  /** When the cohort was last seen with a leader. */
   readonly at: number;
 }
 
@@ -48,7 +53,7 @@ export class Beginnings {
   readonly #led = new Map<GroupId, Led>();
   readonly #heardOf = new Map<GroupId, readonly GroupId[]>();
   #calmSince = 0;
-  /** Ids of those that were up at the last look. */
+  /** IDs of the nodes that were up at the last observation. */
   #up = "";
 
   constructor(fleet: WatchedFleet) {
@@ -71,7 +76,10 @@ export class Beginnings {
     }
   }
 
-  /** The other one had a steward by then, and all nodes that were up could talk to each other and knew it. */
+  /**
+   * Returns whether `other` had a leader when `group` was created, while all live nodes were connected and
+   * saw each other as alive.
+   */
   couldHear(group: GroupId, other: GroupId): boolean {
     return this.#heardOf.get(group)?.includes(other) ?? false;
   }
@@ -81,7 +89,7 @@ export class Beginnings {
     const up = live.map(({ id }) => id).join();
     const isSame = up === this.#up;
     this.#up = up;
-    // A guardian whose answer is lost has not been heard, and a node whose disk is full says nothing.
+    // A directory node's response may be lost, and a node with a full disk does not respond at all.
     if (!isSame || net.link.loss > 0 || live.some(({ life, disk }) => life.isStopped || disk.isFull))
       return false;
     return (
@@ -90,8 +98,8 @@ export class Beginnings {
   }
 
   /**
-   * Sides that took each other for dead meet seconds after the cut between them is healed.
-   * Until then neither asks the other's guardians.
+   * Returns whether all live nodes see each other as alive. After a partition heals this takes seconds, and
+   * until then neither side queries the other's directory nodes.
    */
   #haveMet(live: WatchedFleet["live"]): boolean {
     return live.every(({ agent }) => {

@@ -1,4 +1,4 @@
-/** What must come true once the faults have ended. */
+/** Convergence checks: conditions that must become true after the faults end. */
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/order.ts";
 import { isReached } from "../../src/model/order.ts";
@@ -13,7 +13,7 @@ import { rankOf, type Place } from "../../src/model/place.ts";
 import type { Resources } from "../../src/model/spec.ts";
 import { canOverlap, needsOf } from "../../src/model/template.ts";
 
-/** Why the fleet is not as its users have declared it; undefined when it is. */
+/** Returns how the fleet differs from its users' declarations, or undefined if it matches. */
 export function difference(world: World, ledger: WriteLedger, names: readonly string[]): string | undefined {
   for (const name of names) {
     const lineages = ledger.lineages(name);
@@ -43,7 +43,10 @@ function headless(world: World, name: string): string | undefined {
   return world.live.find(hasActive)?.name;
 }
 
-/** Who waits has nothing yet, and waits for what is not there. */
+/**
+ * Checks a deployment that waits for dependencies: it must have no promises, and no awaited milestone may be
+ * reached yet.
+ */
 function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: CohortState): string | undefined {
   if (promises.size > 0) return `${spec.name} has promises, and waits for ${Object.keys(awaits).join()}`;
   for (const [other, milestone] of Object.entries(awaits)) {
@@ -59,7 +62,7 @@ function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: Cohort
 function slotsDifference(world: World, state: CohortState): string | undefined {
   const { name, replicas } = state.spec;
   const served = new Set<number>();
-  // An update stops where the new version fails for good.
+  // A rolling update stops if the new version fails permanently.
   const isStopped = [...state.promises.values()].some(
     (promise) => promise.templateHash === state.templateHash && hasFailed(promise),
   );
@@ -73,7 +76,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
       continue;
     }
     const isOutdated = promise.templateHash !== state.templateHash;
-    // What fails stays where the version that is to replace it has no place.
+    // A failing replica is kept if its replacement cannot be scheduled.
     const isKept = isOutdated && state.unplaced.key !== "";
     if (promise.phase !== "running" && promise.phase !== "completed" && !isKept)
       return `${at} is ${promise.phase}`;
@@ -92,7 +95,10 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     : `${name} runs ${served.size} of ${replicas}, and ${place} has room`;
 }
 
-/** It may have run on a node that is not there any more, and was to run once. */
+/**
+ * Returns whether a run-once replica may already have run on a node that is gone, and so must not be
+ * replaced.
+ */
 function isLeftAlone(world: World, state: CohortState, promise: PromiseRecord): boolean {
   return isSpent(state, promise) && world.live.every(({ id }) => id !== promise.node);
 }
@@ -103,7 +109,7 @@ function hasFailed({ stage, phase, containers }: PromiseRecord): boolean {
   );
 }
 
-/** Whoever counts as a member and is up has the log. */
+/** Checks that every live member of the cohort has the whole committed log. */
 function membersDifference(world: World, { group, spec }: CohortState): string | undefined {
   for (const node of world.live) {
     const led = node.agent?.cohorts().find(({ id, isSteward }) => id === group && isSteward);
@@ -116,7 +122,7 @@ function membersDifference(world: World, { group, spec }: CohortState): string |
   return undefined;
 }
 
-/** Of all labels there is but one in storms. */
+/** Returns whether a node's labels or taints exclude the placement. Storms use only the `disk` label. */
 function isMarkedAgainst(marks: NodeMarks | undefined, place: Place | undefined): boolean {
   return (
     marks?.taints.some((taint) => place?.tolerate?.includes(taint) !== true) === true ||
@@ -124,7 +130,7 @@ function isMarkedAgainst(marks: NodeMarks | undefined, place: Place | undefined)
   );
 }
 
-/** By labels, or by whom it has. */
+/** Returns whether a node is excluded by its labels and taints, or by the replicas that it already runs. */
 function isAgainst(
   { site, lines }: BookSummary,
   { spec: { namespace, name, place }, deployment }: CohortState,
@@ -139,7 +145,7 @@ function isAgainst(
   );
 }
 
-/** What is free, and what less important replicas would leave that can run elsewhere. */
+/** Returns a node's free capacity, plus that of lower-priority replicas that could be preempted. */
 function roomOf(book: BookSummary, place: Place | undefined): Resources {
   const room = { ...freeOf(book) };
   for (const line of book.lines) {
@@ -150,7 +156,7 @@ function roomOf(book: BookSummary, place: Place | undefined): Resources {
   return room;
 }
 
-/** A node that could take one more replica. */
+/** Returns a node that could run one more replica. */
 function placeFor(world: World, state: CohortState): string | undefined {
   const { resources, ports } = needsOf(state.spec.template);
   for (const node of world.live) {
@@ -172,7 +178,10 @@ function placeFor(world: World, state: CohortState): string | undefined {
   return undefined;
 }
 
-/** Every container that runs belongs to a promise in the log, on its node, and the other way round. */
+/**
+ * Checks that the running containers match the promises in the log, in both directions and on the right
+ * nodes.
+ */
 function containersDifference(
   world: World,
   wanted: ReadonlyMap<string, { readonly name: string; readonly record: PromiseRecord }>,
@@ -196,11 +205,11 @@ function containersDifference(
   return undefined;
 }
 
-/** Marks that move when anything goes on: log positions, containers, books. */
+/** Returns a fingerprint that changes with any activity: log positions, containers and promise tables. */
 export function activity(world: World): string {
   const marks: string[] = [];
   for (const node of world.live) {
-    // A deleted cohort lingers for its members' sake, and then goes.
+    // Skip deleted cohorts, which linger for their members and then disappear.
     for (const group of node.agent?.cohorts() ?? [])
       if (group.state?.status === "active") marks.push(`${node.name} ${group.id} ${group.state.index}`);
     for (const { spec, status } of node.machine.all()) marks.push(`${node.name} ${spec.id} ${status.phase}`);
@@ -210,8 +219,8 @@ export function activity(world: World): string {
 }
 
 /**
- * Some machines have so much more to do than others, or more of one deployment, that replicas may yet move; or so little room that others may
- * yet lead.
+ * Returns whether the fleet may still rebalance. Replicas may move if the load, or one deployment's replicas,
+ * are uneven across nodes. Leadership may move if a node is nearly full.
  */
 export function isUneven(world: World): boolean {
   const isFull = ({ agent }: World["nodes"][number]): boolean => {
@@ -234,7 +243,7 @@ export function isUneven(world: World): boolean {
   );
 }
 
-/** What differs between two readings of `activity`. */
+/** Returns the difference between two results of `activity`. */
 export function changes(before: string, after: string): string {
   const old = new Set(before.split("\n"));
   const now = new Set(after.split("\n"));

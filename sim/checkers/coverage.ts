@@ -51,7 +51,7 @@ const patterns: Readonly<Record<string, RegExp>> = {
 export class Coverage {
   readonly #missing = new Map<string, RegExp>(Object.entries(patterns));
 
-  /** Takes one line of a storm's trace. */
+  /** Processes one line of a storm's trace. */
   readonly trace = (stamped: string): void => {
     if (this.#missing.size === 0) return;
     const line = stamped.slice(stamped.indexOf(" ") + 1);

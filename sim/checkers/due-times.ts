@@ -1,11 +1,12 @@
 /**
- * Each due time has a run or a line, and the list says what the machines have seen. None begins twice, unless both sides of a cut
- * went on, and both runs are listed.
+ * Checks a scheduled job's history. Each due time must have a run or an entry that explains why not, and the
+ * list must match what the nodes saw. No run starts twice, unless both sides of a partition continued and
+ * both runs are listed.
  */
 import { isLine } from "../../src/core/cohort/jobs/runs.ts";
 import type { Run } from "../../src/model/jobs/job.ts";
 
-/** As a machine has seen it. */
+/** A try of a run, as observed on a node. */
 export interface BegunTry {
   readonly dueMs: number;
   readonly try: number;
@@ -13,14 +14,14 @@ export interface BegunTry {
 
 export interface JobRecord {
   readonly isExclusive: boolean;
-  /** All that have come, worked out without the calendar that ships. */
+  /** All past due times, computed independently of the product's calendar code. */
   readonly dueTimes: readonly number[];
-  /** As `muster runs` gets them; they have to reach back to the first due time. */
+  /** The runs as `muster runs` gets them. The list must reach back to the first due time. */
   readonly runs: readonly Run[];
   readonly begun: readonly BegunTry[];
 }
 
-/** What became of a due time. `twice`: it began on both sides of a cut. */
+/** The outcome of a due time. `twice` means that it started on both sides of a partition. */
 export type Fate = "once" | "twice" | "unbegun" | "skipped" | "missed";
 
 export function judgeDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord): {
@@ -38,12 +39,12 @@ export function judgeDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
     if (listed.some((run) => isLine(run) && (run.reason ?? "") === ""))
       fault(dueMs, "a line without a reason");
     if (listed.filter((run) => run.isOfOtherSide !== true).length > 1) fault(dueMs, "two runs of one side");
-    // A cohort whose voters are all lost takes its last entries along, and the line of the next one says so.
+    // A cohort that loses all voters also loses its last entries, and the next cohort's entry reports that.
     const doubted = listed.some(({ reason }) => reason?.includes("may have run") === true) ? 1 : 0;
     if (isExclusive && times > 1) fault(dueMs, `exclusive, and begun ${times} times`);
     else if (times > Math.max(real.length, doubted))
       fault(dueMs, `begun ${times} times, listed ${real.length}`);
-    // The start of the last try of a run that has not ended well may be unheard of.
+    // For a run that did not succeed, the start of the last try may be unreported.
     const told = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
     if (times < tries.length && real.length >= times && tries.length > told)
       fault(dueMs, `${tries.length} tries, listed ${told}`);

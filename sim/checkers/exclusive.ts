@@ -1,18 +1,21 @@
-/** What must hold at every instant of exclusive deployments, whatever fails, while clocks are at most a tenth wrong. */
+/**
+ * Invariants of exclusive deployments. They must hold at every instant under any fault, provided that clock
+ * rates are off by at most 10%.
+ */
 import type { World } from "../world/world.ts";
 
 /**
- * W9  No slot of an exclusive deployment ever has two running instances.
- * W10 An instance that begins in a slot has a greater token than all before it.
+ * - W9: no slot of an exclusive deployment ever has two running instances.
+ * - W10: each instance that starts in a slot has a greater fencing token than all earlier ones.
  */
 export class ExclusiveChecker {
   readonly #world: World;
   readonly #newest = new Map<string, number>();
   readonly violations = new Set<string>();
-  /** Instances that were seen. */
+  /** Number of instances seen. */
   count = 0;
 
-  /** Looks after every event of the world. */
+  /** Registers a check that runs after every simulated event. */
   constructor(world: World) {
     this.#world = world;
     world.looked = () => this.#check();

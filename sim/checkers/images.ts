@@ -1,9 +1,9 @@
-/** V1: what runs of one version runs one image for each tag, that of the version's pin. */
+/** V1: all replicas of one version run the image that the version pins for each tag. */
 import { pinFor, taggedOf } from "../../src/model/images/pin.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 
-/** Undefined when it is so. */
+/** Returns a violation of V1, or undefined if there is none. */
 export function imageDifference(
   world: World,
   ledger: WriteLedger,
@@ -18,7 +18,7 @@ export function imageDifference(
       const template = state.templates.get(promise?.templateHash ?? "");
       if (promise === undefined || template === undefined || template.restart === "never") continue;
       const image = taggedOf(template).find(({ name }) => name === labels["muster.container"])?.image;
-      // What waits for a place for its successor is shown as old.
+      // Skip outdated replicas whose replacement is not scheduled yet.
       if (image === undefined || promise.templateHash !== state.templateHash) continue;
       const digest = pinFor(state.pins.get(promise.templateHash), image)?.digest;
       const own = `sha256:${layers[0]?.split("/").at(-1)}`;

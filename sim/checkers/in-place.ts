@@ -1,8 +1,9 @@
 /**
- * P1  What can run nowhere else is never ended while its machine has power: a replica with data, one that is bound to its machine, and
- *     those of a deployment that runs everywhere. Nobody can have taken their place.
+ * P1: a replica that cannot run elsewhere is never stopped while its machine has power, because no other
+ * replica can have replaced it. This covers replicas with data, replicas pinned to a node, and deployments
+ * that run on every node.
  *
- * The checker declares these itself, and no user changes them.
+ * The checker declares these deployments itself, and no simulated user changes them.
  */
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/spec.ts";

@@ -1,10 +1,10 @@
 /**
- * Where the network between machines leads, beside where it should.
+ * Compares the overlay network's routes with the expected ones.
  *
- * N1  A node that another one takes for dead is in none of its services for longer than `goneMs`.
- * N2  Once all is quiet, every node reaches all others, no two have one block, and each service that a node leads to has exactly the
- *     deployment's ready replicas, and whom it allows; one with a published port or another name is on every node. All go by the same open
- *     namespaces and the same private deployments.
+ * - N1: a node stops routing to a node that it considers dead within `goneMs`.
+ * - N2: after convergence, every node reaches all others and has its own address block. Each service on a
+ *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
+ *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
  */
 import { callersOf } from "../../src/model/programs.ts";
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
@@ -17,7 +17,9 @@ const goneMs = 1_000;
 
 export class NetworkChecker {
   readonly #world: World;
-  /** Since when a node leads to one that it takes for dead, by the names of both. */
+  /**
+   * The time since which a node has routed to a node that it considers dead, keyed by a text that names both.
+   */
   readonly #since = new Map<string, number>();
   readonly violations: string[] = [];
 
@@ -37,7 +39,7 @@ export class NetworkChecker {
   }
 }
 
-/** An agent that stands still can tell its kernel nothing. */
+/** Returns a node's routes to dead nodes. A paused agent is exempt, because it cannot update the kernel. */
 function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly string[] {
   if (agent === undefined || life.isStopped || routes.services.size === 0) return [];
   const dead = new Map(
@@ -45,7 +47,7 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
       .nodes()
       .flatMap(({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : [])),
   );
-  // What it has not heard of since it started goes by what the agent before it told.
+  // Skip services without endpoint updates since the agent started. They keep the previous agent's routes.
   const told = [...routes.services.values()].filter(
     ({ deployment }) => agent.following.current(deployment)?.endpoints !== undefined,
   );
@@ -57,7 +59,7 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
   );
 }
 
-/** Why the network is not as it should be; undefined when it is. */
+/** Returns a violation of N2, or undefined if there is none. */
 export function networkDifference(
   world: World,
   ledger: Pick<WriteLedger, "living">,

@@ -1,7 +1,8 @@
 /**
- * A fleet in which nothing happens says little. Membership pings once per 300 ms and is pinged as often. Where a group cannot rest,
- * as one with a dead voter, its steward sends a heartbeat per 200 ms to each other member, which answers.
- * Nodes that share a group and have no heartbeats for each other greet each other per 500 ms; everything else is rare.
+ * Q1: an idle fleet sends few messages. Each node sends and receives one membership ping per 300 ms. If a
+ * group cannot quiesce, for example because of a dead voter, its leader sends each other member a heartbeat
+ * every 200 ms and gets a response. Nodes that share a group but exchange no heartbeats send a greeting every
+ * 500 ms. All other traffic is rare.
  */
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -22,14 +23,14 @@ export class QuietChecker {
   readonly #from: number;
   readonly #before: ReadonlyMap<SimulatedNode, Reading & { readonly due: number }>;
 
-  /** Begins to measure. */
+  /** Starts the measurement. */
   constructor(world: World) {
     this.#world = world;
     this.#from = world.clock.now();
     this.#before = new Map(world.live.map((node) => [node, { ...node.traffic, due: postsDueOf(node) }]));
   }
 
-  /** Who has said too much since then. */
+  /** Returns a violation for each rate limit that a node has exceeded since the start. */
   violations(): readonly string[] {
     const seconds = (this.#world.clock.now() - this.#from) / 1_000;
     const found: string[] = [];
@@ -52,9 +53,9 @@ export class QuietChecker {
 }
 
 /**
- * Heartbeats and greetings per second, if none of its groups rests.
- * A cohort that is deleted exchanges heartbeats until its members have forgotten it, one after the other:
- * when the steward is the first, another of them leads for the rest of the time.
+ * Returns a node's expected heartbeats and greetings per second if none of its groups is quiesced. A deleted
+ * cohort exchanges heartbeats until its members drop it one by one. If the leader drops it first, another
+ * member leads for the remaining time.
  */
 function postsDueOf(node: SimulatedNode): number {
   let heartbeats = 0;

@@ -1,4 +1,7 @@
-/** Each running replica writes rows into its volumes, and must find every row that was ever written there, on whichever machine. */
+/**
+ * Checks for data loss in volumes. Each running replica writes rows, and must find all rows ever written to
+ * its volumes, on whichever node it runs.
+ */
 import { deploymentName, type DeploymentSpec } from "../../src/model/spec.ts";
 import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/template.ts";
 import { deploymentIdOf, volumeIdOf } from "../../src/wire/digest.ts";
@@ -6,14 +9,17 @@ import type { World } from "../world/world.ts";
 
 export class Rows {
   readonly faults = new Set<string>();
-  /** Between two rows: shorter than any step of a move, as long as one goes on. */
+  /** Interval between two rows. During a move it must be shorter than any step of the move. */
   pauseMs = 50;
   readonly #world: World;
   readonly #mounts: ReadonlyMap<string, readonly { readonly owner: string; readonly mount: VolumeMount }[]>;
-  /** The number of the last row, by volume. A volume's file has that number: rows come one after the other. */
+  /**
+   * The number of the last row written, by volume. Rows are sequential, so the volume's file stores only that
+   * number.
+   */
   readonly #written = new Map<string, number>();
 
-  /** A deployment's own volume is `perReplica`, or all its replicas are on one machine. */
+  /** A deployment's own volume must be `perReplica`, or all its replicas must be on one node. */
   constructor(world: World, specs: readonly DeploymentSpec[]) {
     this.#world = world;
     const mountsOf = ({ namespace, name, template }: DeploymentSpec) =>
@@ -43,7 +49,7 @@ export class Rows {
           this.faults.add(`${deployment}/${replica} runs on ${node.name} without all rows of ${volume}`);
           continue;
         }
-        // So that the first pass takes its time.
+        // Add bulk data, so that the first copy pass takes a while.
         if (written === 0) files.set("ballast", "x".repeat(20_000));
         files.set("rows", String(written + 1));
         this.#written.set(key, written + 1);

@@ -1,4 +1,4 @@
-/** What must hold at every instant, whatever fails. */
+/** Safety invariants, which must hold at every instant under any fault. */
 import { isOccupying, type CohortState } from "../../src/core/cohort/state.ts";
 import { encodeState } from "../../src/core/cohort/state-codec.ts";
 import type { GroupId } from "../../src/model/ids.ts";
@@ -6,15 +6,15 @@ import { canonicalJson } from "../../src/wire/digest.ts";
 import type { World } from "../world/world.ts";
 
 /**
- * W1  No promise ever has two running containers. Two lineages can give one id to two promises: one of them began with an entry that the
- *     other never committed.
- * W2  Members of one cohort that have applied the same index have the same state.
- * W3  In one term of one cohort at most one member leads.
- * W4  No book holds more than its node has: CPU, memory, published ports.
- * W5  Nothing runs that is in no book of its node.
- * W6  In a cohort's state at most one promise occupies a slot (H1 of the cohort's protocol).
- * W7  A cohort's history only grows: what was read stays as it was.
- * W8  No book holds two deployments of which one is to be apart from the other, nor more replicas of one than its place allows.
+ * - W1: no promise ever has two running containers. Two lineages can give one ID to two different promises,
+ *   if one lineage started from an entry that the other never committed.
+ * - W2: members of a cohort that have applied the same index have the same state.
+ * - W3: each term of a cohort has at most one leader.
+ * - W4: no promise table exceeds its node's CPU or memory, or assigns a published port twice.
+ * - W5: every running container is in its node's promise table.
+ * - W6: in a cohort's state, at most one promise occupies a slot (H1 of the cohort protocol).
+ * - W7: a cohort's history is append-only.
+ * - W8: no promise table violates anti-affinity or a deployment's per-node replica limit.
  */
 export class SafetyChecker {
   readonly #world: World;
@@ -22,7 +22,7 @@ export class SafetyChecker {
   readonly #leaders = new Map<string, string>();
   readonly #judged = new WeakSet<CohortState>();
   readonly #histories = new Map<GroupId, string[]>();
-  /** The cohort that first had a promise, by its id and its node. */
+  /** The cohort that first had each promise, keyed by promise ID and node. */
   readonly #givers = new Map<string, GroupId>();
   readonly violations: string[] = [];
 
@@ -64,7 +64,7 @@ export class SafetyChecker {
         for (const { id, node: holder } of state.promises.values())
           if (!this.#givers.has(`${id} ${holder}`)) this.#givers.set(`${id} ${holder}`, state.group);
       }
-      // What consensus says: the group itself learns of it only after the next commit of the store.
+      // Use Raft's own status, because the cohort learns of a new leader only after the store's next commit.
       const status = group.status();
       if (status.leader !== node.id) continue;
       const term = `${group.id}#${status.term}`;
@@ -155,7 +155,10 @@ export class SafetyChecker {
     }
   }
 
-  /** A new agent takes a moment to sweep what a lost life left. */
+  /**
+   * The time at which each container without a promise was first seen. A new agent needs a moment to remove
+   * those of a crashed run.
+   */
   readonly #strays = new Map<string, number>();
 }
 

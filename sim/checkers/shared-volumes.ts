@@ -1,4 +1,7 @@
-/** No two machines have a copy of one shared volume, unless a user has given one up. */
+/**
+ * Returns the shared volumes that exist on more than one node. This is allowed only after a user has
+ * abandoned a copy.
+ */
 import type { SimulatedNode } from "../world/world.ts";
 
 export async function copiesOfSharedVolumes(nodes: readonly SimulatedNode[]): Promise<readonly string[]> {

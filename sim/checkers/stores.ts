@@ -1,7 +1,7 @@
-/** What the users of one lock and one counter were told, by the world's true time. */
+/** Checks the responses to the users of one lock and one counter, in the simulation's true time. */
 export class StoreChecker {
   readonly violations: string[] = [];
-  /** By fence: until when its holder may work. */
+  /** The end of each lease, by fencing token. */
   readonly #until = new Map<number, number>();
   readonly #counted = new Set<number>();
   readonly #fenced: { readonly fence: number; readonly version: number }[] = [];
@@ -25,14 +25,14 @@ export class StoreChecker {
     if (this.#until.has(fence)) this.#until.set(fence, 0);
   }
 
-  /** A write under `If-Held` was acknowledged. */
+  /** Records an acknowledged write that used `If-Held`. */
   fenced(fence: number, version: number): void {
     if (this.#fenced.some((one) => (one.fence - fence) * (one.version - version) < 0))
       this.violations.push(`a write with the fence ${fence} is out of order at version ${version}`);
     this.#fenced.push({ fence, version });
   }
 
-  /** `least`: `greatest` when the read began. */
+  /** Checks a read. `least` is the value of `greatest` when the read began. */
   read(count: number, least: number): void {
     if (count < least) this.violations.push(`${count} was read after ${least}`);
     this.greatest = Math.max(this.greatest, count);

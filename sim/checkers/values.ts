@@ -1,11 +1,11 @@
-/** Writes to keys that are written once, against what a store has later. */
+/** Checks that acknowledged writes to write-once keys are still in the store later. */
 import type { ValueView } from "../../src/model/store.ts";
 
 export class ValueChecker {
   readonly violations: string[] = [];
   readonly #versions = new Map<string, number>();
 
-  /** Of the acknowledged writes. */
+  /** The keys of all acknowledged writes. */
   get keys(): readonly string[] {
     return [...this.#versions.keys()];
   }
@@ -16,7 +16,7 @@ export class ValueChecker {
     this.#versions.set(key, version);
   }
 
-  /** `before`: `keys` when the read began. */
+  /** Checks a read. `before` is the value of `keys` when the read began. */
   found(values: readonly ValueView[], before: readonly string[]): void {
     const has = new Map(values.map(({ key, version }) => [key, version]));
     for (const key of before)

@@ -1,4 +1,7 @@
-/** Readers that go from node to node by their versions, held to W1 to W5 of docs/internals/protocols/watch.md. */
+/**
+ * Checks W1 to W5 of docs/internals/protocols/watch.md, with watch clients that switch nodes and resume from
+ * their last versions.
+ */
 import type { WatchQuery } from "../../src/api/watch.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
@@ -10,19 +13,19 @@ import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../sr
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
-/** What a program keeps of the stream, over any number of nodes. */
+/** A watch client and the state that it accumulates from the stream, across any number of nodes. */
 export class Follower {
   readonly lines: WatchLine[] = [];
   readonly states = new Map<string, { readonly version: string; readonly is: WatchedDeployment }>();
   readonly events = new Map<string, HistoryEvent[]>();
   readonly missed = new Set<string>();
-  /** Undefined until the node at which it is has said `synced`. */
+  /** Undefined until the current node has sent `synced`. */
   unsure: readonly string[] | undefined;
   node: SimulatedNode | undefined;
   heardAt = 0;
-  /** Between two batches. */
+  /** Delay between two batches. */
   slowMs = 0;
-  /** Before the line is taken. */
+  /** Called before each line is processed. */
   onLine: (line: WatchLine) => void = () => {};
   readonly #world: World;
   readonly #bookmarks = new Map<string, string>();
@@ -42,7 +45,7 @@ export class Follower {
     const have = isResumed ? { have: { deployment, event: Object.fromEntries(this.#bookmarks) } } : {};
     const opened = defined(node.agent, "an agent").watch.open({ ...this.#query, ...have, signal });
     [this.node, this.unsure, this.heardAt] = [node, undefined, this.#world.clock.now()];
-    // A node that ends says so, and falls silent.
+    // The stream fails when its node shuts down. The client then receives nothing more.
     if (opened.ok) this.#read(opened.value, signal).catch(() => undefined);
     return this;
   }
@@ -78,7 +81,9 @@ export class Follower {
   }
 }
 
-/** Without the index, which a founding anew rewrites. */
+/**
+ * Returns a label that identifies an event. It omits the index, which recovery after quorum loss rewrites.
+ */
 export function labelOf({
   deployment,
   epoch,
@@ -92,7 +97,7 @@ export function labelOf({
   return [deployment, epoch, atMs, kind, actor, node, promise, cause].join(" ");
 }
 
-/** The state of each deployment that lives, as its steward has it. */
+/** Returns the leader's state of each existing deployment. */
 export function ledStates(world: World): ReadonlyMap<string, CohortState> {
   const led = world.live.flatMap(({ agent }) => agent?.cohorts().filter((one) => one.isCurrentSteward) ?? []);
   const living = led.flatMap(({ state }) => (state === undefined || state.status === "deleted" ? [] : state));
@@ -105,15 +110,18 @@ export class WatchChecker {
   readonly violations: string[] = [];
   readonly #world: World;
   readonly #rng: Rng;
-  /** The first stays for as long as its node speaks, the second moves often, the third is slow as well. */
+  /**
+   * Three clients. The first stays until its node is unresponsive, the second switches often, and the third
+   * also reads slowly.
+   */
   readonly #followers: readonly Follower[];
   readonly #noted = new WeakSet<CohortState>();
-  /** By name, the greatest rank of a cohort that was deleted. */
+  /** The greatest rank of a deleted cohort, by deployment name. */
   readonly #deleted = new Map<string, number>();
   readonly #lineages = new Map<string, Set<string>>();
-  /** How often one history has had the line, at most. */
+  /** The greatest number of times that each event occurred in any one history. */
   readonly #written = new Map<string, number>();
-  /** Lineages that a follower has left for one of an earlier founding. */
+  /** Lineages that a client abandoned for one with an earlier first epoch. */
   readonly #left = new Set<string>();
 
   constructor(world: World) {
@@ -139,7 +147,7 @@ export class WatchChecker {
     }
   }
 
-  /** Of a fleet that has converged. The readers leave. */
+  /** Runs the final checks on a converged fleet, and disconnects the clients. */
   async judge(): Promise<void> {
     const world = this.#world;
     const differences = (): readonly string[] => {
@@ -180,7 +188,7 @@ export class WatchChecker {
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
       const told = new Set(events.get(name)?.map(labelOf));
-      // A cohort that is founded from its charter makes up its first line.
+      // Skip the first event, which a cohort that is recovered from its directory record synthesizes.
       const lacked = state.history.slice(1).find((event) => !told.has(labelOf(event)));
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);

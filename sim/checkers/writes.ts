@@ -1,4 +1,4 @@
-/** What users were told must be what the fleet remembers. */
+/** Checks that the fleet keeps every write that it acknowledged. */
 import { charterWithDeclaration } from "../../src/core/cohort/charter.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, declaredIn, type Charter } from "../../src/model/charter.ts";
@@ -14,13 +14,13 @@ interface Write {
   readonly what: string;
   readonly sentAt: number;
   answeredAt?: number;
-  /** Of an acknowledged one: where in which log. */
+  /** For an acknowledged write: its position in the log. */
   index?: number;
   epoch?: number;
   group?: GroupId;
 }
 
-/** What a steward said to somebody who asked. */
+/** A leader's response to a read. */
 interface Read {
   readonly group: GroupId;
   readonly epoch: number;
@@ -28,28 +28,28 @@ interface Read {
   readonly askedAt: number;
 }
 
-/** The newest that was ever seen of a cohort, on any member. */
+/** The latest state of a cohort ever seen on any member. */
 interface Seen {
   charter: Charter;
   state: CohortState;
   /** Index of each request that was answered with "done". */
   readonly requests: Map<string, number>;
-  /** The version of the spec after it, where somebody looked just then. */
+  /** The spec version after each request, if the state was observed at exactly that index. */
   readonly versions: Map<string, number>;
 }
 
 /**
- * X1  An acknowledged write stays in the log of its cohort, at the index that was told.
- * X2  Writes to one cohort are in the log in the order their users saw: one that was sent after another was
- *     acknowledged comes after it.
- * X3  A cohort is followed by another epoch only after a deletion.
- * X4  Of several cohorts founded at once on sides that could not see each other one lives on; while all
- *     guardians answer there is never more than one. None that begins when it
- *     could hear of another one wins over that.
- * X5  A steward's word is as new as everything that was acknowledged before it was asked. One that is cut off or paused
- *     does not know yet that it is none any more: only where there are neither is this asked.
- * X6  A cohort that was founded anew, or that others have yielded to, knows of all that was declared in these.
- *     A deleted cohort takes no further declarations (R5), and is an exception.
+ * - X1: an acknowledged write stays in its cohort's log, at the reported index.
+ * - X2: writes to a cohort are logged in real-time order. A write that was sent after another was
+ *   acknowledged comes after it.
+ * - X3: a cohort is succeeded by a new epoch only after a deletion.
+ * - X4: if several cohorts are created concurrently across a partition, one survives. While all directory
+ *   nodes respond, there is never more than one. A cohort never wins over one that it could have known of
+ *   when it was created.
+ * - X5: a read from the leader includes every write acknowledged before the read. This is checked only
+ *   without partitions and pauses, during which a leader may not know that it was replaced.
+ * - X6: a cohort that was recovered after quorum loss, or that others yielded to, knows all their
+ *   declarations. A deleted cohort is exempt, because it accepts no more declarations (R5).
  */
 export class WriteLedger {
   readonly #world: World;
@@ -58,7 +58,9 @@ export class WriteLedger {
   readonly #reads: Read[] = [];
   readonly #beginnings: Beginnings;
   readonly violations: string[] = [];
-  /** Set once some guardian may have been cut off or late, so that a name could be founded twice. */
+  /**
+   * Set once a directory node may have been partitioned or slow, so that a deployment could be created twice.
+   */
   canTie = false;
 
   constructor(world: World) {
@@ -89,20 +91,20 @@ export class WriteLedger {
   }
 
   /**
-   * The cohort whose log has the write. A founding that lost to another one is repeated as a change of that one: the
-   * index tells which counts.
+   * Finds the cohort whose log has the write. A creation that lost to another is retried as an update of the
+   * winner, so the index decides which cohort counts.
    */
   #locate(write: Write): void {
     const { index, epoch } = write;
     const holders = [...this.#seen].filter(([, { requests }]) => requests.has(write.requestId));
     const atIndex = holders.filter(([, { requests }]) => requests.get(write.requestId) === index);
-    // A cohort that has held against others since is of a later epoch.
+    // Fall back to any epoch, because a cohort that has since won against others has a later one.
     const told = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];
     const group = (told ?? holders[0])?.[0];
     if (group !== undefined) write.group = group;
   }
 
-  /** Looks at what every member holds; cheap when nothing has changed. */
+  /** Records the state of every member. Cheap if nothing has changed. */
   observe(): void {
     this.#beginnings.observe();
     for (const node of this.#world.live) {
@@ -132,7 +134,7 @@ export class WriteLedger {
     }
   }
 
-  /** The cohort of a deployment that lives; undefined when there is none. */
+  /** Returns the state of a deployment's active cohort, or undefined if there is none. */
   living(name: string): CohortState | undefined {
     const led: { readonly charter: Charter; readonly state: CohortState }[] = [];
     for (const node of this.#world.live)
@@ -142,7 +144,7 @@ export class WriteLedger {
     return led[0]?.state;
   }
 
-  /** Cohorts of a deployment that members still take for alive, deposed ones included. */
+  /** Returns the cohorts of a deployment that some member still considers active, including deposed ones. */
   lineages(name: string): ReadonlySet<GroupId> {
     const groups = new Set<GroupId>();
     for (const node of this.#world.live)
@@ -151,7 +153,7 @@ export class WriteLedger {
     return groups;
   }
 
-  /** To be asked after convergence. */
+  /** Checks the invariants. Call it after convergence. */
   judge(names: readonly string[]): void {
     this.observe();
     for (const name of names) this.#judge(name);
@@ -177,7 +179,8 @@ export class WriteLedger {
     const { requestId, group, index = 0, epoch = 0 } = write;
     const told = `${requestId} (${write.what}), acknowledged at ${write.answeredAt?.toFixed(0)} ms,`;
     if (group === undefined) {
-      // Deposed before anybody looked: only a founding that met another one at once ends so.
+      // The cohort may have been deposed before it was observed. That can only happen to one of two
+      // concurrent creations.
       const isTie = (living === undefined || living.epoch >= epoch) && index === 1;
       if (!isTie || !this.canTie) this.violations.push(`X1: ${told} is in no log`);
       return;
@@ -187,12 +190,13 @@ export class WriteLedger {
     if (at !== index) this.violations.push(`X1: ${told} was to be at ${index} and is at ${at ?? "no index"}`);
   }
 
-  /** The cohort that had the last word, of those that users heard of; it may be deleted by now. */
+  /** Returns the highest-ranking cohort that acknowledged a write. The cohort may have been deleted since. */
   #lastOf(acknowledged: readonly Write[]): CohortState | undefined {
     const told = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
-    // Not by what a member was told when it joined: a cohort that holds against others is of a later epoch since.
+    // Derive the record from the current state, not from the one at join time: a cohort that won against
+    // others has a later epoch.
     const charterOf = ({ state }: Seen): Charter => charterWithDeclaration(state);
     return told.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
   }
@@ -203,7 +207,7 @@ export class WriteLedger {
     const known = this.#knownOf(last, group);
     if (known !== undefined) {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
-      // Who alone had it may be gone for good.
+      // The only node that had the version may be permanently gone.
       const isLost = this.#world.nodes.some(({ isGone }) => isGone);
       if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
         this.violations.push(
@@ -219,14 +223,20 @@ export class WriteLedger {
     }
   }
 
-  /** The winning cohort is deleted. The losing one is deleted too, or an agent has warned of its change. */
+  /**
+   * Returns whether the winning cohort is deleted, and the losing one is either deleted too or an agent
+   * warned that its change was lost.
+   */
   #isVoidedByDeletion(group: GroupId, last: CohortState): boolean {
     if (last.status === "active") return false;
     const isDeletedToo = this.#seen.get(group)?.state.status !== "active";
     return isDeletedToo || this.#world.deletedElsewhere.has(deploymentName(last.spec));
   }
 
-  /** Also by way of lineages that this one had yielded to before they yielded themselves. */
+  /**
+   * Returns the latest spec version of `group` that `last` knows, also indirectly through the lineages that
+   * it has met.
+   */
   #knownOf(last: CohortState, group: GroupId): number | undefined {
     const states = new Set([last]);
     for (const { relations } of states)
@@ -249,7 +259,7 @@ export class WriteLedger {
 
   #judgeReads(acknowledged: readonly Write[]): void {
     for (const { requestId, group, epoch, index = 0, answeredAt = Infinity } of acknowledged) {
-      // Who is told late hears the index in the lineage from which this one was founded anew.
+      // Compare epochs too, because a late acknowledgement has an index from the lineage before the recovery.
       const stale = this.#reads.find(
         (read) =>
           read.group === group && read.epoch === epoch && read.askedAt >= answeredAt && read.index < index,
@@ -261,15 +271,18 @@ export class WriteLedger {
     }
   }
 
-  /** Nothing lives although something was declared: some deletion must have been asked for after it. */
+  /**
+   * Checks a deployment that was declared but does not exist: a delete request must have followed the
+   * declaration.
+   */
   #judgeDeletion(name: string, acknowledged: readonly Write[]): void {
-    // A founding that failed may have been seen, too: nobody was told that it is there.
+    // Ignore cohorts from failed creations, which no user was told about.
     const isTold = (group: GroupId): boolean => acknowledged.some((write) => write.group === group);
     const groups = [...this.#seen.values()].filter(
       ({ charter, state }) =>
         state.spec.name === name && (state.status !== "active" || isTold(charter.group)),
     );
-    // Of one that was founded anew from what was deleted elsewhere nothing is left either.
+    // A cohort that was recovered from a lineage deleted elsewhere is gone as well.
     const declared = ({ state: { group, relations } }: Seen): number =>
       declaredIn({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
     const newest = Math.max(...groups.map(declared));
@@ -282,16 +295,19 @@ export class WriteLedger {
 
   #mayBeDeleted(name: string, group: GroupId): boolean {
     if (this.#seen.get(group)?.state.status !== "active") return true;
-    // The members that know of the deletion may never have been looked at again, or a lost lineage hid it.
+    // The members that know of the deletion may not have been observed since, or it may be in a lost lineage.
     const wasAsked = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return this.canTie && wasAsked;
   }
 }
 
-/** The newest version of the spec in another lineage that this one knows; undefined for a stranger. */
+/**
+ * Returns the latest spec version of lineage `group` that this cohort knows, or undefined for an unknown
+ * lineage.
+ */
 function knownOf({ relations }: CohortState, group: GroupId): number | undefined {
   const all = [...(relations?.line ?? []), ...(relations?.met ?? [])];
-  // Of some it has met nothing but replicas.
+  // Version 0 means that this cohort has seen only replicas of that lineage.
   const known = all.filter((one) => one.group === group && one.specVersion > 0);
   return known.length === 0 ? undefined : Math.max(...known.map(({ specVersion }) => specVersion));
 }
