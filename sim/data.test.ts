@@ -45,7 +45,7 @@ class Fleet {
     );
   }
 
-  /** The name of the node on which it runs, once it does. */
+  /** Waits until the replica runs, and returns the name of its node. */
   async home(): Promise<string> {
     assert(await this.world.until(() => this.world.running().length === 1, 60_000), "it runs");
     return defined(this.world.running()[0], "a replica").node.name;
@@ -58,7 +58,7 @@ class Fleet {
   }
 }
 
-test("once its data is given up a replica starts elsewhere, and stays there when the machine comes back", async () => {
+test("after its data is abandoned, a replica starts on another node and stays there when the old node returns", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
   try {
@@ -98,7 +98,7 @@ test("once its data is given up a replica starts elsewhere, and stays there when
   }
 });
 
-test("a replica waits for the machine that has its data, and a new deployment of that name does, too", async () => {
+test("a replica waits for the node that has its data, and so does a new deployment with the same name", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
   try {
@@ -137,7 +137,7 @@ test("a replica waits for the machine that has its data, and a new deployment of
   }
 });
 
-test("a replica runs where its folder is, and waits for that machine", async () => {
+test("a replica runs on the node that has its bind mount source, and waits for that node", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
   const folder = { kind: "bind", source: "/srv/app", target: "/data", readOnly: false } as const;
@@ -161,7 +161,7 @@ test("a replica runs where its folder is, and waits for that machine", async () 
   }
 });
 
-test("a fleet restored at a new address finds an old machine that has power again, also after a restart", async () => {
+test("a fleet restored at a new address finds an old node that powers on again, even after a restart", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
   try {
@@ -227,7 +227,7 @@ test.each([
 });
 
 test.each([0, 5_000])(
-  "a first deployment waits for its only machine, which went off %d ms ago",
+  "a new deployment waits for its only eligible node, which lost power %d ms ago",
   async (agoMs) => {
     const fleet = new Fleet();
     const { world } = fleet;
@@ -250,7 +250,7 @@ test.each([0, 5_000])(
   },
 );
 
-test("the machine of a shared volume is off: nobody takes the volume for a lost deployment", async () => {
+test("a shared volume on a powered-off node is not mistaken for a lost deployment", async () => {
   const fleet = new Fleet();
   const { world } = fleet;
   try {

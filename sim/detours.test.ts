@@ -22,7 +22,7 @@ const [a, b, c] = ["a", "b", "c"].map((letter) => ({ id: letter.repeat(32), addr
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const text = (from: Uint8Array): string => new TextDecoder().decode(from);
 
-/** Three nodes; `a` and `c` do not hear each other and go through `b`. */
+/** Creates three nodes. The link between `a` and `c` is down, so `b` relays for them. */
 async function cutApart(forgottenByC?: string) {
   const network = new MemoryNetwork({ clock, rng: createRng(1) }, { link: perfectLink });
   const heard: string[] = [];
@@ -60,7 +60,7 @@ async function cutApart(forgottenByC?: string) {
   return { network, near, far, heard, posted: posted.promise };
 }
 
-test("posts and calls reach a node behind a cut link, which sees who sent them", async () => {
+test("posts and calls are relayed around a broken link, and the receiver sees the original sender", async () => {
   const { near, far, heard, posted } = await cutApart();
   expect(text(await near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 }))).toBe("c got hello from a");
   near.post(far, "raft", bytes("beat"));
@@ -68,7 +68,7 @@ test("posts and calls reach a node behind a cut link, which sees who sent them",
   expect(heard).toEqual(["c: raft beat from a"]);
 });
 
-test("who is forgotten comes in by no detour either, though the node in between has not heard of it", async () => {
+test("a forgotten node is rejected through a relay too, even if the relay does not know that it was forgotten", async () => {
   const { near, far, heard } = await cutApart(a?.id);
   const asked = near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 });
   expect(await asked.catch(String)).toContain("the caller has been removed from the fleet");
@@ -81,7 +81,7 @@ test("who is forgotten comes in by no detour either, though the node in between 
   expect(heard).toEqual([]);
 });
 
-test("an error of the far node is told as its own, one on the way as unreachable", async () => {
+test("an error on the target node is reported as remote, and a relay failure as unreachable", async () => {
   const { network, near, far } = await cutApart();
   const errorOf = async (method: string) =>
     near.call(far, method, bytes(""), { timeoutMs: 200 }).then(
@@ -97,7 +97,7 @@ test("an error of the far node is told as its own, one on the way as unreachable
   expect(await errorOf("m")).toMatchObject({ code: "unreachable", peer: far.id });
 });
 
-test("a stream flows both ways, and ends at both ends", async () => {
+test("a relayed stream carries data in both directions and closes at both ends", async () => {
   const { near, far } = await cutApart();
   const stream = await near.open(far, "exec", bytes("web"), { timeoutMs: 1_000 });
   await stream.write(bytes("input"));

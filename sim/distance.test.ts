@@ -1,4 +1,4 @@
-/** Machines that are far from each other: all works as among close ones, and only takes longer. */
+/** High-latency fleets. Everything must work as on a LAN, only more slowly. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -12,7 +12,7 @@ test.each([
   [3, 260, undefined],
   [3, 400, "exclusive"],
   [7, 400, undefined],
-] as const)("%d machines, %d ms apart, guarantee %p", async (nodes, roundTripMs, guarantee) => {
+] as const)("%d nodes work with an RTT of %d ms and guarantee %p", async (nodes, roundTripMs, guarantee) => {
   const lines: string[] = [];
   const world = new World({
     seed: nodes,

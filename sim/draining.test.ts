@@ -1,4 +1,4 @@
-/** A node gives its replicas away before it is repaired, and nobody is without one meanwhile. */
+/** Draining a node for maintenance moves its replicas away without reducing the number that run. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -9,7 +9,7 @@ import { lanLink, World } from "./world/world.ts";
 const key = { namespace: "default", name: "web" };
 
 test.each(seeds(2, 6))(
-  "seed %d: what runs on it serves elsewhere first, it takes nothing new, also after a restart, and takes its share again once it may",
+  "seed %d: replacements start first, and the node gets no new replicas, even after a restart, until the drain ends",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {

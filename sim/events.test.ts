@@ -11,7 +11,7 @@ const labelOf = ({ index, kind, replica, cause }: HistoryEvent): string =>
   `${index} ${kind} ${replica ?? ""} ${cause}`;
 
 test.each(seeds(1, 3))(
-  "seed %d: who follows a history from outside its cohort sees all of it once, whichever voter dies",
+  "seed %d: a client that follows events from outside the cohort gets each once, whichever voter dies",
   async (seed) => {
     const world = new World({ seed, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });
     const abort = new AbortController();
@@ -65,13 +65,13 @@ test.each(seeds(1, 3))(
       expect(kept.filter((line) => / scaled /.test(line))).toHaveLength(3);
       expect(seen).toEqual(kept);
       await world.settle(agent.deployments.delete(key, { requestId: "end" }), 5_000);
-      // One of the same name is another deployment, with a history of its own.
+      // A deployment that is created again with the same name has its own history.
       const again = agent.deployments.declare(
         { ...spec, replicas: 1 },
         { requestId: "again", createOnly: true },
       );
       expect((await world.settle(again, 20_000))?.ok).toBe(true);
-      // Its members stay for a minute, to tell whoever was away that it is deleted.
+      // The deleted cohort's members linger for a minute, to inform nodes that were offline.
       expect(
         await world.settle(
           reading.then(() => true),
@@ -87,7 +87,7 @@ test.each(seeds(1, 3))(
   },
 );
 
-test("a death is told with when the machine was last heard, a lack of room as data, and a history from its end", async () => {
+test("events report when a dead node was last seen, scheduling failures are structured, and tail returns the last events", async () => {
   const world = new World({ seed: 4, nodes: 5, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const abort = new AbortController();
   try {

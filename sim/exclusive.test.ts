@@ -1,4 +1,7 @@
-/** `guarantee: exclusive`: at most one instance of a replica, whatever fails, while clocks are at most a tenth wrong. */
+/**
+ * `guarantee: exclusive`: at most one instance of a replica runs under any fault, provided that clock rates
+ * are off by at most 10%.
+ */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { leaseMs, leaseWaitMs } from "../src/model/lease.ts";
@@ -11,7 +14,7 @@ import { lanLink, World, type Running, type SimulatedNode } from "./world/world.
 
 const key = { namespace: "default", name: "web" };
 
-/** Three machines with one exclusive replica; `holder` has it. */
+/** Runs `play` on three nodes with one exclusive replica. `holder` is the replica's node. */
 async function withReplica(
   clockRates: readonly number[],
   play: (world: World, holder: SimulatedNode) => Promise<void>,
@@ -45,8 +48,8 @@ function one(world: World): Running {
 
 const right = [1, 1, 1];
 
-describe("one exclusive replica", () => {
-  test("runs elsewhere once the lease of a lost machine is over", async () => {
+describe("an exclusive replica", () => {
+  test("starts on another node once the failed node's lease has expired", async () => {
     const violations = await withReplica(right, async (world, holder) => {
       const from = world.clock.now();
       world.powerOff(holder);
@@ -58,7 +61,7 @@ describe("one exclusive replica", () => {
     expect(violations).toEqual([]);
   });
 
-  test("ends on a machine that is cut off before it runs elsewhere", async () => {
+  test("stops on a partitioned node before it starts on another", async () => {
     const violations = await withReplica(right, async (world, holder) => {
       isolate(world, holder);
       expect(await world.until(() => world.running().length === 0, leaseMs)).toBe(true);
@@ -74,7 +77,7 @@ describe("one exclusive replica", () => {
   test.each([
     ["killed", (world: World, holder: SimulatedNode) => world.killAgent(holder)],
     ["stopped", (world: World, holder: SimulatedNode) => world.stopAgent(holder, 25_000)],
-  ])("ends though the agent of its machine is %s", async (_how, hurt) => {
+  ])("stops even if its node's agent is %s", async (_how, hurt) => {
     const violations = await withReplica(right, async (world, holder) => {
       isolate(world, holder);
       hurt(world, holder);
@@ -85,7 +88,7 @@ describe("one exclusive replica", () => {
     expect(violations).toEqual([]);
   });
 
-  test("goes on while its agent is started anew", async () => {
+  test("keeps running while its agent restarts", async () => {
     await withReplica(right, async (world, holder) => {
       const { promise } = one(world);
       world.killAgent(holder);
@@ -96,20 +99,20 @@ describe("one exclusive replica", () => {
     });
   });
 
-  test("does not begin anywhere without a majority, and does when it is back", async () => {
+  test("does not start without a quorum, and starts when the quorum returns", async () => {
     await withReplica(right, async (world) => {
       for (const node of world.nodes) world.powerOff(node);
       await world.startAgent(world.node(2));
       await world.run(60_000);
       expect(world.running()).toEqual([]);
       await world.startAgent(world.node(1));
-      // Of the third one nobody has heard since, and it takes a while until that counts as lost.
+      // The third node has not been seen since the restart, and it takes a while until it counts as lost.
       expect(await world.until(() => world.running().length === 1, 60_000)).toBe(true);
     });
   });
 });
 
-test("most of its voters lost, it begins when a person says that it may run twice", async () => {
+test("after quorum loss, an exclusive replica starts only when a user accepts that it may run twice", async () => {
   const violations = await withReplica(right, async (world) => {
     const last = world.node(3);
     for (const node of world.nodes) if (node !== last) world.powerOff(node);
@@ -131,7 +134,7 @@ test("most of its voters lost, it begins when a person says that it may run twic
   expect(violations).toEqual([]);
 });
 
-test("machines that do not say what they know keep it from being recovered, however many they are", async () => {
+test("recovery fails cleanly when several nodes do not respond to its query", async () => {
   const unheard: unknown[] = [];
   const hear = (reason: unknown): void => void unheard.push(reason);
   process.on("unhandledRejection", hear);
@@ -150,7 +153,7 @@ test("machines that do not say what they know keep it from being recovered, howe
   expect(unheard).toEqual([]);
 });
 
-test("W9: the checker sees two instances, as where the guard was killed with its agent", async () => {
+test("W9 detects two instances when the lease guard is killed with its agent", async () => {
   const violations = await withReplica(right, async (world, holder) => {
     isolate(world, holder);
     world.killAgent(holder);
@@ -160,12 +163,12 @@ test("W9: the checker sees two instances, as where the guard was killed with its
   expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs by tokens/)]);
 });
 
-test("no slot has two instances, whatever fails, and in the end all run", async () => {
+test("no slot has two instances under any fault, and all replicas run in the end", async () => {
   for (const seed of seeds(4, 20))
     expect({ seed, problems: (await troubled(seed)).problems }).toEqual({ seed, problems: [] });
 });
 
-test("where whoever founded the fleet leaves at once, those that are left are witnesses for each other", async () => {
+test("if the fleet's first node leaves early, the remaining nodes act as witnesses for each other", async () => {
   const world = new World({ seed: 3, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();

@@ -5,7 +5,7 @@ import { failover, figures, type Failover } from "./workloads/failover.ts";
 const all = seeds(15, 200);
 
 for (const victim of ["any", "steward"] as const) {
-  test(`the power of ${victim === "any" ? "a random" : "the steward's"} node of three goes, ${all.length} times: whole again in time`, async () => {
+  test(`the deployment recovers in time when ${victim === "any" ? "a random" : "the leader's"} node of three loses power, in ${all.length} runs`, async () => {
     const rounds: Failover[] = [];
     for (const seed of all) rounds.push(await failover(seed, victim));
     const { medianMs, worstMs } = figures(rounds);

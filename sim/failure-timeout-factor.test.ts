@@ -1,4 +1,7 @@
-/** `--failure-timeout-factor` makes the failure detector and calls more patient, and a real failure is still detected. */
+/**
+ * `--failure-timeout-factor` lengthens the timeouts of the failure detector and of calls. A real failure is
+ * still detected.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";

@@ -1,4 +1,7 @@
-/** All voters are lost, and the guardians found the deployment anew: they know what to go back to, for as long as a version may fail. */
+/**
+ * Rollback after all voters are lost. The directory nodes recover the deployment, and know the version to
+ * roll back to for as long as the new version can still fail.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { ReplicaTemplate } from "../src/model/spec.ts";
@@ -8,7 +11,10 @@ import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-/** The deployment a minute after its voters were lost, `afterMs` after a second version was declared. */
+/**
+ * Declares a second version, loses all voters `afterMs` later, and returns the deployment a minute after
+ * that.
+ */
 async function afterTheLoss(second: ReplicaTemplate, afterMs: number) {
   const options = { runtimeFailures: 0, log: logDefaults, recoverAfterMs: 3_000 };
   const world = new World({ seed: 3, nodes: 5, link: lanLink, ...options });
@@ -34,13 +40,13 @@ async function afterTheLoss(second: ReplicaTemplate, afterMs: number) {
   }
 }
 
-test("a version that has not run yet is still taken back", async () => {
+test("a failing version that had not run yet is still rolled back", async () => {
   const { spec, rollout } = await afterTheLoss(failingTemplate(), 500);
   expect(spec.template).toEqual(templateOf("web", 1));
   expect(rollout?.failure?.version).toBe(2);
 });
 
-test("a version that has settled is not on trial again", async () => {
+test("a version that was already stable is not subject to rollback again", async () => {
   const { spec, rollout } = await afterTheLoss(templateOf("web", 2), 20_000);
   expect(spec.template).toEqual(templateOf("web", 2));
   expect(rollout?.former ?? []).toEqual([]);

@@ -17,7 +17,7 @@ const web = deploymentIdOf("default", "web");
 const db = deploymentIdOf("default", "db");
 const labelOf = (deployment: string): string => (deployment === web ? "default/web" : "default/db");
 
-/** Slots and nodes of what runs, as the machines know it. */
+/** Returns the slots and nodes of the replicas that actually run. */
 function truthOf(world: World, deployment: string): string {
   const running = world.running().filter((one) => one.deployment === labelOf(deployment));
   return running
@@ -59,12 +59,12 @@ async function fleetOf(seed: number, nodes: number) {
 }
 
 test.each([...seeds(1, 3), 21])(
-  "seed %d: every node knows where published replicas are, and those that ask where others are, whoever dies",
+  "seed %d: despite node failures, all nodes know the endpoints of published deployments, and subscribers those of others",
   async (seed) => {
     const { world, declare } = await fleetOf(seed, 6);
     try {
       const followers = world.nodes.slice(0, 3);
-      // Also before there is such a deployment.
+      // Subscribing works even before the deployment exists.
       for (const { agent } of followers) agent?.following.follow(db);
       await world.run(1_000);
       expect(followers[0]?.agent?.following.current(db)).toEqual({
@@ -85,7 +85,7 @@ test.each([...seeds(1, 3), 21])(
       for (const deployment of [web, db]) {
         const victim = stewardOf(deployment);
         world.powerOff(victim);
-        // What its machine ran starts elsewhere, by the next steward's word.
+        // The next leader reschedules the replicas of the old leader's node.
         await world.run(4_000);
         expect(await world.until(isSeen(world, web), 4_000)).toBe(true);
         const left = followers.filter(({ agent }) => agent !== undefined);
@@ -94,7 +94,7 @@ test.each([...seeds(1, 3), 21])(
         if (followers.includes(victim)) victim.agent?.following.follow(db);
         expect(await world.until(isSeen(world, web), 4_000)).toBe(true);
       }
-      // Nobody notices that the agent was away; the loss of a steward would cost an election.
+      // Pick a node other than the leader's, so that the restart goes unnoticed and causes no election.
       const restarted = world.node(stewardOf(web) === world.node(5) ? 6 : 5);
       world.killAgent(restarted);
       const starting = world.startAgent(restarted);
@@ -105,12 +105,12 @@ test.each([...seeds(1, 3), 21])(
       });
       await starting;
       expect(await world.until(isSeen(world, web), 1_500)).toBe(true);
-      // Its agent may have been the steward's.
+      // The restarted agent may have been the leader of `db`.
       expect(await world.until(isSeen(world, db, [restarted]), 4_000)).toBe(true);
       expect(denied).toEqual([]);
       const cut = world.node(4);
       for (const { id } of world.nodes) if (id !== cut.id) world.net.cut(cut.id, id);
-      // Alone, a node is slow to believe that all others are dead.
+      // An isolated node is slow to declare all others dead.
       expect(await world.until(() => seenBy(world, cut, web) === undefined, 15_000)).toBe(true);
       expect(cut.agent?.following.current(web)?.endpoints?.replicas.length).toBeGreaterThan(0);
       world.net.healAll();
@@ -129,7 +129,7 @@ test.each([...seeds(1, 3), 21])(
   },
 );
 
-test("who was cut off for so long that all have forgotten it knows everything a moment after it is back", async () => {
+test("a node that was partitioned long enough to be dropped from all member lists catches up right after it returns", async () => {
   const { world, declare } = await fleetOf(1, 4);
   try {
     await declare("web", 2);

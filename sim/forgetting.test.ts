@@ -28,7 +28,7 @@ let requests = 0;
 const forget = async (by: SimulatedNode, name: string, force = false) =>
   defined(by.agent, "an agent").fleet.forget(name, { requestId: `forget ${++requests}`, force });
 
-/** What the machines that are up have, each once. */
+/** Returns the distinct key generations of the live nodes. */
 const marksOf = ({ live }: World): readonly string[] => [
   ...new Set(live.map(({ keys }) => markOf(keys) ?? "the first")),
 ];
@@ -38,7 +38,7 @@ const namesKnownTo = (node: SimulatedNode): readonly string[] =>
     .fleet.nodes()
     .map(({ name, status }) => `${name} ${status}`);
 
-test("what a forgotten machine had goes elsewhere, and it comes in nowhere when it is back", async () => {
+test("a forgotten node's replicas move to other nodes, and no node accepts it when it returns", async () => {
   const fleet = await fleetOf(4);
   const declared = defined(fleet.node(1).agent, "an agent").deployments.declare(spec, {
     requestId: "declare",
@@ -78,7 +78,7 @@ test("what a forgotten machine had goes elsewhere, and it comes in nowhere when 
   expect(JSON.stringify(view)).not.toContain(home.id);
 });
 
-test("a deployment that has no steward when a machine is forgotten gives up its data there later", async () => {
+test("a deployment without a leader when a node is forgotten abandons its data on that node later", async () => {
   const fleet = await fleetOf(3);
   const [asked, lost, away] = [fleet.node(1), fleet.node(2), fleet.node(3)];
   const { deployments } = defined(asked.agent, "an agent");
@@ -94,13 +94,13 @@ test("a deployment that has no steward when a machine is forgotten gives up its 
   await fleet.startAgent(away);
   assert(await fleet.until(() => fleet.running().length === 3, 15_000), "all replicas run");
 
-  // The data of a machine that has only left is waited for.
+  // A replica still waits for the data of a node that only left.
   fleet.leave(away);
   await fleet.run(30_000);
   expect(fleet.running().length).toBeLessThan(3);
 });
 
-test("no invite from before is listed once a machine is forgotten, however slow the disks are", async () => {
+test("forgetting a node revokes all earlier invites, even with slow disks", async () => {
   const fleet = await fleetOf(3);
   const [asked, other, lost] = [fleet.node(1), fleet.node(2), fleet.node(3)];
   const of = (node: SimulatedNode) => defined(node.agent, "an agent").fleet;
@@ -114,7 +114,7 @@ test("no invite from before is listed once a machine is forgotten, however slow 
   expect(await fleet.settle(of(asked).invites.list(), 5_000)).toEqual({ invites: [], unreachable: [] });
 });
 
-test("what it kept for others begins elsewhere: a shared volume, and data of a deployment that was deleted", async () => {
+test("a forgotten node's shared volume, and its data of a deleted deployment, can be created again on other nodes", async () => {
   const fleet = await fleetOf(4);
   const of = (node: SimulatedNode) => defined(node.agent, "an agent").deployments;
   const declare = async (by: SimulatedNode, name: string, shared: boolean) => {
@@ -158,7 +158,7 @@ test("what it kept for others begins elsewhere: a shared volume, and data of a d
   assert(await runs(["one", "old"]), "nobody waits for what was left of the deleted one");
 });
 
-test("two machines that are forgotten at once are both forgotten, by everybody", async () => {
+test("two nodes that are forgotten concurrently are both forgotten on all nodes", async () => {
   const fleet = await fleetOf(7);
   for (const index of [6, 7]) fleet.powerOff(fleet.node(index));
   await fleet.run(10_000);
@@ -169,7 +169,7 @@ test("two machines that are forgotten at once are both forgotten, by everybody",
   for (const node of fleet.live) expect(namesKnownTo(node)).toHaveLength(5);
 });
 
-test("whenever the one that began it loses power, the others agree, and any of them can finish it", async () => {
+test("if the node that started a forget loses power at any point, the others agree and any of them can finish it", async () => {
   for (const afterMs of [0, 0.5, 1, 1.5, 2, 2.5, 3, 4, 6]) {
     const fleet = await fleetOf(5, 11);
     fleet.powerOff(fleet.node(5));
@@ -188,7 +188,7 @@ test("whenever the one that began it loses power, the others agree, and any of t
   }
 });
 
-test("a part of the fleet forgets nobody, unless it is told that the rest is gone", async () => {
+test("a minority of the fleet cannot forget a node unless the user confirms that the rest is gone", async () => {
   const fleet = await fleetOf(5);
   for (const index of [3, 4, 5]) fleet.powerOff(fleet.node(index));
   await fleet.run(10_000);
@@ -202,7 +202,7 @@ test("a part of the fleet forgets nobody, unless it is told that the rest is gon
   expect(marksOf(fleet)).toHaveLength(1);
 });
 
-test("each of two machines forgets another one, with no pause between", async () => {
+test("two nodes each forget a different node in immediate succession", async () => {
   const fleet = await fleetOf(4);
   for (const index of [3, 4]) fleet.powerOff(fleet.node(index));
   await fleet.run(10_000);
@@ -211,7 +211,7 @@ test("each of two machines forgets another one, with no pause between", async ()
   expect(marksOf(fleet)).toHaveLength(1);
 });
 
-test("whatever is lost, cut off or stopped meanwhile, all have the same keys in the end", async () => {
+test("all nodes converge on the same keys despite a power loss, partition or pause during a forget", async () => {
   for (let seed = 1; seed <= rounds(3, 12); seed++) {
     const fleet = await fleetOf(7, seed);
     const rng = createRng(seed);

@@ -1,4 +1,4 @@
-/** The moment after a deployment was accepted, in which its cohort is made. */
+/** Bootstrapping a cohort, in the moments right after a deployment is accepted. */
 import { expect, test } from "bun:test";
 import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
@@ -29,7 +29,7 @@ async function declared(world: World): Promise<void> {
   expect(answer?.ok).toBe(true);
 }
 
-test("the founder loses its power right after its answer: the others have the deployment, and make it whole", async () => {
+test("if the bootstrap node loses power right after it responds, the other nodes have the deployment and run all replicas", async () => {
   for (let seed = 1; seed <= rounds(4, 12); seed++)
     await withFleet(seed, async (world) => {
       await declared(world);
@@ -47,7 +47,7 @@ test("the founder loses its power right after its answer: the others have the de
     });
 });
 
-test("whoever asks right after the answer finds the deployment and its steward, on any node", async () => {
+test("a query right after the response finds the deployment and its leader, on any node", async () => {
   await withFleet(1, async (world) => {
     await declared(world);
     for (const { agent } of world.live) {
@@ -71,7 +71,7 @@ test("whoever asks right after the answer finds the deployment and its steward, 
   });
 });
 
-test("the first replicas do not wait for the cohort's own work", async () => {
+test("the first replicas start without waiting for the cohort to be created", async () => {
   await withFleet(1, async (world) => {
     await declared(world);
     const cohorts = (): number => world.live.flatMap(({ agent }) => agent?.cohorts() ?? []).length;
@@ -89,7 +89,10 @@ test("the first replicas do not wait for the cohort's own work", async () => {
 
 const isFounded = ({ disk }: SimulatedNode): boolean => (disk.records.get("snapshots")?.size ?? 0) > 0;
 
-/** Returns when another node has the founding on its disk, in most cases before the founder knows. */
+/**
+ * Starts a creation, and returns once another node has it on disk, usually before the bootstrap node knows
+ * that.
+ */
 async function beginFounding(world: World, founder: SimulatedNode): Promise<void> {
   const declared = founder.agent?.deployments.declare(spec, { requestId: "r1", createOnly: true });
   declared?.catch(() => undefined);
@@ -111,7 +114,7 @@ function expectOnly(world: World, requestId: string): void {
   expect(world.running()).toHaveLength(1);
 }
 
-test("a founding that nobody was told of gives way to a deployment that was accepted since", async () => {
+test("an unacknowledged creation yields to a deployment that was accepted later", async () => {
   const play = async (world: World): Promise<void> => {
     const founder = world.node(1);
     await beginFounding(world, founder);
@@ -120,7 +123,7 @@ test("a founding that nobody was told of gives way to a deployment that was acce
     const voters = world.nodes.filter(isFounded);
     expect(voters.length).toBeGreaterThanOrEqual(2);
     for (const node of voters) if (node.isPowered) world.powerOff(node);
-    // The others have seen that they are alone.
+    // By then the other nodes have detected the failures.
     await world.run(4_000);
     await accept(world, "r2");
     await world.run(2_000);
@@ -131,7 +134,7 @@ test("a founding that nobody was told of gives way to a deployment that was acce
   for (let seed = 1; seed <= rounds(3, 12); seed++) await withFleet(seed, play, 5);
 });
 
-test("its only voter looks for its fleet before it brings a founding back", async () => {
+test("the only voter of an unacknowledged creation looks for its fleet before it resumes the cohort", async () => {
   const play = async (world: World): Promise<void> => {
     const [voter, founder] = world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
     await beginFounding(world, defined(founder, "the founder"));
@@ -146,7 +149,7 @@ test("its only voter looks for its fleet before it brings a founding back", asyn
   for (let seed = 1; seed <= rounds(2, 4); seed++) await withFleet(seed, play, 2);
 });
 
-test("a steward that waits for the guardians' word is not taken for one whose charter they lost", async () => {
+test("a leader that is waiting for the directory is not mistaken for one whose directory record was lost", async () => {
   const play = async (world: World, seed: number): Promise<void> => {
     const founder = world.node(1);
     await beginFounding(world, founder);
@@ -159,13 +162,13 @@ test("a steward that waits for the guardians' word is not taken for one whose ch
     await world.run(2_000);
     const [first, ...others] = voters;
     await world.startAgent(defined(first, "a voter"));
-    // Its looks at leftovers come every ten seconds, and one of them is to come in the moment of the election.
+    // The scan for leftover cohorts runs every ten seconds. Make one scan coincide with the election.
     await world.run(8_000 + (seed % 6) * 150);
     for (const node of others) await world.startAgent(node);
     await world.run(700);
     const isLeading = ({ agent }: SimulatedNode): boolean =>
       agent?.cohorts().some(({ isSteward, state }) => isSteward && state?.requests.has("r2")) ?? false;
-    // A guardian that is silent makes the others' word take its time.
+    // An unresponsive directory node delays the directory's response.
     const silent = world.live.find((node) => !voters.includes(node) && !isLeading(node));
     if (silent !== undefined) world.powerOff(silent);
     await world.run(25_000);
@@ -193,7 +196,7 @@ test("a node that is leaving its fleet gets no vote in a new cohort", async () =
         .flatMap(({ agent }) => agent?.cohorts() ?? [])
         .find(({ charter }) => charter.name === "late");
     expect(await world.until(() => late() !== undefined, 1_000)).toBe(true);
-    // As in a fleet of two.
+    // The cohort has one voter, as in a fleet of two.
     expect(late()?.charter.voters).toHaveLength(1);
   });
 });

@@ -74,7 +74,7 @@ async function measure(
 
 // Linear cost would be ten times as much, and quadratic cost a hundred times.
 test.skipIf(!isLong)(
-  "ten times the deployments cost far from a hundred times the CPU, to lead them again and to delete them",
+  "ten times the deployments cost far less than a hundred times the CPU, for leader failover and for deletion",
   async () => {
     const [few, many] = [new Fleet(50), new Fleet(500)];
     const fleets = [few, many];

@@ -1,4 +1,7 @@
-/** Releases of a chain of three, while stewards die and are cut off: no program begins before its prerequisite's version got there. */
+/**
+ * Releases of three chained deployments, with leader failures and partitions. No process may start before the
+ * same release of its dependency has reached its milestone.
+ */
 import { expect, test } from "bun:test";
 import { waitingProgram, type MemoryProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createRng } from "../src/core/rng.ts";
@@ -16,7 +19,9 @@ type Name = (typeof chain)[number];
 const migrationMs = 2_000;
 const broken = 3;
 
-/** Without `isJob` the migration is a deployment that ends, as a file from before jobs declares it. */
+/**
+ * Without `isJob`, the migration is a deployment that exits, as manifests written without jobs declare it.
+ */
 function specOf(name: Name, release: number, isJob: boolean): DeploymentSpec {
   const container = { image: "web", command: [name, `${release}`] };
   const restart = name !== "migrate" ? "always" : release === broken ? "never" : "on-failure";
@@ -27,7 +32,7 @@ function specOf(name: Name, release: number, isJob: boolean): DeploymentSpec {
   return { ...spec, after: name === "web" ? { "default/migrate": "ended" } : { "default/web": "ready" } };
 }
 
-/** Sees each start of a program, whatever any agent says. */
+/** Records each process start, independently of what the agents report. */
 class Starts {
   readonly early: string[] = [];
   readonly #firstAt = new Map<string, number>();
@@ -46,7 +51,7 @@ class Starts {
 }
 
 test.each(seeds(1, 40))(
-  "seed %d: each release waits for its migration, and the broken one begins nowhere",
+  "seed %d: each release waits for its migration, and the broken release never starts",
   async (seed) => {
     const rng = createRng(seed);
     const starts = new Starts();

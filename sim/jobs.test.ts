@@ -1,4 +1,7 @@
-/** Jobs with the agent that ships: each due time has a run or a line, whatever is cut, dies or shows the wrong time. */
+/**
+ * Jobs on the real agent. Each due time has a run or is listed as skipped or missed, despite partitions, node
+ * failures and wrong clocks.
+ */
 import { afterAll, expect, test } from "bun:test";
 import { waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createRng } from "../src/core/rng.ts";
@@ -81,7 +84,7 @@ class Jobs {
   }
 }
 
-test("tries, completions, the time limit and output; at rest nothing is promised", async () => {
+test("a job honours tries, completions and its time limit, keeps its output, and holds no promise when idle", async () => {
   const jobs = new Jobs(1, 3);
   const { world } = jobs;
   try {
@@ -149,10 +152,10 @@ test("a schedule that waits for another deployment needs attention after 15 minu
 
 interface Kind {
   readonly job: Partial<JobSpec>;
-  /** How long its program works. */
+  /** Run time of the job's process. */
   readonly ms: number;
   readonly isExclusive?: true;
-  /** Its due times, in minutes after the clocks change. Undefined: each minute. */
+  /** The job's due times, in minutes after the daylight saving change. Undefined means every minute. */
   readonly minutes?: { readonly spring: readonly number[]; readonly autumn: readonly number[] };
 }
 
@@ -170,7 +173,10 @@ const fewKinds: Readonly<Record<string, Kind>> = {
   dawn: { job: { schedule: "1,3 3 * * *" }, ms: 500, minutes: { spring: [1, 3], autumn: [] } },
 };
 
-/** A fleet costs more than its jobs, and each job has voters of its own: the long run has each kind several times. */
+/**
+ * A fleet costs more to simulate than its jobs, and each job has its own voters, so the long run repeats each
+ * kind of job.
+ */
 const kinds = Object.fromEntries(
   Object.entries(fewKinds).flatMap(([name, kind]) =>
     Array.from({ length: isLong ? 4 : 1 }, (_, copy) => [`${name}-${copy}`, kind] as const),
@@ -184,7 +190,7 @@ afterAll(() => {
 });
 
 test.each(seeds(2, 10))(
-  "seed %d: in a storm across a change of summer time each due time has a run or a line",
+  "seed %d: in a storm across a daylight saving change, each due time is run or listed as skipped or missed",
   async (seed) => {
     const jobs = new Jobs(seed, 5);
     const { world } = jobs;
@@ -221,7 +227,7 @@ test.each(seeds(2, 10))(
         }
         return false;
       };
-      // The list keeps ten runs, and has to reach back to the first.
+      // The list keeps only ten runs, and must reach back to the first.
       while (world.clock.now() < (isLong ? 6 : 2) * minuteMs) {
         const nodes = world.nodes.map((node) => ({ node, rank: rng.next() }));
         const [one, other, third] = nodes.toSorted((a, b) => a.rank - b.rank).map(({ node }) => node);
@@ -235,7 +241,7 @@ test.each(seeds(2, 10))(
         await mend();
         await world.until(watch, 10_000, 250);
       }
-      // Until half past a minute that came in calm.
+      // Run until 30 s after a due time that falls after the faults have ended.
       const last = Math.ceil((world.clock.wallMs() + skewMs + 20_000 - changeMs) / minuteMs);
       await world.until(watch, changeMs + (last + 0.5) * minuteMs - world.clock.wallMs() - skewMs, 250);
       const each = Array.from({ length: last + 2 }, (_, index) => index - 1);

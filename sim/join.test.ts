@@ -43,7 +43,7 @@ async function startNode(network: MemoryNetwork, letter: string): Promise<Member
   return fleet;
 }
 
-/** Resolves when the fleet has met `letter`. */
+/** Resolves when node `letter` has joined the fleet. */
 function met(fleet: Membership, letter: string): Promise<void> {
   return new Promise((resolve) =>
     fleet.listen((event) => {
@@ -52,14 +52,14 @@ function met(fleet: Membership, letter: string): Promise<void> {
   );
 }
 
-test("a member joins whoever is at an address, also where it remembers another one", async () => {
+test("a node joins the member at an address, even if it remembers a different member there", async () => {
   const network = new MemoryNetwork({ clock, rng: createRng(1) }, { link: perfectLink });
   const a = await startNode(network, "a");
   const b = await startNode(network, "b");
   const c = await startNode(network, "c");
   const meetings = [met(a, "b"), met(b, "a"), met(c, "a"), met(a, "c")];
   b.join([], ["a:7"]);
-  // The machines have swapped addresses since it was written down.
+  // The remembered address belongs to another node by now.
   c.join([{ id: "d".repeat(32), addresses: ["a:7"] }], []);
   expect(c.isSearching).toBe(true);
   await Promise.all(meetings);
@@ -68,7 +68,7 @@ test("a member joins whoever is at an address, also where it remembers another o
   for (const fleet of [a, b, c]) fleet.close();
 });
 
-test("a node that finds nobody still knows whose fleet it is of", async () => {
+test("a node that reaches no peer still lists the members of its fleet", async () => {
   const network = new MemoryNetwork({ clock, rng: createRng(1) }, { link: perfectLink });
   const a = await startNode(network, "a");
   const [self] = a.members();
@@ -80,7 +80,7 @@ test("a node that finds nobody still knows whose fleet it is of", async () => {
   const b = await startNode(network, "b");
   b.join([], ["a:7"]);
   await meeting;
-  // After a power cut everywhere the others know no better: it is missed until somebody hears of it.
+  // After a fleet-wide power loss no node knows more, so `d` stays suspect until one hears from it.
   expect(known()).toEqual(["a alive", "b alive", "d suspect"]);
   const returning = met(a, "d");
   const d = await startNode(network, "d");

@@ -1,4 +1,4 @@
-/** What users say of a node is known to all others, and outlives its agent. */
+/** A node's labels and taints reach all other nodes, and survive a restart of its agent. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -6,7 +6,7 @@ import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
 test.each(seeds(1, 3))(
-  "seed %d: every node tells the same of it, also after its agent was killed",
+  "seed %d: all nodes report the same labels and taints, also after the node's agent is killed",
   async (seed) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {

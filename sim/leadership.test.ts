@@ -1,4 +1,4 @@
-/** Deployments are led by machines that have room, and nobody leads to and fro. */
+/** Leadership moves to nodes with free capacity, and does not flap. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -7,7 +7,7 @@ import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
 test.each(seeds(1, 3))(
-  "seed %d: who leads on a machine that fills up is succeeded by one with room, once",
+  "seed %d: leaders on a node that fills up move once to a node with free capacity",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -29,7 +29,7 @@ test.each(seeds(1, 3))(
       expect(await world.until(() => stewards().length === 3, 10_000)).toBe(true);
       const led = defined(stewards()[0], "a steward");
       expect(stewards()).toEqual([led, led, led]);
-      // Two of 400 MiB, and small ones for most of the rest.
+      // Fill the node with two replicas of 400 MiB and several small ones.
       await declare("big", "big", 2, { place: { on: [`node=${led}`] } });
       await declare("many", "web", 9, { place: { on: [`node=${led}`] } });
       expect(await world.until(() => !stewards().includes(led), 400_000, 250)).toBe(true);

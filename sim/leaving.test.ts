@@ -1,4 +1,4 @@
-/** A node that leaves on purpose takes no deployment with it. */
+/** No deployment is lost when a node leaves gracefully. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { ProblemError } from "../src/model/problem.ts";
@@ -16,7 +16,7 @@ test.each([
   { nodes: 2, seed: 3 },
   { nodes: 4, seed: 4 },
 ])(
-  "seed $seed, $nodes nodes: the steward's node leaves, and another one goes on with its log",
+  "seed $seed, $nodes nodes: when the leader's node leaves, another node takes over with its log",
   async (fleet) => {
     const world = new World({ ...fleet, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -45,7 +45,7 @@ test.each([
 );
 
 test.each([1, 2, 3, 4, 5, 6])(
-  "seed %d: of three nodes two leave, one after the other, and the third can still be told what to run",
+  "seed %d: after two of three nodes leave in turn, the third still accepts writes",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -60,7 +60,7 @@ test.each([1, 2, 3, 4, 5, 6])(
         const node = world.node(index);
         world.leave(node);
         expect(await world.until(() => node.isGone, 20_000)).toBe(true);
-        // At once in half of the runs, or when the others have settled.
+        // The second node leaves immediately in some runs, and after the fleet has settled in the others.
         await world.run(seed % 3 === 0 ? 100 : 6_000);
       }
       const witness = defined(world.live[0]?.agent, "who stays");
@@ -74,7 +74,7 @@ test.each([1, 2, 3, 4, 5, 6])(
 );
 
 test.each(seeds(3, 10))(
-  "seed %d: of three nodes the steward's leaves, and no write waits for an election",
+  "seed %d: when the leader's node of three leaves, no write waits for an election",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -107,7 +107,7 @@ test.each(seeds(3, 10))(
 );
 
 test.each([1, 2, 3, 4, 5, 6])(
-  "seed %d: of three nodes one is lost for good and another leaves, and the third can still be told what to run",
+  "seed %d: after one of three nodes is destroyed and another leaves, the third still accepts writes",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -134,7 +134,7 @@ test.each([1, 2, 3, 4, 5, 6])(
 );
 
 test.each(seeds(1, 3))(
-  "seed %d: a node stays, and says why, where nobody can take its vote over",
+  "seed %d: a node refuses to leave, with a reason, if no other node can take over its vote",
   async (seed) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -166,7 +166,7 @@ test.each(seeds(1, 3))(
   },
 );
 
-test("the last node of a fleet leaves at once", async () => {
+test("the last node of a fleet leaves immediately", async () => {
   const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -182,7 +182,7 @@ test("the last node of a fleet leaves at once", async () => {
   }
 });
 
-test("the others know a node that leaves until its last program has ended: so long its ports lead on to them", async () => {
+test("a leaving node stays a member until its last container exits, so that its published ports keep forwarding", async () => {
   const programOf = () => ({ ...waitingProgram, ignoresSignals: true });
   const world = new World({
     seed: 1,

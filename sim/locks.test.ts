@@ -1,4 +1,7 @@
-/** Under cuts and deaths no lock has two holders, and no acknowledged value is lost. */
+/**
+ * Locks and stores under partitions and node failures. No lock has two holders, and no acknowledged value is
+ * lost.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { leaseMs, leaseWaitMs } from "../src/model/lease.ts";
@@ -9,7 +12,7 @@ import { StoreChecker } from "./checkers/stores.ts";
 import { storeStorm } from "./workloads/stores.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test("storms over a store", async () => {
+test("a store's lock and counter stay consistent in storms", async () => {
   const totals = { fleets: 0, holdings: 0, writes: 0, fenced: 0 };
   for (const seed of seeds(2, 64)) {
     const { problems, holdings, writes, fenced } = await storeStorm(seed);
@@ -23,7 +26,7 @@ test("storms over a store", async () => {
   expect(totals.fenced).toBeGreaterThan(0);
 });
 
-test("a clock at a fifth of the speed gives two holders", async () => {
+test("the checker finds two lock holders when a clock runs at a fifth of the normal speed", async () => {
   // The seed that shows the fault changes with the messages that agents send, so the search begins at the last known one.
   const knownSeed = 22;
   let problems = "";
@@ -36,7 +39,7 @@ test("a clock at a fifth of the speed gives two holders", async () => {
   expect(problems).toContain("two holders");
 });
 
-test("the checker sees a lost write, one that counted twice, and one by an old holder", () => {
+test("the checker detects a lost write, a write that counted twice, and a write by a former lock holder", () => {
   const checker = new StoreChecker();
   checker.counted(1);
   checker.read(0, checker.greatest);
@@ -46,7 +49,7 @@ test("the checker sees a lost write, one that counted twice, and one by an old h
   expect(checker.violations).toHaveLength(3);
 });
 
-test("waiters write nothing, get the lock in turn and at once, and a deletion cuts no lease short", async () => {
+test("waiters cause no writes and get the lock in order without delay, and deleting the store shortens no lease", async () => {
   const world = new World({ seed: 3, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const store = { namespace: "default", name: "tally" };
   const agentOf = (index: number) => defined(world.node(index).agent, "an agent");
@@ -58,7 +61,7 @@ test("waiters write nothing, get the lock in turn and at once, and a deletion cu
     const read = async (): Promise<void> => {
       for await (const line of asked.value) own.fence = line.held ? line.fence : 0;
     };
-    // A deletion may end the lines.
+    // Deleting the store may end the stream with an error.
     read().catch(() => (own.fence = 0));
     await world.run(100);
     return own;

@@ -29,9 +29,9 @@ const sharers = [specOf("db", [own, shared]), specOf("web", [shared], { replicas
 class Fleet implements AsyncDisposable {
   readonly world: World;
   readonly rows: Rows;
-  /** Sees each line of the trace. */
+  /** Called with each line of the trace. */
   onLine: (line: string) => void = () => undefined;
-  /** No call of this name gets through. */
+  /** Calls of this method are dropped. */
   lostMethod = "";
   readonly #specs: readonly DeploymentSpec[];
   #requests = 0;
@@ -102,7 +102,7 @@ class Fleet implements AsyncDisposable {
     return all.toSorted((a, b) => a.replica - b.replica).map(({ node }) => node);
   }
 
-  /** Where `db` runs, and the other machines. */
+  /** The node on which `db` runs, and the two other nodes. */
   get ends(): { from: SimulatedNode; to: SimulatedNode; third: SimulatedNode } {
     const from = defined(this.on("db")[0], "the machine of db");
     const [to, third] = this.world.nodes.filter((node) => node !== from);
@@ -136,7 +136,7 @@ class Fleet implements AsyncDisposable {
     return view;
   }
 
-  /** Runs until a machine begins that step of a move, and a little into it. */
+  /** Runs until a node begins the given step of a move, and slightly longer. */
   async untilStep(step: string): Promise<void> {
     this.rows.pauseMs = 2;
     assert(await this.world.until(() => this.steps.has(step), 20_000, 1), `a move comes to ${step}`);
@@ -152,7 +152,9 @@ class Fleet implements AsyncDisposable {
       void this.steps.add(/running a volume move step.*"step":"([\w-]+)"/.exec(line)?.[1] ?? "");
   }
 
-  /** All runs on one whole copy, and nothing else is left but old copies. */
+  /**
+   * Checks that all replicas run on one complete copy of the data, and that only old copies remain elsewhere.
+   */
   async expectWhole(label = ""): Promise<void> {
     await this.untilRunning();
     await this.world.run(6_000);
@@ -170,7 +172,7 @@ class Fleet implements AsyncDisposable {
   }
 }
 
-test("data moves there and back, the history tells it, and a new deployment of the name finds it", async () => {
+test("data moves to another node and back, the history records it, and a new deployment with the same name finds it", async () => {
   await using fleet = await Fleet.running([db]);
   const { from, to } = fleet.ends;
   expect(await fleet.move({ to: to.name })).toMatchObject({ stage: "moved", volumes: ["db/data"] });
@@ -201,7 +203,7 @@ test("data moves there and back, the history tells it, and a new deployment of t
   expect(fleet.on("db")).toEqual([last]);
 });
 
-test("a shared volume takes all along that mount it, stopped ones too, and runs nothing again that has ended", async () => {
+test("moving a shared volume moves all deployments that mount it, even stopped ones, and reruns no completed replica", async () => {
   await using fleet = await Fleet.running(sharers);
   const { from, to } = fleet.ends;
   await fleet.scale("db", 0);
@@ -222,7 +224,7 @@ test("a shared volume takes all along that mount it, stopped ones too, and runs 
   );
   from.machine.end(run.spec.id, 0);
   expect(await fleet.ended(move)).toMatchObject({ stage: "moved", volumes: ["files", "db/data"] });
-  // Its report is sent again, and must not bring its home back.
+  // After the restart the old node sends its report again, which must not move the data's location back.
   fleet.world.killAgent(from);
   await fleet.world.startAgent(from);
   await fleet.scale("db", 1);
@@ -257,7 +259,7 @@ test("a run that is due while a move has stopped the replicas starts on the targ
   });
 });
 
-test("replicas with a volume each move one at a time, also to a machine that has another one", async () => {
+test("replicas with per-replica volumes move one at a time, even to a node that has another replica", async () => {
   await using fleet = await Fleet.running([specOf("db", [{ ...own, perReplica: true }], { replicas: 2 })]);
   const [first, second] = fleet.on("db").map(({ name }) => name);
   expect(await fleet.begin({})).toMatchObject({ error: { code: "invalid-request" } });
@@ -267,7 +269,7 @@ test("replicas with a volume each move one at a time, also to a machine that has
   await fleet.expectWhole();
 });
 
-test("a target that does not fit, a slow pass, a user and a deletion end a move before anything stops", async () => {
+test("an unsuitable target, a slow copy, a cancellation or a deletion aborts a move before any replica stops", async () => {
   await using fleet = await Fleet.running([db]);
   const { from, to, third } = fleet.ends;
   const promises = () =>
@@ -299,7 +301,7 @@ test("a target that does not fit, a slow pass, a user and a deletion end a move 
   expect(await fleet.ended(last)).toMatchObject({ stage: "given-up" });
 });
 
-test("a cohort that never hears of a move finds the data by the source's refusal, and starts there anew once the data is given up", async () => {
+test("a cohort that misses a move finds the data through the source's refusal, and starts empty there once the data is abandoned", async () => {
   await using fleet = await Fleet.running([db]);
   const { from } = fleet.ends;
   const view = await fleet.ask((agent) => agent.deployments.inspect(db));
@@ -322,7 +324,7 @@ test("a cohort that never hears of a move finds the data by the source's refusal
   expect(fleet.on("db")).toEqual([from]);
 });
 
-test("a shared volume does not move while the leader of a stopped deployment that mounts it is silent", async () => {
+test("a shared volume does not move while the leader of a stopped deployment that mounts it is unresponsive", async () => {
   await using fleet = await Fleet.running([specOf("db", [own, shared])], 1, 5);
   const view = await fleet.ask((agent) => agent.deployments.inspect(db));
   const [from, to] = fleet.world.nodes.filter(
@@ -369,12 +371,12 @@ const steps = [
   "let-go",
 ];
 
-test("no row is lost whichever machines lose power, or their agents, at whatever step", async () => {
+test("no row is lost when any nodes lose power or their agents are killed, at any step of a move", async () => {
   for (const seed of seeds(4, 240)) {
     await using fleet = await Fleet.running([sharers, [db], [exclusive]][seed % 3] ?? [], seed);
     const { world } = fleet;
     const { from, to, third } = fleet.ends;
-    // The few seeds of each change strike around the decision.
+    // The offset makes the few seeds of a normal run hit the steps around the decision.
     const step = defined(steps[(seed + 3) % steps.length], "a step");
     const struck = defined(
       [[from], [to], [from], [to], [from, to], [third], world.nodes][world.rng.int(7)],
@@ -398,7 +400,7 @@ test("no row is lost whichever machines lose power, or their agents, at whatever
   }
 });
 
-test("no row is lost when the fleet is cut during a move, and cohorts are founded anew on either side", async () => {
+test("no row is lost when the fleet is partitioned during a move and cohorts recover from quorum loss on either side", async () => {
   for (const seed of seeds(1, 120)) {
     await using fleet = await Fleet.running(seed % 2 === 0 ? sharers : [db], seed, 5);
     const { world } = fleet;

@@ -1,4 +1,4 @@
-/** What replicas hear that ask for names, on nodes that have no other part in a deployment. */
+/** DNS resolution for replicas, on nodes that are not otherwise involved in the deployment. */
 import { expect, test } from "bun:test";
 import { decode, encode } from "dns-packet";
 import { assert, defined } from "../src/model/assert.ts";
@@ -23,7 +23,7 @@ async function resolve(world: World, node: SimulatedNode, name: string) {
 
 const followed = (node: SimulatedNode): number => node.agent?.following.all().length ?? 0;
 
-test("whoever asks for a deployment follows it, as long as there are replicas on the node, and over restarts", async () => {
+test("a node that resolves a deployment subscribes to it for as long as it runs replicas, also across restarts", async () => {
   const world = new World({ seed: 5, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -37,7 +37,7 @@ test("whoever asks for a deployment follows it, as long as there are replicas on
     expect(await resolve(world, asker, "nobody")).toMatchObject({ ok: false, error: { code: "not-found" } });
     expect(await resolve(world, asker, "example.com")).toMatchObject({ ok: false });
     expect(followed(asker)).toBe(2);
-    // Nobody there who could ask again.
+    // The node has no replicas that could query again, so the subscription expires.
     await world.run(50_000);
     expect(followed(asker)).toBe(0);
 
@@ -58,7 +58,7 @@ test("whoever asks for a deployment follows it, as long as there are replicas on
   }
 });
 
-test("a replica asks by a packet, and gets its answer from the next agent when there is none", async () => {
+test("a replica's DNS query is answered, by the next agent if none is running", async () => {
   const world = new World({ seed: 6, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -91,7 +91,7 @@ test("a replica asks by a packet, and gets its answer from the next agent when t
   }
 });
 
-test("a name leads to the addresses that its replicas listen on, also of one that begins late", async () => {
+test("a name resolves to the address families that its replicas listen on, even if they start listening late", async () => {
   const world = new World({ seed: 7, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -112,7 +112,7 @@ test("a name leads to the addresses that its replicas listen on, also of one tha
     listen("ipv4");
     await world.run(10_000);
     expect(await types()).toBe("A");
-    // The next agent looks again, and its cohort has nothing new to hear.
+    // The restarted agent scans the listeners again, and has no change to report to the cohort.
     const indexes = () =>
       world.live.map(({ agent }) => agent?.following.all().map((one) => one.endpoints?.index));
     const before = indexes();
@@ -131,7 +131,7 @@ test("a name leads to the addresses that its replicas listen on, also of one tha
   }
 });
 
-test("a replica finds its own namespace from its first moment, whatever else its node was asked for", async () => {
+test("a replica can resolve names in its own namespace from the start, whatever its node resolved before", async () => {
   const world = new World({ seed: 7, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -153,7 +153,7 @@ test("a replica finds its own namespace from its first moment, whatever else its
   }
 });
 
-test("another name is known on all nodes, to the next agent at once, and no more when it is taken back", async () => {
+test("an alias resolves on all nodes, also right after an agent restart, until it is removed", async () => {
   const world = new World({ seed: 8, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -177,7 +177,7 @@ test("another name is known on all nodes, to the next agent at once, and no more
     world.killAgent(asker);
     await world.startAgent(asker);
     expect(await resolve(world, asker, "my_db")).toMatchObject({ ok: true, value: { name: "db" } });
-    // Taken back while an agent is down that knows it.
+    // Remove the alias while an agent that knows it is down.
     world.killAgent(asker);
     await declare(world, "db", 1, { aliases: ["data"] });
     await declare(world, "database", 1);

@@ -1,4 +1,4 @@
-/** Which namespaces are open to each other, as every node's kernel is told. */
+/** Network isolation between namespaces, as configured in each node's kernel. */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import type { Reach } from "../src/model/network/reach.ts";
@@ -25,14 +25,14 @@ const told = (world: World): readonly string[] => [
   ...new Set(world.live.map(({ routes }) => routes.openNamespaces.join())),
 ];
 
-/** What every node goes by in the end. */
+/** Waits until all nodes have exactly these open namespaces. */
 async function heard(world: World, names: string): Promise<void> {
   await world.until(() => told(world).join(" ") === names, heardWithinMs);
   expect(told(world)).toEqual([names]);
 }
 
-test("namespaces of a new fleet are closed, and one node's word opens and closes them on all", async () => {
-  // More than there are guardians.
+test("namespaces start closed, and a request to one node opens or closes them on all", async () => {
+  // Use more nodes than there are directory nodes.
   const world = new World({ seed: 11, nodes: 8, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -52,7 +52,7 @@ test("namespaces of a new fleet are closed, and one node's word opens and closes
     await changed("blog", true);
     await heard(world, "blog,shop");
 
-    // A charter that is published again, and agents that start again, open and close nothing.
+    // Republishing a directory record or restarting agents must not open or close a namespace.
     expect(await changed("blog", false)).toBe(true);
     expect(await declare(world, world.node(2), specOf("blog", "other"))).toMatchObject({ ok: true });
     for (const node of world.nodes.slice(0, 4)) {
@@ -70,7 +70,7 @@ test("namespaces of a new fleet are closed, and one node's word opens and closes
   }
 });
 
-test("whom a deployment allows is told with its service, and a change of it replaces no replica", async () => {
+test("a deployment's allow list is distributed with its service, and changing it replaces no replica", async () => {
   const world = new World({ seed: 13, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -100,7 +100,7 @@ test("whom a deployment allows is told with its service, and a change of it repl
   }
 });
 
-test("what is private is so on every machine, and from its first moment on one that starts alone", async () => {
+test("a private deployment is private on every node, even right after a node starts alone", async () => {
   const world = new World({ seed: 14, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();

@@ -1,4 +1,4 @@
-/** The network between machines, as the nodes of a fleet build it together. */
+/** The overlay network between nodes: address blocks, peers and service routes. */
 import { expect, test } from "bun:test";
 import { overlaps, parseIpv4Range } from "../src/model/network/ipv4-range.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -18,7 +18,7 @@ async function fleetOf(nodes: number, prepare: (world: World) => void = () => {}
 const peersOf = ({ routes }: SimulatedNode): readonly string[] =>
   routes.peers.map(({ name }) => name).toSorted();
 
-test("each node has a block of its own, keeps it over restarts, and reaches all others", async () => {
+test("each node has its own address block, keeps it across restarts, and reaches all others", async () => {
   const world = await fleetOf(4);
   try {
     await world.run(1_000);
@@ -48,7 +48,7 @@ const blocksOf = ({ nodes }: World) => nodes.map(({ routes }) => routes.place?.b
 const problemsOf = async (world: World, { agent }: SimulatedNode) =>
   (await world.settle(defined(agent, "an agent").network.view("node"), 3_000))?.nodes[0]?.problems;
 
-test("a block moves out of a network that another machine gets, and is told where it cannot", async () => {
+test("a block moves away from a network that appears on another machine, and a problem is reported if it cannot", async () => {
   const world = await fleetOf(3);
   try {
     await world.run(3_000);
@@ -73,7 +73,7 @@ test("a block moves out of a network that another machine gets, and is told wher
   }
 });
 
-test("blocks are of the range that is set, also after a restart", async () => {
+test("blocks come from the configured range, also after a restart", async () => {
   const replicaRange = rangeAt("172.20.0.0/21");
   const world = await fleetOf(3, (fleet) => {
     for (const node of fleet.nodes) node.replicaRange = replicaRange;
@@ -97,7 +97,7 @@ test("blocks are of the range that is set, also after a restart", async () => {
   }
 });
 
-test("a machine that has lost its block while it was off is reached once it has claimed the same again", async () => {
+test("a node that lost its stored block is reachable again once it has reclaimed the same block", async () => {
   const world = await fleetOf(3);
   try {
     await world.run(3_000);
@@ -119,7 +119,7 @@ test("a machine that has lost its block while it was off is reached once it has 
   }
 });
 
-test("while machines come and go, nobody leads to one whose way is not there yet, or not any more", async () => {
+test("while nodes come and go, no service routes to a node that is not a configured peer", async () => {
   const astray: string[] = [];
   const look = ({ id, name, routes }: SimulatedNode): void => {
     const reached = new Set([id, ...routes.peers.map(({ node }) => node)]);
@@ -157,7 +157,10 @@ test("while machines come and go, nobody leads to one whose way is not there yet
   }
 });
 
-/** Milliseconds until nobody leads to a node any more whose power went; undefined when it had no replica. */
+/**
+ * Returns the milliseconds until no node routes to a node that lost power, or undefined if that node had no
+ * replica.
+ */
 async function leftAfterMs(seed: number): Promise<number | undefined> {
   const world = new World({ seed, nodes: 7, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
@@ -185,7 +188,7 @@ async function leftAfterMs(seed: number): Promise<number | undefined> {
   }
 }
 
-test("a node that dies has left every other node's services after a second, seldom two", async () => {
+test("a dead node is removed from all other nodes' services after about a second, rarely two", async () => {
   const times: number[] = [];
   for (let seed = 1; seed <= rounds(6, 20); seed += 1) times.push((await leftAfterMs(seed)) ?? 0);
   const [middle = Infinity, worst = Infinity] = [times.length / 2, times.length - 1].map(
@@ -193,17 +196,17 @@ test("a node that dies has left every other node's services after a second, seld
   );
   console.log(`services without a dead node after ${middle.toFixed(0)} ms, ${worst.toFixed(0)} at worst`);
   expect(middle).toBeLessThan(1_200);
-  // Each of the others asks one at a time, and all may ask the dead one last.
+  // Each node probes one member at a time, and all may probe the dead node last.
   expect(worst).toBeLessThan(3_000);
 });
 
-test("a cut between two machines takes each out of the other's services, and no third one's", async () => {
+test("a broken link removes each of its two nodes from the other's services, and does not affect a third node", async () => {
   const world = await fleetOf(3);
   try {
     const spec = { namespace: "default", name: "shop", replicas: 3, template: templateOf("shop", 0) };
     const { deployments } = defined(world.node(1).agent, "an agent");
     await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
-    /** How many machines each leads to, `3 3 3` when all is well. */
+    /** Returns the number of backends on each node, which is `3 3 3` in a healthy fleet. */
     const led = (): string =>
       world.nodes
         .map(({ routes }) => [...routes.services.values()].flatMap(({ replicas }) => replicas).length)
@@ -220,7 +223,7 @@ test("a cut between two machines takes each out of the other's services, and no 
   }
 });
 
-test("a machine whose replicas do not answer is in no service of others, also while its agent does", async () => {
+test("a node whose replicas are unreachable is removed from other nodes' services, even while its agent responds", async () => {
   const world = await fleetOf(3);
   try {
     const spec = { namespace: "default", name: "shop", replicas: 3, template: templateOf("shop", 0) };

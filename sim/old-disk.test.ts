@@ -1,4 +1,7 @@
-/** A machine that is set back to an older disk has forgotten what it acknowledged, and nobody may count on it before it has learned anew. */
+/**
+ * Disk rollback. A node restored to an older disk has lost entries that it acknowledged, and must not count
+ * toward a quorum until it has caught up.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -12,7 +15,7 @@ const isSteward = ({ agent }: SimulatedNode): boolean =>
   agent?.cohorts().some((group) => group.isSteward) ?? false;
 
 test.each(seeds(2, 6))(
-  "seed %d: a voter that forgot learns anew, and then another machine can be lost",
+  "seed %d: a voter that lost entries catches up, and the cohort then survives the loss of another node",
   async (seed) => {
     const said: string[] = [];
     const log = seed % 2 === 0 ? logDefaults : { entriesPerSnapshot: 4, tailEntries: 1 };
@@ -65,7 +68,7 @@ test.each(seeds(2, 6))(
 );
 
 test.each(seeds(2, 4))(
-  "seed %d: the only voter forgot, and the other node follows it again",
+  "seed %d: after the only voter loses entries, the other node follows it again",
   async (seed) => {
     const said: string[] = [];
     const log = seed % 2 === 0 ? logDefaults : { entriesPerSnapshot: 4, tailEntries: 1 };
@@ -104,7 +107,7 @@ test.each(seeds(2, 4))(
 );
 
 test.each([2, 3, 5])(
-  "%d machines: most voters forgot that it was ever declared, and the others go on with it",
+  "%d nodes: a deployment survives when most voters are rolled back to before its creation",
   async (nodes) => {
     const options = { runtimeFailures: 0, log: logDefaults, recoverAfterMs: 5_000 };
     const world = new World({ seed: nodes, nodes, link: lanLink, ...options });
@@ -161,7 +164,7 @@ const weights = {
 };
 
 test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
-  "seed %d: machines are set back while users write, and nothing is lost",
+  "seed %d: no write is lost when disks are rolled back while users write",
   async (seed) => {
     const { problems, faults } = await storm({ seed, profile: { weights, nodes: 4, deadlyAnswers: 0 } });
     expect(problems).toEqual([]);
@@ -169,7 +172,7 @@ test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
   },
 );
 
-test("a machine is back with an older disk before anybody missed it, and what it ran runs again", async () => {
+test("replicas restart when their node returns with an older disk before its absence was detected", async () => {
   const world = new World({ seed: 1, nodes: 8, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -181,7 +184,7 @@ test("a machine is back with an older disk before anybody missed it, and what it
     const isWhole = (): boolean => world.running().length === 8;
     expect(await world.until(isWhole, 10_000)).toBe(true);
     await world.run(5_000);
-    // Of a member its steward hears at once that it has forgotten.
+    // Pick a node outside the cohort, because the leader would detect a member's data loss immediately.
     const holder = defined(
       world.live.find(({ agent }) => agent?.cohorts().length === 0),
       "who only runs a replica",

@@ -1,4 +1,4 @@
-/** `restart: never`: a program that is to run once does not run again because its machine is gone. */
+/** `restart: never`: a run-once replica is not run again just because its node is gone. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -13,54 +13,59 @@ test.each([
   { seed: 2, end: "completed", loss: "leave" },
   { seed: 3, end: "running", loss: "destroy" },
   { seed: 4, end: "running", loss: "leave" },
-] as const)("seed $seed: what is $end on a machine that is gone ($loss) is left to its user", async (how) => {
-  const { seed, end, loss } = how;
-  const starts: string[] = [];
-  const world = new World({
-    seed,
-    nodes: 4,
-    link: lanLink,
-    runtimeFailures: 0,
-    log: logDefaults,
-    trace: (line) => {
-      if (/info admitted .*promise/.test(line)) starts.push(line);
-    },
-  });
-  try {
-    await world.boot();
-    const { containers, ...template } = templateOf("job", 1);
-    // A job ends after 2 s, with the code that it is told.
-    const [container] = containers;
-    const job = { ...defined(container, "its container"), command: ["0"] };
-    const spec = { ...key, replicas: 1, template: { ...template, containers: [job] } };
-    const founder = defined(world.node(1).agent, "the founder's agent");
-    const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
-    expect((await world.settle(founding, 5_000))?.ok).toBe(true);
-    expect(await world.until(() => world.running().length === 1, 5_000)).toBe(true);
-    const holder = defined(world.running()[0], "the replica").node;
-    const witness = defined(world.live.find((node) => node !== holder)?.agent, "another agent");
-    await world.run(end === "completed" ? 5_000 : 500);
-    if (loss === "destroy") world.destroy(holder);
-    else world.leave(holder);
-    await world.run(20_000);
-    expect(starts).toHaveLength(1);
-    const view = await world.settle(witness.deployments.inspect(key), 5_000);
-    const replica = view?.ok === true ? view.value.replicas[0] : undefined;
-    if (end === "completed") expect(replica).toMatchObject({ phase: "completed", node: holder.id });
-    else expect(replica?.message).toContain("may have run there");
-    // A person decides.
-    expect(await world.settle(witness.deployments.restart(key, { requestId: "r2" }), 10_000)).toMatchObject({
-      ok: true,
+] as const)(
+  "seed $seed: a replica that is $end on a node that is gone ($loss) is restarted only by a user",
+  async (how) => {
+    const { seed, end, loss } = how;
+    const starts: string[] = [];
+    const world = new World({
+      seed,
+      nodes: 4,
+      link: lanLink,
+      runtimeFailures: 0,
+      log: logDefaults,
+      trace: (line) => {
+        if (/info admitted .*promise/.test(line)) starts.push(line);
+      },
     });
-    expect(await world.until(() => starts.length === 2, 10_000)).toBe(true);
-    expect(world.failures).toEqual([]);
-  } finally {
-    await world.close();
-  }
-});
+    try {
+      await world.boot();
+      const { containers, ...template } = templateOf("job", 1);
+      // The `job` image exits after 2 s, with the exit code given as its command.
+      const [container] = containers;
+      const job = { ...defined(container, "its container"), command: ["0"] };
+      const spec = { ...key, replicas: 1, template: { ...template, containers: [job] } };
+      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
+      expect((await world.settle(founding, 5_000))?.ok).toBe(true);
+      expect(await world.until(() => world.running().length === 1, 5_000)).toBe(true);
+      const holder = defined(world.running()[0], "the replica").node;
+      const witness = defined(world.live.find((node) => node !== holder)?.agent, "another agent");
+      await world.run(end === "completed" ? 5_000 : 500);
+      if (loss === "destroy") world.destroy(holder);
+      else world.leave(holder);
+      await world.run(20_000);
+      expect(starts).toHaveLength(1);
+      const view = await world.settle(witness.deployments.inspect(key), 5_000);
+      const replica = view?.ok === true ? view.value.replicas[0] : undefined;
+      if (end === "completed") expect(replica).toMatchObject({ phase: "completed", node: holder.id });
+      else expect(replica?.message).toContain("may have run there");
+      // A user's restart request does start it again.
+      expect(await world.settle(witness.deployments.restart(key, { requestId: "r2" }), 10_000)).toMatchObject(
+        {
+          ok: true,
+        },
+      );
+      expect(await world.until(() => starts.length === 2, 10_000)).toBe(true);
+      expect(world.failures).toEqual([]);
+    } finally {
+      await world.close();
+    }
+  },
+);
 
 test.each(seeds(1, 3))(
-  "seed %d: nor when its machine is back after it left, and has nothing of it",
+  "seed %d: a run-once replica is not rerun when its node leaves and returns without it",
   async (seed) => {
     const starts: string[] = [];
     const trace = (line: string): void => {

@@ -1,4 +1,7 @@
-/** `after`: a deployment begins when the others have got there, and is its own from then on. */
+/**
+ * `after`: a deployment starts once its dependencies reach their milestones, and is independent of them from
+ * then on.
+ */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import type { Prerequisites } from "../src/model/order.ts";
@@ -47,7 +50,7 @@ async function fleetOf(seed: number) {
 }
 
 test.each(seeds(1, 3))(
-  "seed %d: stewards die while they wait, and what was seen stays seen when all machines lose power",
+  "seed %d: reached milestones survive leader failures and a fleet-wide power loss",
   async (seed) => {
     const { world, declare, view, remove, runs } = await fleetOf(seed);
     try {
@@ -92,21 +95,24 @@ test.each(seeds(1, 3))(
   },
 );
 
-// Seed 43 once found a follower that its steward never heard of.
-test.each([...seeds(1, 5), 43])("seed %d: a storm leaves nobody waiting for what is there", async (seed) => {
-  const after = {
-    web: { "default/many": "running" },
-    shop: { "default/web": "ready" },
-    big: { "default/job": "ended" },
-  } as const;
-  const { problems } = await storm({
-    seed,
-    profile: { deployments: ["web", "shop", "job", "big", "many"], after },
-  });
-  expect(problems).toEqual([]);
-});
+// Seed 43 is a regression test for a subscriber that the leader never learned of.
+test.each([...seeds(1, 5), 43])(
+  "seed %d: after a storm, no deployment waits for a milestone that has been reached",
+  async (seed) => {
+    const after = {
+      web: { "default/many": "running" },
+      shop: { "default/web": "ready" },
+      big: { "default/job": "ended" },
+    } as const;
+    const { problems } = await storm({
+      seed,
+      profile: { deployments: ["web", "shop", "job", "big", "many"], after },
+    });
+    expect(problems).toEqual([]);
+  },
+);
 
-test("the other deployment may be founded later, and what it ended with is said", async () => {
+test("a dependency may be created later, and its failure is reported", async () => {
   const { world, declare, view, runs } = await fleetOf(4);
   try {
     await declare("web", { after: { "default/job": "ended" } });
@@ -117,7 +123,7 @@ test("the other deployment may be founded later, and what it ended with is said"
       }
     };
     await says("there is no such deployment yet");
-    // It fails, and is not started again.
+    // Version 1 fails and is not restarted.
     await declare("job", { version: 1 });
     await says("it has failed, and is not started again");
     expect(runs("web")()).toBe(false);

@@ -5,7 +5,7 @@ import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test("the past of a fleet with a set clock and a deleted deployment", async () => {
+test("past usage is correct despite a skewed clock, and includes a deleted deployment", async () => {
   const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   await world.boot();
   const agent = defined(world.node(1).agent, "an agent");

@@ -1,4 +1,7 @@
-/** A tag moves, and a version stays the image that it was, whatever becomes of its replicas and its cohort. */
+/**
+ * Image pinning. A version keeps its image when the tag moves, whatever happens to its replicas and its
+ * cohort.
+ */
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../src/model/spec.ts";
@@ -49,7 +52,7 @@ async function view() {
   return defined(answer?.ok === true ? answer.value : undefined, "the deployment");
 }
 
-/** Of the containers that run after a while. */
+/** Runs for `afterMs`, and returns the image build numbers of the running containers. */
 async function builds(afterMs = 20_000): Promise<string> {
   await world.run(afterMs);
   const all = world.live
@@ -64,7 +67,7 @@ async function builds(afterMs = 20_000): Promise<string> {
 const pull = (node: SimulatedNode) =>
   world.settle(Array.fromAsync(agent(node).images.pull("web", { pull: "always" })), 1_000);
 
-test("scaling and repairs get the image that ran, in all containers", async () => {
+test("new and replacement replicas get the pinned image in all containers", async () => {
   await fleet(4);
   await declare(1, templateOf("duo", 0));
   expect(await builds()).toBe("11");
@@ -78,7 +81,7 @@ test("scaling and repairs get the image that ran, in all containers", async () =
   for (const { containers } of (await view()).replicas) expect(containers[0]?.pin).toEqual(pins?.[0]);
 });
 
-test("replicas that begin with different images end with one", async () => {
+test("replicas that start with different images converge on one", async () => {
   await fleet(3);
   await pull(world.node(2));
   pushBuild(world, "web", 2);
@@ -90,7 +93,7 @@ test("replicas that begin with different images end with one", async () => {
 });
 
 test.each([2, 3])(
-  "a cohort that loses %i of its three voters is founded anew with its image",
+  "a cohort that loses %i of its three voters is recovered with its pinned image",
   async (lost) => {
     await fleet(7);
     await declare(1);
@@ -107,7 +110,7 @@ test.each([2, 3])(
   },
 );
 
-test("an image that the registry has dropped runs where it is, and the other machines say why not there", async () => {
+test("an image deleted from the registry runs on the node that has it, and the other nodes report why they cannot run it", async () => {
   await fleet(2);
   await declare(1);
   expect(await builds()).toBe("1");
@@ -126,7 +129,7 @@ test("an image that the registry has dropped runs where it is, and the other mac
   );
 });
 
-test("machines that have different archives under one name run what they have", async () => {
+test("nodes that loaded different archives under one image name each run their own", async () => {
   await fleet(2);
   for (const [at, node] of world.nodes.entries()) {
     pushBuild(world, "web", at + 1);

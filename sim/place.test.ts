@@ -1,4 +1,4 @@
-/** Replicas are where their deployments want them: also when two are founded at once, and when labels change under them. */
+/** Placement rules hold, also when two deployments are created concurrently and when node labels change. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { Place } from "../src/model/place.ts";
@@ -25,7 +25,7 @@ function specOf(name: string, replicas: number, place: Place) {
   return { namespace, name, replicas, template: templateOf(name, 0), place };
 }
 
-/** Names of the nodes on which the deployment runs, one for each replica. */
+/** Returns the name of each replica's node. */
 function whereabouts(world: World, name: string): readonly string[] {
   return world
     .running()
@@ -35,7 +35,7 @@ function whereabouts(world: World, name: string): readonly string[] {
 }
 
 test.each(seeds(3, 8))(
-  "seed %d: of deployments that are founded at once, none shares a node with one that it is to be apart from",
+  "seed %d: anti-affinity holds between deployments that are created concurrently",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
       const checker = new SafetyChecker(world);
@@ -60,7 +60,7 @@ test.each(seeds(3, 8))(
 );
 
 test.each(seeds(2, 4))(
-  "seed %d: what stands where a label is gone moves to where there is one, and nobody is without it meanwhile",
+  "seed %d: replicas move off a node that loses a required label, and their replacements start first",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
       const { fleet, deployments } = defined(world.node(1).agent, "an agent");
@@ -73,7 +73,7 @@ test.each(seeds(2, 4))(
       await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
       expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
       expect(whereabouts(world, "web")).toEqual([first, first, second, second].map(String));
-      // What runs is in the steward's log a moment later.
+      // Wait until the leader's log has the running replicas.
       await world.run(1_000);
       await mark(defined(third, "a name"), "ssd");
       await mark(defined(second, "a name"), null);
@@ -89,7 +89,7 @@ test.each(seeds(2, 4))(
 );
 
 test.each(seeds(2, 6))(
-  "seed %d: what runs everywhere has one replica on each node for it, whoever comes, goes and is marked",
+  "seed %d: an everywhere deployment has one replica on each eligible node as nodes come, go and are tainted",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
       const agent = defined(world.node(1).agent, "an agent");
@@ -134,19 +134,16 @@ test.each(seeds(2, 6))(
     }),
 );
 
-test.each(seeds(2, 8))(
-  "seed %d: in a storm too, everything comes to where it may be, and nothing else",
-  async (seed) => {
-    const place = {
-      web: { on: ["runs!=default/shop"], perNode: 2 },
-      log: { everywhere: true },
-    } as const;
-    const profile = { nodes: 5, deployments: ["web", "shop", "log"], place, replicasMax: 3 };
-    expect((await storm({ seed, profile })).problems).toEqual([]);
-  },
-);
+test.each(seeds(2, 8))("seed %d: placement rules hold after a storm", async (seed) => {
+  const place = {
+    web: { on: ["runs!=default/shop"], perNode: 2 },
+    log: { everywhere: true },
+  } as const;
+  const profile = { nodes: 5, deployments: ["web", "shop", "log"], place, replicasMax: 3 };
+  expect((await storm({ seed, profile })).problems).toEqual([]);
+});
 
-test.each(seeds(1, 3))("seed %d: replicas are spread over zones before they are over nodes", async (seed) => {
+test.each(seeds(1, 3))("seed %d: replicas are spread over zones first, then over nodes", async (seed) => {
   const zones = ["a", "a", "a", "b"];
   const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults, zones });
   try {

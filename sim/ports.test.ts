@@ -1,15 +1,15 @@
-/** Who has a published port once it is on every machine, and two deployments publish it. */
+/** Conflicts between two deployments that publish the same port on every node. */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test("two that were given one port at the same moment go on, each where it runs, and no third one gets a place", async () => {
+test("two deployments that got the same port concurrently each keep it on their own nodes, and a third is refused", async () => {
   const world = new World({ seed: 2, nodes: 5, link: lanLink, runtimeFailures: 0, log: logDefaults });
   let requests = 0;
   const options = () => ({ requestId: `r${++requests}`, createOnly: false });
-  // Apart, so that no node can refuse one of them for the other.
+  // Keep them on different nodes, so that no node can refuse one because of the other.
   const awayFrom: Readonly<Record<string, readonly string[]>> = {
     first: ["n3", "n4", "n5"],
     "first-again": ["n1", "n2", "n5"],
@@ -36,7 +36,7 @@ test("two that were given one port at the same moment go on, each where it runs,
       .filter(({ ready }) => ready)
       .map(({ nodeName }) => nodeName)
       .toSorted();
-  /** By the names of the nodes, whose port 8080 leads where. */
+  /** Returns the deployment that port 8080 routes to, by node name. */
   const leads = (): Readonly<Record<string, string>> =>
     Object.fromEntries(
       world.live.map(({ name, routes }) => {
@@ -60,7 +60,7 @@ test("two that were given one port at the same moment go on, each where it runs,
     );
     expect(Object.fromEntries(heldBy ?? [])).toEqual(expected);
 
-    // An update replaces replicas where they are: the port is theirs all the while.
+    // An update replaces replicas on the same nodes, and the deployment keeps the port throughout.
     await declare("first-again", 1);
     await world.run(20_000);
     expect(await nodesOf("first-again")).toEqual(second);
@@ -75,7 +75,7 @@ test("two that were given one port at the same moment go on, each where it runs,
   }
 });
 
-test("a published port moves to a single address by an update, on the one machine that there is", async () => {
+test("an update can restrict a published port to one address in a single-node fleet", async () => {
   const world = new World({ seed: 3, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const { deployments } = await world.boot().then(() => defined(world.node(1).agent, "an agent"));
   const key = { namespace: "default", name: "db" };

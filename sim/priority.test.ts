@@ -1,4 +1,7 @@
-/** What is more important displaces what is less where there is no room, no more than it takes, and nothing goes back and forth. */
+/**
+ * Preemption. When capacity is short, higher-priority replicas displace as few lower-priority ones as
+ * necessary, without flapping.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { Priority } from "../src/model/place.ts";
@@ -12,7 +15,7 @@ import { lanLink, World } from "./world/world.ts";
 
 const namespace = "default";
 
-/** Each takes 1,500 of a machine's 4,000 thousandths of a core: two of them fit. */
+/** Each replica requests 1,500 of a node's 4,000 millicores, so two fit on a node. */
 function bigOf(name: string, replicas: number, priority?: Priority): DeploymentSpec {
   return {
     ...{ namespace, name, replicas, template: templateOf("big", 0) },
@@ -66,7 +69,7 @@ class Fleet {
     if (!(await this.world.until(isSo, limitMs))) expect(this.counts()).toEqual(counts);
   }
 
-  /** Which promises run, that they are the same for a while, and that no book was ever too full. */
+  /** Checks that the same promises keep running for `forMs`, and that no node was ever overcommitted. */
   async staysSo(forMs: number): Promise<void> {
     const promises = (): readonly string[] =>
       this.world
@@ -94,7 +97,7 @@ async function inFleet(seed: number, nodes: number, act: (fleet: Fleet) => Promi
 }
 
 test.each(seeds(2, 6))(
-  "seed %d: in a full fleet the least important make room, no more than it takes, and say for whom",
+  "seed %d: a full fleet preempts as few of the lowest-priority replicas as needed, and reports for which deployment",
   async (seed) =>
     inFleet(seed, 3, async (fleet) => {
       await fleet.declare(bigOf("batch", 2, "low"));
@@ -108,14 +111,14 @@ test.each(seeds(2, 6))(
       await fleet.declare(bigOf("bank", 3, "critical"));
       await fleet.comesTo({ web: 2, shop: 1, bank: 3 });
       await fleet.staysSo(40_000);
-      // When there is room again, all come back, also those that had to go.
+      // Preempted replicas return when capacity is free again.
       await fleet.declare(bigOf("bank", 0, "critical"));
       await fleet.comesTo({ batch: 1, web: 4, shop: 1 });
       await fleet.staysSo(40_000);
     }),
 );
 
-test.each(seeds(1, 3))("seed %d: who is displaced goes where there is room", async (seed) =>
+test.each(seeds(1, 3))("seed %d: a preempted replica moves to a node with free capacity", async (seed) =>
   inFleet(seed, 2, async (fleet) => {
     await fleet.declare(bigOf("batch", 4, "low"));
     await fleet.comesTo({ batch: 4 });
@@ -128,36 +131,38 @@ test.each(seeds(1, 3))("seed %d: who is displaced goes where there is room", asy
   }),
 );
 
-test.each(seeds(1, 3))("seed %d: equals leave each other alone, and so does an update", async (seed) =>
-  inFleet(seed, 3, async (fleet) => {
-    await fleet.declare(bigOf("web", 4, "high"));
-    await fleet.declare(bigOf("batch", 2, "low"));
-    await fleet.comesTo({ web: 4, batch: 2 });
-    const batch = (): readonly string[] =>
-      fleet.world
-        .running()
-        .flatMap(({ deployment, promise }) => (deployment.endsWith("batch") ? [promise] : []))
-        .toSorted();
-    const before = batch();
-    const next = { ...templateOf("big", 1) };
-    await fleet.declare({ ...bigOf("web", 4, "high"), template: next });
-    const isNew = (): boolean => {
-      fleet.checker.check();
-      const running = fleet.world.nodes.flatMap(({ machine }) => machine.all());
-      const news = running.filter(
-        ({ spec, status }) => status.phase === "running" && spec.env.some((one) => one === "VERSION=1"),
-      );
-      return news.length === 4;
-    };
-    expect(await fleet.world.until(isNew, 200_000)).toBe(true);
-    expect(batch()).toEqual(before);
-    await fleet.declare(bigOf("shop", 1, "low"));
-    await fleet.staysSo(20_000);
-  }),
+test.each(seeds(1, 3))(
+  "seed %d: neither an equal priority nor a rolling update causes preemption",
+  async (seed) =>
+    inFleet(seed, 3, async (fleet) => {
+      await fleet.declare(bigOf("web", 4, "high"));
+      await fleet.declare(bigOf("batch", 2, "low"));
+      await fleet.comesTo({ web: 4, batch: 2 });
+      const batch = (): readonly string[] =>
+        fleet.world
+          .running()
+          .flatMap(({ deployment, promise }) => (deployment.endsWith("batch") ? [promise] : []))
+          .toSorted();
+      const before = batch();
+      const next = { ...templateOf("big", 1) };
+      await fleet.declare({ ...bigOf("web", 4, "high"), template: next });
+      const isNew = (): boolean => {
+        fleet.checker.check();
+        const running = fleet.world.nodes.flatMap(({ machine }) => machine.all());
+        const news = running.filter(
+          ({ spec, status }) => status.phase === "running" && spec.env.some((one) => one === "VERSION=1"),
+        );
+        return news.length === 4;
+      };
+      expect(await fleet.world.until(isNew, 200_000)).toBe(true);
+      expect(batch()).toEqual(before);
+      await fleet.declare(bigOf("shop", 1, "low"));
+      await fleet.staysSo(20_000);
+    }),
 );
 
 test.each(seeds(2, 8))(
-  "seed %d: in a storm too, nobody waits for room that somebody less important has, and all come to rest",
+  "seed %d: after a storm, no replica waits for capacity that a lower priority holds, and the fleet settles",
   async (seed) => {
     const place = { bank: { priority: "high" }, shop: { priority: "low" } } as const;
     const profile = { nodes: 3, nodesMax: 3, deployments: ["bank", "big", "shop"], place, replicasMax: 6 };

@@ -1,4 +1,7 @@
-/** A namespace's quota, asked at many nodes, while charters are on their way, and while machines are down or behind. */
+/**
+ * Namespace quotas, with requests to many nodes, while directory records are in flight and nodes are down or
+ * lagging.
+ */
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { defined } from "../src/model/assert.ts";
@@ -23,7 +26,10 @@ class Fleet {
   readonly world: World;
   #requests = 0;
 
-  /** Records take 100 ms more to their guardians, and foundings to the third node, so answers overtake both. */
+  /**
+   * Delays records to the directory nodes, and bootstrap messages to the third node, by 100 ms, so that
+   * responses overtake both.
+   */
   constructor(nodes: number, seed = 1) {
     const transport: Doubles["transport"] = (real) => ({
       ...real,
@@ -79,17 +85,17 @@ function codeOf(outcome: Outcome<unknown, Problem>): string {
   return outcome.ok ? "ok" : outcome.error.code;
 }
 
-// All are voters of each cohort; and more than there are guardians.
+// With 3 nodes, all are voters of each cohort. With 6, there are more nodes than directory nodes.
 const sizes = seeds(1, 15).flatMap((seed) => [3, 6].map((count) => [count, seed] as const));
 
 test.each(sizes)(
-  "each request counts the one before it, at any of %d nodes (seed %d)",
+  "the quota check includes the previous request, on any of %d nodes (seed %d)",
   async (count, seed) => {
     const nodes = Array.from({ length: count }, (_, at) => at + 1);
     await using fleet = new Fleet(nodes.length, seed);
     await fleet.world.boot();
     expect(await fleet.set(1, { replicas: 1 })).toMatchObject({ ok: true, value: { unreachable: [] } });
-    /** No virtual time passes between the answer and the next requests. */
+    /** No virtual time passes between the response and the next requests. */
     const thenAll = async (first: Promise<string>): Promise<readonly string[]> => [
       await first,
       ...new Set(await Promise.all(nodes.map((node) => fleet.declare(node, `late${node}`, 1)))),
@@ -104,7 +110,7 @@ test.each(sizes)(
   },
 );
 
-test("one node takes requests of the same moment one by one, and two nodes exceed the quota by one request at most", async () => {
+test("one node serializes concurrent requests, and two nodes exceed the quota by at most one request", async () => {
   await using fleet = new Fleet(3);
   await fleet.world.boot();
   await fleet.set(1, { replicas: 2 });
@@ -116,7 +122,7 @@ test("one node takes requests of the same moment one by one, and two nodes excee
   expect([3, 4]).toContain(defined(await fleet.use(3), "a use").replicas);
 });
 
-test("what runs everywhere counts the machines, also when it is started again", async () => {
+test("an everywhere deployment counts one replica per node, also when it is scaled up from 0", async () => {
   await using fleet = new Fleet(3);
   await fleet.world.boot();
   await fleet.world.run(2_000);
@@ -128,7 +134,7 @@ test("what runs everywhere counts the machines, also when it is started again", 
   expect(await fleet.ask(fleet.scale(2, "agent", 1))).toBe("over-quota");
 });
 
-test("a cohort without a steward counts by its charter, and without most guardians nothing grows", async () => {
+test("a cohort without a leader is counted from its directory record, and usage cannot grow without most directory nodes", async () => {
   await using fleet = new Fleet(5);
   const { world } = fleet;
   await world.boot();

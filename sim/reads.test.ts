@@ -8,7 +8,7 @@ import { lanLink, World } from "./world/world.ts";
 const key = { namespace: "default", name: "web" };
 
 test.each(seeds(1, 2))(
-  "seed %d: a steward that has just been elected says nothing older than what was acknowledged",
+  "seed %d: a newly elected leader serves no read that is older than an acknowledged write",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -38,7 +38,7 @@ test.each(seeds(1, 2))(
 );
 
 test.each(seeds(1, 3))(
-  "seed %d: after a power cut, the first steward counts no replica that ran only before it",
+  "seed %d: after a power loss, the first leader reports no replica as ready that ran only before it",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -71,7 +71,7 @@ test.each([
   { nodes: 1, seed: 1 },
   { nodes: 3, seed: 2 },
 ])(
-  "seed $seed: $nodes nodes find a name that was made again at once, deleted shortly before",
+  "seed $seed: all $nodes nodes immediately find a deployment that was deleted and created again",
   async (fleet) => {
     const world = new World({
       ...fleet,

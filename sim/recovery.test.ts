@@ -1,4 +1,7 @@
-/** Most machines that lead a deployment are lost at once: it goes on with what is left, and becomes one again when they return. */
+/**
+ * Recovery after quorum loss. A deployment continues on the surviving nodes, and merges into one cohort when
+ * the others return.
+ */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import type { HistoryEvent } from "../src/model/event.ts";
@@ -27,7 +30,7 @@ class Fleet {
     this.world = new World({ seed, nodes, link: lanLink, ...options });
   }
 
-  /** By this node, or any that lives. */
+  /** Sends a write through the node `by`, by default the first live node. */
   async write(what: "declare" | "delete" | number, by = this.world.live[0], declared = spec): Promise<void> {
     const { deployments } = defined(by?.agent, "an agent");
     const requestId = `r${++this.#requests}`;
@@ -59,7 +62,7 @@ class Fleet {
     return defined(await this.world.settle(read(), 10_000), "a history");
   }
 
-  /** As many replicas as machines say that run, each slot once. */
+  /** Waits until exactly `replicas` replicas run, one per slot. */
   async whole(replicas: number, limitMs: number): Promise<number> {
     const from = this.world.clock.now();
     const isWhole = (): boolean => {
@@ -75,7 +78,7 @@ class Fleet {
     return this.world.clock.now() - from;
   }
 
-  /** Voters first. */
+  /** Returns the nodes, voters first. */
   async byVote(): Promise<readonly SimulatedNode[]> {
     const { deployments } = defined(this.world.live[0]?.agent, "an agent");
     const cohort = await this.world.settle(deployments.cohort(key), 10_000);
@@ -86,7 +89,7 @@ class Fleet {
     return this.world.nodes.toSorted((a, b) => Number(voters.includes(b.id)) - Number(voters.includes(a.id)));
   }
 
-  /** One cohort is left, and everybody says the same. */
+  /** Checks that one cohort remains and that all nodes report the same state. */
   async settled(): Promise<DeploymentView> {
     await this.world.run(30_000);
     const views = [];
@@ -116,7 +119,7 @@ function cut(world: World, side: readonly SimulatedNode[]): void {
   for (const a of side) for (const b of world.nodes) if (!side.includes(b)) world.net.cut(a.id, b.id);
 }
 
-test("two of three machines at once: all runs on the one that is left, can be changed, and is one again when they return", async () => {
+test("when two of three nodes fail together, the survivor runs all replicas, accepts writes, and merges when they return", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -127,7 +130,7 @@ test("two of three machines at once: all runs on the one that is left, can be ch
     for (const node of [a, b]) world.powerOff(defined(node, "a machine"));
     expect(await fleet.whole(3, 30_000)).toBeLessThan(recoverAfterMs + 5_000);
     await world.run(5_000);
-    // What runs there goes on as it is.
+    // The survivor's own replicas are not restarted.
     expect(kept.length).toBeGreaterThan(0);
     expect(world.running().map(({ promise }) => promise)).toContain(kept[0]?.promise ?? "");
     await fleet.write(4);
@@ -139,7 +142,7 @@ test("two of three machines at once: all runs on the one that is left, can be ch
   });
 });
 
-test("one of two machines: the other one has it all, and the writes of both", async () => {
+test("when one of two nodes fails, the other runs all replicas and has all writes", async () => {
   for (const lost of [0, 1])
     await inFleet(2, async (fleet) => {
       const { world } = fleet;
@@ -158,7 +161,7 @@ test("one of two machines: the other one has it all, and the writes of both", as
     });
 });
 
-test("of two machines either one knows what a user was told, however soon the other one is lost", async () => {
+test("either of two nodes keeps an acknowledged write, however soon the other fails", async () => {
   for (const lost of [0, 1])
     await inFleet(2, async (fleet) => {
       const { world } = fleet;
@@ -175,7 +178,7 @@ test("of two machines either one knows what a user was told, however soon the ot
     });
 });
 
-test("all voters at once: the guardians know what was declared", async () => {
+test("when all voters fail together, the directory nodes recover the declaration", async () => {
   await inFleet(6, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -190,7 +193,7 @@ test("all voters at once: the guardians know what was declared", async () => {
   });
 });
 
-test("a machine that was cut off and went on alone brings what was declared there, and its surplus is gone at once", async () => {
+test("a write on a partitioned node survives the merge, and surplus replicas stop immediately", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -207,13 +210,13 @@ test("a machine that was cut off and went on alone brings what was declared ther
     const healedAt = world.clock.now();
     await fleet.whole(5, 10_000);
     console.log(`    whole ${Math.round(world.clock.now() - healedAt)} ms after the cut`);
-    // On both sides others took the places of those that had run for longer.
+    // Both sides started replacements, and the merge keeps the replicas that ran longest.
     expect(world.running().map(({ promise }) => promise)).toEqual(expect.arrayContaining(before));
     expect((await fleet.settled()).spec.replicas).toBe(5);
   });
 });
 
-test("two machines that meet again can be changed at once, by either", async () => {
+test("after a partition between two nodes heals, either accepts writes immediately", async () => {
   for (const founder of [0, 1])
     await inFleet(2, async (fleet) => {
       const { world } = fleet;
@@ -235,7 +238,7 @@ test("two machines that meet again can be changed at once, by either", async () 
     });
 });
 
-test("what most voters have forgotten because their disks were set back is declared again", async () => {
+test("a declaration that most voters lost in a disk rollback is restored", async () => {
   for (const nodes of [2, 3])
     await inFleet(nodes, async (fleet) => {
       const { world } = fleet;
@@ -259,7 +262,7 @@ test("what most voters have forgotten because their disks were set back is decla
 });
 
 test.each(["lost", "set back to an older disk"])(
-  "the only machine that is not drained has all the votes, and is %s: the others know what was declared last",
+  "when the only undrained node has all votes and is %s, the others recover the latest declaration",
   async (what) => {
     await inFleet(3, async (fleet) => {
       const { world } = fleet;
@@ -290,7 +293,7 @@ test.each(["lost", "set back to an older disk"])(
   },
 );
 
-test("of what was declared on both sides the majority's holds, and the history has the other", async () => {
+test("when both sides of a partition accept writes, the majority's wins and the history records the conflict", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -308,14 +311,14 @@ test("of what was declared on both sides the majority's holds, and the history h
     expect(conflicts.map(({ cause }) => cause)).toEqual([
       expect.stringContaining("muster scale web -n default 5"),
     ]);
-    // The history is lost with all voters; their logs are not.
+    // The conflict is also in the agents' logs, because the history would be lost with the voters.
     expect(fleet.warnings).toContainEqual(
       expect.stringMatching(/conflict.*default\/web.*scale web -n default 5/),
     );
   });
 });
 
-test("a deletion on the side that has the majority is one everywhere", async () => {
+test("a deletion on the majority side of a partition takes effect everywhere", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -335,7 +338,7 @@ test("a deletion on the side that has the majority is one everywhere", async () 
   });
 });
 
-test("who boots first after a power cut founds nothing, and data is never started elsewhere", async () => {
+test("the first node to boot after a power loss starts no recovery, and a replica with data never starts elsewhere", async () => {
   await inFleet(3, async (fleet) => {
     const { world } = fleet;
     const template = singleContainer({ image: "web", mounts });
@@ -364,7 +367,7 @@ test("who boots first after a power cut founds nothing, and data is never starte
   });
 });
 
-test("what was declared on both sides of a cut is in the history, also where a cohort has held against others before", async () => {
+test("conflicting writes across a partition are in the history, even if the cohort won an earlier merge", async () => {
   await inFleet(5, async (fleet) => {
     const { world } = fleet;
     const [first, , third, fourth, fifth] = world.nodes.map((node) => defined(node, "a machine"));
@@ -374,7 +377,7 @@ test("what was declared on both sides of a cut is in the history, also where a c
     await fleet.write("declare", there[0], { ...spec, replicas: 1 });
     await fleet.write("declare", first);
     await world.run(15_000);
-    // It founds the deployment anew, and yields.
+    // Isolate the third node, so that it recovers the deployment and later yields.
     for (const node of world.nodes)
       if (node !== third) world.net.cut(node.id, defined(third, "a machine").id);
     await world.run(15_000);
@@ -392,7 +395,7 @@ test("what was declared on both sides of a cut is in the history, also where a c
   });
 });
 
-test("a network parts twice: nothing runs on of what the smaller side has founded, and founded anew", async () => {
+test("after two nested partitions heal, no replica of the minority's cohorts keeps running", async () => {
   await inFleet(5, async (fleet) => {
     const { world } = fleet;
     const there = [world.node(4), world.node(5)];
@@ -406,14 +409,14 @@ test("a network parts twice: nothing runs on of what the smaller side has founde
     world.net.healAll();
     await fleet.whole(3, 5_000);
     await world.run(2_000);
-    // The machines of the smaller side take replicas of the lineage that holds, whose epoch is the smaller one.
+    // The minority's nodes accept replicas of the winning lineage, although its epoch is lower.
     await fleet.write(10);
     await fleet.whole(10, 5_000);
     expect(new Set(world.running().map(({ node }) => node)).size).toBe(5);
   });
 });
 
-test("a machine that is cut off does not say that there is no such deployment; those that can know do", async () => {
+test("a partitioned node reports no-quorum for an unknown deployment, and the majority reports not-found", async () => {
   await inFleet(5, async ({ world }) => {
     const codeAt = async (node: number): Promise<string | undefined> => {
       const { deployments } = defined(world.node(node).agent, "an agent");
@@ -421,7 +424,7 @@ test("a machine that is cut off does not say that there is no such deployment; t
       return answer?.ok === false ? answer.error.code : undefined;
     };
     cut(world, [world.node(3)]);
-    // Before and after the others count as dead.
+    // Check both before and after the other nodes are declared dead.
     for (const ms of [0, 10_000]) {
       await world.run(ms);
       expect([await codeAt(3), await codeAt(1)]).toEqual(["no-quorum", "not-found"]);
@@ -429,7 +432,7 @@ test("a machine that is cut off does not say that there is no such deployment; t
   });
 });
 
-test("a voter that is back while the others say what is left is not lost, and nothing is founded anew", async () => {
+test("recovery is abandoned when a voter returns while the survivors are being queried", async () => {
   await inFleet(5, async (fleet) => {
     const { world } = fleet;
     await fleet.write("declare");
@@ -440,7 +443,8 @@ test("a voter that is back while the others say what is left is not lost, and no
     for (const node of [back, lost]) world.powerOff(node);
     const dead = () => heir.agent?.fleet.nodes().filter(({ status }) => status === "dead");
     assert(await world.until(() => dead()?.length === 2, 10_000), "both are dead");
-    // The heir has asked by the time that the voter starts, and still waits for this answer.
+    // When the voter starts, the recovering node has already sent its queries and is still waiting for the
+    // paused node.
     await world.run(recoverAfterMs - 100);
     world.stopAgent(slow, 1_000);
     await world.run(700);

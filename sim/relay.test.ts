@@ -10,7 +10,7 @@ const template = singleContainer({
   resources: { ...containerResourcesDefault, cpuMillis: 100, memoryBytes: 0 },
 });
 
-test("a write gets through although its node is cut off from the steward alone", async () => {
+test("a write succeeds through a relay when its node cannot reach the leader directly", async () => {
   const world = new World({ seed: 11, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -43,7 +43,7 @@ test("a write gets through although its node is cut off from the steward alone",
   }
 });
 
-test("a steward that does not reach a holder itself goes on leading it, through another node", async () => {
+test("a leader manages replicas through a relay when it cannot reach their nodes directly", async () => {
   const world = new World({ seed: 12, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();

@@ -1,4 +1,4 @@
-/** A new version of a reloaded config reaches a program that is still starting, and may have no signal handler yet. */
+/** Reloading a config while the process is still starting, and may have no signal handler yet. */
 import { afterEach, expect, test } from "bun:test";
 import { waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { probeOf } from "../src/core/keeper/testing/simulated-terms.ts";
@@ -50,7 +50,7 @@ test.each([
   ["a startup probe", { startup: patient }, 0, 1],
   ["a readiness probe", { readiness: patient }, 1, 2],
   ["no probe", {}, 1, 2],
-])("a program with %s is signalled once it is up", async (_name, probes, early, total) => {
+])("a process with %s is signalled once it is up", async (_name, probes, early, total) => {
   await changeDuringStart(probes);
   expect(seen()).toEqual(["new", early]);
   world.sickness = 0;
