@@ -37,7 +37,7 @@ function machine() {
   return { disk, seen, run, ports: { store, clock, logger } };
 }
 
-test("the blocks of other nodes reach a disk that was full when they were learned", async () => {
+test("other nodes' address blocks are persisted once a full disk has space again", async () => {
   const { disk, run, ports } = machine();
   const blocks = new Map([[id, { block: 7 }]]);
   disk.isFull = true;
@@ -48,7 +48,7 @@ test("the blocks of other nodes reach a disk that was full when they were learne
   expect(await new KnownBlocks(ports).read()).toEqual(blocks);
 });
 
-test("that a deployment is private reaches a disk that was full when it was heard", async () => {
+test("a deployment's private flag is persisted once a full disk has space again", async () => {
   const { disk, run, ports } = machine();
   let told: readonly string[] = [];
   const started = async (): Promise<KnownReach> => {
@@ -81,12 +81,12 @@ test("that a deployment is private reaches a disk that was full when it was hear
 
 const count = { key: "count", schema: v.number(), subject: "a count" };
 
-test("notes are gathered, what the disk has is not written again, and undefined deletes", async () => {
+test("updates are batched, an unchanged value is not written again, and undefined deletes the record", async () => {
   const { disk, seen, run, ports } = machine();
   const record = new Remembered(ports, { ...count, pauseMs: 500 });
   for (const value of [0, 1]) record.note(() => value);
   await run(1_000);
-  // The very byte by which every release notes a newcomer.
+  // Every release must write exactly this byte, which is also how a newcomer is recorded.
   expect(disk.records.get("node")?.get("count")).toEqual(new Uint8Array([1]));
   const next = new Remembered(ports, count);
   expect(await next.read()).toBe(1);
@@ -97,7 +97,7 @@ test("notes are gathered, what the disk has is not written again, and undefined 
   expect(await next.read()).toBeUndefined();
 });
 
-test("after failures the latest note is written, with one warning; a closed record tries no more", async () => {
+test("after write failures the latest value is written, with one warning, and a closed record stops retrying", async () => {
   const { disk, seen, run, ports } = machine();
   const [record, closed] = [new Remembered(ports, count), new Remembered(ports, { ...count, key: "closed" })];
   disk.isFull = true;
@@ -114,7 +114,7 @@ test("after failures the latest note is written, with one warning; a closed reco
   expect([await record.read(), await closed.read()]).toEqual([2, undefined]);
 });
 
-test("a save that was refused does not reach the disk later", async () => {
+test("a rejected save is not written later", async () => {
   const { disk, run, ports } = machine();
   const record = new Remembered(ports, count);
   await record.save(1);
@@ -125,7 +125,7 @@ test("a save that was refused does not reach the disk later", async () => {
   expect(await record.read()).toBe(1);
 });
 
-test("a record that cannot be read is none, and the log says so", async () => {
+test("an unreadable record is treated as missing, with a warning", async () => {
   const { seen, ports } = machine();
   await new Remembered(ports, { ...count, schema: v.string() }).save("one");
   expect(await new Remembered(ports, count).read()).toBeUndefined();

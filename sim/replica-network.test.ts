@@ -11,7 +11,9 @@ const web = deploymentIdOf(key.namespace, key.name);
 const ports = [{ container: 80, published: 8_080, protocol: "tcp" }] as const;
 const spec = { ...key, replicas: 4, template: singleContainer({ image: "web", ports }) };
 
-/** What a node gives its replicas once it has a part in the fleet's network. */
+/**
+ * Wraps a fabric so that replicas get an overlay address, as on a node that has joined the fleet's network.
+ */
 function networked(fabric: Fabric, { index }: SimulatedNode): Fabric {
   const known = (endpoint: Endpoint): Endpoint => ({ ...endpoint, network: { ipv4: `10.208.${index}.2` } });
   return {
@@ -25,7 +27,7 @@ function networked(fabric: Fabric, { index }: SimulatedNode): Fabric {
   };
 }
 
-test("replicas' addresses are logged, and followed", async () => {
+test("replica addresses are recorded in the cohort's log and reach endpoint subscribers", async () => {
   const world = new World({
     ...{ seed: 1, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults },
     doubles: { fabric: networked },

@@ -40,7 +40,7 @@ async function reported() {
   return troubles.filter((one) => one.kind === "reported");
 }
 
-/** Returns the machine of a replica, and a function that reports as that replica. */
+/** Returns the node of a replica, and a function that reports problems as that replica. */
 async function programOf(replica: number) {
   const { replicas } = await inspect();
   const { node: id } = defined(replicas[replica], "the replica");
@@ -71,7 +71,7 @@ test("renewals write nothing to the log, and the problem expires when they stop"
   expect(await reported()).toEqual([]);
 });
 
-test("a list that changes ten times a second makes one log entry in five seconds, and its last form is shown", async () => {
+test("a list that changes ten times a second causes one log entry per five seconds, and its final value is shown", async () => {
   await boot();
   const { report } = await programOf(0);
   const { index } = (await inspect()).freshness;
@@ -84,7 +84,7 @@ test("a list that changes ten times a second makes one log entry in five seconds
   expect((await inspect()).freshness.index - index).toBe(3);
 });
 
-test("a problem of all replicas is shown once, and outlasts the leader's machine", async () => {
+test("a problem that all replicas report is shown once, and survives the loss of the leader's node", async () => {
   await boot();
   for (const replica of [0, 1, 2]) (await programOf(replica)).report(disk);
   await world.run(1_000);
@@ -99,7 +99,7 @@ test("a problem of all replicas is shown once, and outlasts the leader's machine
   expect(await reported()).toMatchObject([{ replicas: others }]);
 });
 
-test("a problem outlasts a restart of its agent, and expires there without a renewal", async () => {
+test("a problem survives an agent restart, and then expires without a renewal", async () => {
   await boot();
   const { node, report } = await programOf(0);
   report(disk);
@@ -113,7 +113,7 @@ test("a problem outlasts a restart of its agent, and expires there without a ren
   expect(await reported()).toEqual([]);
 });
 
-test("nothing is logged until every machine knows reported problems", async () => {
+test("nothing is logged until every node supports reported problems", async () => {
   await boot({ hasOld: true });
   const { report } = await programOf(0);
   const { index } = (await inspect()).freshness;

@@ -1,4 +1,7 @@
-/** The steward's agent starts again, as in an upgrade. Its machine is not dead, so the voters wait out an election timeout. */
+/**
+ * The leader's agent restarts, as in an upgrade. Its machine stays up, so the voters wait for an election
+ * timeout.
+ */
 import { expect, test } from "bun:test";
 import type { DeploymentsApi } from "../src/api/deployments.ts";
 import { defined } from "../src/model/assert.ts";
@@ -17,7 +20,9 @@ function specOf(replicas: number, secret: { readonly content?: string }) {
 
 const scale = (api: DeploymentsApi) => api.scale(key, 4, { requestId: "r2" });
 
-/** What becomes of a write in the moment in which the agents of the steward and of `more` other voters end. */
+/**
+ * Returns the outcome of a write sent just as the agents of the leader and of `more` other voters are killed.
+ */
 async function written(seed: number, more: number, write = scale) {
   const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const at = ({ agent }: SimulatedNode) => defined(agent, "an agent").deployments;
@@ -45,19 +50,19 @@ async function written(seed: number, more: number, write = scale) {
   }
 }
 
-test("a write waits for the election, also for one that takes over two seconds", async () => {
+test("a write waits for the election, even if that takes over two seconds", async () => {
   const answers = [];
   for (let seed = 1; seed <= 30; seed++) answers.push(await written(seed, 0));
   expect(answers.filter(({ outcome }) => !outcome.ok)).toEqual([]);
   expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeGreaterThan(1_950);
 });
 
-test("so does a declaration that first reads a secret's content from the steward", async () => {
+test("a declaration that first reads a secret from the leader also waits for the election", async () => {
   const declare = (api: DeploymentsApi) => api.declare(specOf(4, {}), { requestId: "r2", createOnly: false });
   expect((await written(1, 0, declare)).outcome).toMatchObject({ ok: true, value: { desired: 4 } });
 });
 
-test("without a majority it is refused within two seconds", async () => {
+test("without a majority, a write is refused within two seconds", async () => {
   const { outcome, tookMs } = await written(1, 1);
   expect(outcome).toMatchObject({ error: { code: "no-quorum" } });
   expect(tookMs).toBeLessThan(2_000);

@@ -1,4 +1,7 @@
-/** A version that does not run is declared where one runs: it is taken back, whoever leads and whatever dies meanwhile. */
+/**
+ * Automatic rollback. A failing version that replaces a working one is rolled back, despite leader changes
+ * and failures.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { createRng } from "../src/core/rng.ts";
@@ -9,7 +12,7 @@ import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 const key = { namespace: "default", name: "web" };
 
 test.each(["nothing", "the steward's agent", "a machine", "a drain"] as const)(
-  "while %s is in the way, the version that ran comes back",
+  "the previous version is restored when the update is disrupted by %s",
   async (trouble) => {
     for (const seed of [1, 2]) {
       const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -13,14 +13,14 @@ const key = { namespace: "shop", name: "web" };
 const program = "muster/proxy";
 const named: Programs = { [program]: { host: "shop.example.org" } };
 
-/** A program on one machine. It keeps its route when its stream ends. */
+/** A proxy program on one node. The proxy keeps its route when its stream ends. */
 interface Proxy {
   takesMs: number;
   route?: Route | undefined;
   have: Record<string, string>;
   drops: number;
   isSynced: boolean;
-  /** What it had at the first `synced`. */
+  /** The proxy's state at the first `synced`. */
   atSynced?: { readonly route: Route | undefined; readonly unsure: readonly string[] };
   readonly ending: AbortController;
 }
@@ -80,7 +80,7 @@ async function routedFleet(seed: number, shape: Shape) {
       ending: new AbortController(),
     };
     proxies.set(node, proxy);
-    // The stream ends with its agent.
+    // The stream fails when its agent stops.
     read(node, proxy).catch(() => {});
     return proxy;
   };
@@ -109,7 +109,7 @@ async function inFleet(
   }
 }
 
-test.each(seeds(2, 3))("seed %d: N5 holds for programs, also after a machine has died", async (seed) =>
+test.each(seeds(2, 3))("seed %d: N5 holds for programs, also after a node failure", async (seed) =>
   inFleet(seed, async ({ world, proxies, stops, lead, declare }) => {
     const proxy = lead(world.node(1), 300);
     lead(world.node(2), 20);
@@ -139,7 +139,7 @@ test.each(seeds(2, 3))("seed %d: N5 holds for programs, also after a machine has
   }),
 );
 
-test("a program that needs seconds for each line, as on a busy machine, is waited for at each stop", async () =>
+test("each stop waits for a program that takes seconds per line, as on a busy machine", async () =>
   inFleet(5, async ({ world, stops, lead, declare }) => {
     const proxy = lead(world.node(2), 10);
     await declare(3, 1);
@@ -150,7 +150,7 @@ test("a program that needs seconds for each line, as on a busy machine, is waite
     expect(stops.filter(({ isLedTo }) => isLedTo)).toEqual([]);
   }));
 
-test("a hung program holds up one stop by 10 s and no further one, and a dead program none", async () =>
+test("a hung program delays only the first stop, by 10 s, and a dead program delays none", async () =>
   inFleet(4, async ({ world, stops, lead, declare }) => {
     const proxy = lead(world.node(2), 10);
     await declare(4, 1);
@@ -168,7 +168,7 @@ test("a hung program holds up one stop by 10 s and no further one, and a dead pr
     expect(await stopAfter(1)).toBeLessThan(200);
   }));
 
-test("a reader keeps its route while its agent restarts, and loses it with its name in programs", async () =>
+test("a proxy keeps its route while its agent restarts, and drops it when it is removed from programs", async () =>
   inFleet(5, async ({ world, stops, lead, declare }) => {
     const node = world.node(4);
     const proxy = lead(node, 10);
@@ -189,7 +189,7 @@ test("a reader keeps its route while its agent restarts, and loses it with its n
   }));
 
 test.each([2, 5])(
-  "of %d machines most voters die, and a proxy that starts with its agent gets the route",
+  "after most voters of %d nodes die, a proxy that starts with its agent gets the route",
   async (nodes) =>
     inFleet(
       6,
@@ -227,7 +227,7 @@ test.each([2, 5])(
     ),
 );
 
-test("a node that leaves stops its last replicas after a slow program elsewhere has let go", async () =>
+test("a leaving node stops its last replicas only after a slow proxy on another node has released them", async () =>
   inFleet(
     7,
     async ({ world, stops, lead, declare }) => {
@@ -235,7 +235,7 @@ test("a node that leaves stops its last replicas after a slow program elsewhere 
       await declare(2, 1);
       await world.run(8_000);
       expect(world.running().map(({ node }) => node.name)).toContain(world.node(2).name);
-      // By force nothing is given away first, so no steward orders the stop.
+      // A forced leave moves no replicas first, so the node stops them without an order from the leader.
       void defined(world.node(2).agent, "an agent").fleet.down({ keep: false, force: true });
       expect(await world.until(() => stops.length > 0, 30_000)).toBe(true);
       expect(stops.filter(({ isLedTo }) => isLedTo)).toEqual([]);
@@ -244,7 +244,7 @@ test("a node that leaves stops its last replicas after a slow program elsewhere 
   ));
 
 test.each(Array.from({ length: rounds(3, 100) }, (_, at) => 10 + at))(
-  "seed %d: under cuts and lost messages no proxy drops its route, and all end with the replicas that run",
+  "seed %d: despite partitions and message loss, no proxy drops its route, and all converge on the running replicas",
   async (seed) =>
     inFleet(
       seed,
@@ -283,7 +283,7 @@ test.each([
   [20, 1],
   [21, 1],
 ])(
-  "seed %d: the last of seven machines keeps a route of %d replicas, whoever guarded the charter",
+  "seed %d: the last of seven nodes keeps a route with %d replicas, whichever nodes had the directory record",
   async (seed, replicas) =>
     inFleet(
       seed,

@@ -1,4 +1,4 @@
-/** Scale by load in a fleet whose replicas share a load evenly. */
+/** Autoscaling, in a fleet whose replicas share the load evenly. */
 import { expect, test } from "bun:test";
 import { probeOf } from "../src/core/keeper/testing/simulated-terms.ts";
 import { defined } from "../src/model/assert.ts";
@@ -18,7 +18,7 @@ const scale = { min: 2, max: 5, cpuPercent: 60 };
 const web: DeploymentSpec = { namespace: "shop", name: "web", replicas: 2, scale, template };
 
 async function fleet({ nodes = 3 } = {}) {
-  /** Of all replicas together, in percent of what one reserves. */
+  /** Total load of all replicas, in percent of one replica's reservation. */
   const load = { percent: 0 };
   const counted = new Map<string, { atMs: number; cpuMicros: number }>();
   const runtime: Doubles["runtime"] = (real) => ({
@@ -47,7 +47,7 @@ async function fleet({ nodes = 3 } = {}) {
   return { world, load, api, ask, write, view };
 }
 
-test("the number follows the load, whatever is declared again and whichever steward dies", async () => {
+test("the replica count follows the load, despite repeated declarations and leader failures", async () => {
   const { world, load, api, ask, write, view } = await fleet();
   const declare = (spec: DeploymentSpec) => ask(api().declare(spec, write()));
   try {
@@ -118,7 +118,7 @@ test.each([
   },
 );
 
-test("a restore, a founding anew and the meeting of both sides keep the number, which goes on following the load", async () => {
+test("the replica count survives a restore, a recovery after quorum loss and a merge, and keeps following the load", async () => {
   const { world, load, api, ask, view } = await fleet({ nodes: 5 });
   try {
     load.percent = 180;
@@ -130,7 +130,7 @@ test("a restore, a founding anew and the meeting of both sides keep the number, 
     const before = await view();
     expect(before.desired).toBe(4);
 
-    // The first node, which is asked, stays with one voter at most.
+    // The first node, which gets the requests, is left with at most one voter on its side.
     const away = world.nodes
       .slice(1)
       .filter(({ id }) => before.voters?.includes(id) === true)
@@ -166,7 +166,7 @@ const nightly = { ...plain, job, template: { ...template, restart: restartOfJob(
 test.each([
   ["scale", { ...web, scale }],
   ["job", { ...nightly, job: { ...job, completions: 5, parallel: 5 } }],
-])("a held update with %s that is stopped cannot be started past the quota", async (_name, spec) => {
+])("a stopped held update with %s cannot be started if it would exceed the quota", async (_name, spec) => {
   const { world, api, ask, write, view } = await fleet();
   try {
     await ask(defined(world.live[0]?.agent, "an agent").quotas.set("shop", { replicas: 3 }));

@@ -23,7 +23,10 @@ function specOf(name: string, more: Partial<DeploymentSpec> = {}): DeploymentSpe
 const job = singleContainer({ image: "job", mounts }, { restart: "never" });
 const all = [specOf("web", { replicas: 2 }), specOf("worker"), specOf("migrate", { template: job })];
 
-/** Replicas take a while to begin, as they do where images are pulled: meanwhile others are placed. */
+/**
+ * Creates a world in which replicas start slowly, as when images are pulled, so that others are scheduled in
+ * the meantime.
+ */
 function worldOf(seed: number): World {
   const world: World = new World({
     ...{ seed, nodes: 5, link: lanLink, runtimeFailures: 0, log: logDefaults },
@@ -32,7 +35,7 @@ function worldOf(seed: number): World {
         const attach = fabric.attach.bind(fabric);
         fabric.attach = async (spec) => {
           await later(world, world.rng.next() * 400);
-          // Nothing goes on after a loss of power.
+          // After a power loss the call never completes.
           return life.isOver ? new Promise(() => undefined) : attach(spec);
         };
         return fabric;
@@ -46,9 +49,9 @@ async function later({ clock }: World, ms: number): Promise<undefined> {
   return new Promise((resolve) => clock.at(clock.now() + ms, () => resolve(undefined)));
 }
 
-/** Asks one node after another until the declaration is taken: whoever is asked may lose its power. */
+/** Retries the declaration on one node after another, because any node may lose power. */
 async function declare(world: World, spec: DeploymentSpec, from: number): Promise<void> {
-  // What was promised a moment before has others choose other machines.
+  // Stagger the requests, so that earlier promises steer later deployments to other nodes.
   await later(world, world.rng.next() * 200);
   for (let attempt = 0; attempt < 200; attempt++) {
     const { agent } = defined(world.nodes[(from + attempt) % world.nodes.length], "a node");
@@ -69,7 +72,7 @@ function runsTogether(world: World): boolean {
   return nodes.length === 3 && new Set(nodes).size === 1;
 }
 
-test("deployments that are founded at the same moment find one another's files, within two seconds", async () => {
+test("deployments that are created concurrently share one volume on one node within two seconds", async () => {
   for (let seed = 1; seed <= rounds(2, 5); seed++) {
     const world = worldOf(seed);
     try {
@@ -84,7 +87,7 @@ test("deployments that are founded at the same moment find one another's files, 
   }
 });
 
-test("all wait for the machine that has their volume, and go on together once it is given up", async () => {
+test("all deployments wait for the node that has their volume, and restart together once it is abandoned", async () => {
   const world = worldOf(1);
   const agent = () => defined(world.live[0]?.agent, "an agent").deployments;
   const reasons = async (): Promise<unknown> => {
@@ -106,7 +109,8 @@ test("all wait for the machine that has their volume, and go on together once it
     const waits = expect.stringContaining(`for ${home.name}, which has the data`);
     expect(await reasons()).toEqual([waits, waits]);
     const given = agent().forgetData({ namespace: "shop", name: "worker" }, home.name, {
-      // The longest key that root may send: the part for each other deployment has to fit on the wire too.
+      // The longest request ID that root may send. The IDs derived from it for the other deployments must
+      // also fit on the wire.
       requestId: "k".repeat(64),
     });
     expect(await world.settle(given, 10_000)).toMatchObject({ ok: true });
@@ -122,7 +126,7 @@ test("all wait for the machine that has their volume, and go on together once it
   }
 });
 
-test("a machine that was succeeded before it began makes no copy when it comes back alone", async () => {
+test("a node that was replaced before it created the volume creates no copy when it returns alone", async () => {
   const world = worldOf(1);
   const hasPromised = ({ agent }: SimulatedNode): boolean => (agent?.bookSummary().lines.length ?? 0) > 0;
   const runs = (): boolean => homes(world, "worker").length === 1;
@@ -131,7 +135,7 @@ test("a machine that was succeeded before it began makes no copy when it comes b
     void declare(world, specOf("worker"), 0);
     assert(await world.until(() => world.nodes.some(hasPromised), 2_000, 1), "a machine is to run it");
     const first = defined(world.nodes.find(hasPromised), "that machine");
-    // So that its promise is on disk.
+    // Wait until the promise is on disk.
     await world.run(20);
     expect(await first.volumes.list()).toEqual([]);
     world.powerOff(first);
@@ -149,7 +153,7 @@ test("a machine that was succeeded before it began makes no copy when it comes b
   }
 });
 
-test("machines that crash as a volume begins never leave two copies of it", async () => {
+test("node crashes during a volume's creation never leave two copies", async () => {
   for (const seed of seeds(5, 24)) {
     const world = worldOf(seed);
     try {

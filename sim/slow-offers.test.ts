@@ -1,4 +1,4 @@
-/** All machines are slow at once to answer a call for volunteers, as they are when they do the same work for it. */
+/** All nodes respond slowly to a request for offers, as happens when they all do the same work for it. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { ownImage } from "../src/model/images/own-image.ts";
@@ -9,7 +9,9 @@ import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-/** Declares a deployment of this image, in a fleet of three whose image stores do `first` before they find one. */
+/**
+ * Declares a deployment of `image` in a three-node fleet whose image stores run `first` before each lookup.
+ */
 async function declared(image: string, first: (world: World) => Promise<void>) {
   const world: World = new World({
     ...{ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults },
@@ -41,14 +43,14 @@ async function declared(image: string, first: (world: World) => Promise<void>) {
   }
 }
 
-test("an offer does not wait until its node has made the own image", async () => {
+test("an offer does not wait for its node to build the built-in image", async () => {
   const { outcome, tookMs, members } = await declared(ownImage, ({ clock }) => pause(clock, 10_000));
   expect(outcome).toMatchObject({ ok: true });
   expect(tookMs).toBeLessThan(100);
   expect(members).toBe(3);
 });
 
-test("where all answer late, they are called again and all take part", async () => {
+test("if all nodes respond late, the request is repeated and all join the cohort", async () => {
   const { outcome, members } = await declared("web", ({ clock }) => pause(clock, 1_500));
   expect(outcome).toMatchObject({ ok: true, value: { notes: [] } });
   expect(members).toBe(3);
@@ -61,7 +63,7 @@ test.each([
     () => Promise.reject(new Error("the image store cannot be used")),
     "the image store cannot be used",
   ],
-])("where each %s, nothing is founded and the refusal has the cause", async (_, first, cause) => {
+])("if every image store %s, no cohort is created and the error gives the cause", async (_, first, cause) => {
   const { outcome, tookMs, members } = await declared("web", first);
   expect(outcome).toMatchObject({
     error: { code: "unreachable", message: expect.stringContaining(cause), next: expect.any(String) },

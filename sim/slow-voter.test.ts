@@ -1,4 +1,4 @@
-/** A fleet of two, whose one voter is slow for some seconds and not away. */
+/** A fleet of two whose only voter is up but slow for some seconds. */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -9,7 +9,7 @@ const key = { namespace: "default", name: "web" };
 
 type Fault = (world: World, voter: SimulatedNode) => void;
 
-/** What becomes of a write at the other machine, in the moment of the fault. */
+/** Returns the outcome of a write sent to the other node just as the fault begins. */
 async function written(fault: Fault) {
   const world = new World({ seed: 1, nodes: 2, link: lanLink, runtimeFailures: 0, log: logDefaults });
   const at = ({ agent }: SimulatedNode) => defined(agent, "an agent").deployments;
@@ -44,7 +44,7 @@ test.each<[string, Fault]>([
 test.each<[string, Fault]>([
   ["machine has died", (world, voter) => world.powerOff(voter)],
   ["agent has ended", (world, voter) => world.killAgent(voter)],
-])("a write is refused within two seconds where the voter's %s", async (_what, fault) => {
+])("a write is refused within two seconds if the voter's %s", async (_what, fault) => {
   const { outcome, tookMs } = await written(fault);
   expect(outcome.ok).toBe(false);
   expect(tookMs).toBeLessThan(2_000);

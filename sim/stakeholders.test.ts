@@ -1,4 +1,7 @@
-/** State lives with those who have a stake in it: the nodes outside a cohort know at most whom to ask. */
+/**
+ * A deployment's state is stored only on the nodes that are involved in it. Other nodes know at most which
+ * nodes to query.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -7,7 +10,7 @@ import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-/** Everything on its disk that a deployment could have put there, in bytes. */
+/** Returns the bytes on a node's disk that a deployment could have written. */
 function storedBytes({ disk }: SimulatedNode): number {
   let bytes = 0;
   for (const records of disk.records.values())
@@ -16,7 +19,7 @@ function storedBytes({ disk }: SimulatedNode): number {
   return bytes;
 }
 
-test("of 30 nodes, those outside a deployment keep nothing of it but the charter, however large it is", async () => {
+test("in a fleet of 30, nodes outside a deployment store only its directory record, however large it is", async () => {
   const world = new World({ seed: 20, nodes: 30, link: lanLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();
@@ -45,7 +48,8 @@ test("of 30 nodes, those outside a deployment keep nothing of it but the charter
       expect(seen?.ok === true ? seen.value.running : seen).toBe(15);
     }
 
-    // One of the fifteen dies: the trail shows who took its place, and the others stay outside.
+    // One replica's node dies. The history must show the replacement, and the other nodes must stay
+    // uninvolved.
     const holder = defined(
       world.running().find(({ node }) => node.agent?.cohorts().length === 0),
       "a holder without a vote",

@@ -19,7 +19,7 @@ const slowLink = {
 const roundMs = 5_000;
 const quietMs = 2_000;
 
-test("over a slow and lossy network everybody names the replicas that live, two seconds after the last one died", async () => {
+test("on a slow and lossy network, all nodes have the correct endpoints two seconds after the last replica failure", async () => {
   const world = new World({ seed: 1, nodes: 5, link: slowLink, runtimeFailures: 0, log: logDefaults });
   try {
     await world.boot();

@@ -1,4 +1,6 @@
-/** A node whose disk takes no writes goes on answering pings, and is of no use to any deployment. */
+/**
+ * A stalled node: its disk accepts no writes, so it still responds to pings but cannot serve any deployment.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { standstillGraceMs } from "../src/node/fleet/standstill.ts";
@@ -16,7 +18,7 @@ test.each([
   { seed: 3, isOfSteward: false },
   { seed: 4, isOfSteward: false },
 ])(
-  "seed $seed: a node that stands still loses its leadership at once and its promises after a grace (steward's: $isOfSteward)",
+  "seed $seed: a stalled node loses leadership immediately and its promises after a grace period (leader: $isOfSteward)",
   async ({ seed, isOfSteward }) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
@@ -41,7 +43,7 @@ test.each([
       const scale = async (replicas: number, requestId: string) =>
         world.settle(witness.deployments.scale(key, replicas, { requestId }), 5_000);
       victim.disk.isFull = true;
-      // Its replica ends, and it can neither start another one nor say so.
+      // The node's replica exits, and the node can neither restart it nor report the exit.
       for (const { spec, status } of victim.machine.all())
         if (status.phase === "running") victim.machine.end(spec.id, 1);
       expect(await scale(5, "r2")).toMatchObject({ ok: true });

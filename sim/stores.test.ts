@@ -1,4 +1,7 @@
-/** Stores in whole fleets: what is acknowledged outlives machines, and a refusal names what helps. */
+/**
+ * Key-value stores in simulated fleets. Acknowledged writes survive node failures, and errors suggest a
+ * remedy.
+ */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { Outcome } from "../src/model/outcome.ts";
@@ -43,7 +46,7 @@ function put(
   );
 }
 
-/** The text, or the code of the refusal. */
+/** Returns the value as text, or the error code. */
 async function get(node: SimulatedNode, key: string, stale = false): Promise<string> {
   const read = await settled(agentOf(node).stores.get(store, key, { stale }));
   return read.ok ? Buffer.from(read.value.bytes).toString() : read.error.code;
@@ -60,7 +63,7 @@ function steward(): SimulatedNode {
   );
 }
 
-test("the first write founds a store, which is no deployment; refusals make no entry, and repetitions change nothing", async () => {
+test("the first write creates a store that is not listed as a deployment; rejected writes add no log entry, and retries are idempotent", async () => {
   await boot(3);
   const [a, b, c] = [world.node(1), world.node(2), world.node(3)];
   expect(codeOf(await put(a, "k", "x", { ifVersion: 1 }))).toBe("changed");
@@ -86,40 +89,43 @@ test("the first write founds a store, which is no deployment; refusals make no e
   expect(await get(a, "k")).toBe("not-found");
 });
 
-test.each([1, 2, 3])("seed %d: of two machines the voter dies right after a write", async (seed) => {
-  await boot(2, seed);
-  const voterOf = async (): Promise<SimulatedNode> => {
-    for (let count = 1; count <= seed; count++)
-      expect(codeOf(await put(world.node(1), "k", `${count}`))).toBe("ok");
-    return steward();
-  };
-  const voter = await voterOf();
-  const other = defined(
-    world.nodes.find((node) => node !== voter),
-    "the other machine",
-  );
-  world.powerOff(voter);
-  expect(await get(other, "k", true)).toBe(`${seed}`);
-  await world.run(60_000);
-  expect([await get(other, "k"), await get(other, "k", true)]).toEqual(["no-quorum", `${seed}`]);
-  expect(await put(other, "k", "lost")).toMatchObject({
-    error: {
-      code: "no-quorum",
-      next: expect.stringContaining("muster store recover shop/web --lost-are-off"),
-    },
-  });
-  expect(codeOf(await settled(agentOf(other).stores.recover(store, {})))).toBe("conflict");
-  expect(await settled(agentOf(other).stores.recover(store, { lostAreOff: true }))).toMatchObject({
-    value: { voters: [other.name], keys: 1 },
-  });
-  expect(await get(other, "k")).toBe(`${seed}`);
-  expect(codeOf(await put(other, "k", "after", { ifVersion: seed }))).toBe("ok");
-  await world.startAgent(voter);
-  await world.run(20_000);
-  expect(await get(voter, "k")).toBe("after");
-});
+test.each([1, 2, 3])(
+  "seed %d: with two nodes, a write survives the voter's death right after it",
+  async (seed) => {
+    await boot(2, seed);
+    const voterOf = async (): Promise<SimulatedNode> => {
+      for (let count = 1; count <= seed; count++)
+        expect(codeOf(await put(world.node(1), "k", `${count}`))).toBe("ok");
+      return steward();
+    };
+    const voter = await voterOf();
+    const other = defined(
+      world.nodes.find((node) => node !== voter),
+      "the other machine",
+    );
+    world.powerOff(voter);
+    expect(await get(other, "k", true)).toBe(`${seed}`);
+    await world.run(60_000);
+    expect([await get(other, "k"), await get(other, "k", true)]).toEqual(["no-quorum", `${seed}`]);
+    expect(await put(other, "k", "lost")).toMatchObject({
+      error: {
+        code: "no-quorum",
+        next: expect.stringContaining("muster store recover shop/web --lost-are-off"),
+      },
+    });
+    expect(codeOf(await settled(agentOf(other).stores.recover(store, {})))).toBe("conflict");
+    expect(await settled(agentOf(other).stores.recover(store, { lostAreOff: true }))).toMatchObject({
+      value: { voters: [other.name], keys: 1 },
+    });
+    expect(await get(other, "k")).toBe(`${seed}`);
+    expect(codeOf(await put(other, "k", "after", { ifVersion: seed }))).toBe("ok");
+    await world.startAgent(voter);
+    await world.run(20_000);
+    expect(await get(voter, "k")).toBe("after");
+  },
+);
 
-test("of two machines the voter acknowledges nothing alone, until it takes the other one for dead", async () => {
+test("with two nodes, the voter acknowledges no write alone until it declares the other node dead", async () => {
   await boot(2);
   await put(world.node(1), "k", "one");
   const voter = steward();
@@ -142,7 +148,7 @@ test("of two machines the voter acknowledges nothing alone, until it takes the o
   ).toEqual(["alive", "dead"]);
 });
 
-test.each([2, 3, 5])("of %d machines, the metrics show a store that has lost its majority", async (nodes) => {
+test.each([2, 3, 5])("with %d nodes, the metrics show a store that has lost its quorum", async (nodes) => {
   const hasLeader = async (): Promise<number> => {
     const families = await settled(Promise.all(world.live.map((node) => agentOf(node).fleet.metrics())));
     const all = families.flat().filter(({ name }) => name === "muster_value_store_has_leader");
@@ -161,7 +167,7 @@ test.each([2, 3, 5])("of %d machines, the metrics show a store that has lost its
   expect(await hasLeader()).toBe(0);
 });
 
-test("values outlive all their first voters, which die or leave one after the other", async () => {
+test("values survive when all their original voters die or leave one after the other", async () => {
   await boot(6);
   await put(world.node(1), "k", "kept", { secret: true });
   const first = world.nodes.filter((node) => memberOn(node) !== undefined);
@@ -190,7 +196,7 @@ test("a store with a name of 63 characters is listed, and stays out of the index
   expect(recordsOf(charter).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
 });
 
-test("a store of which no copy is left is not recovered empty, unless a person says so", async () => {
+test("a store without any remaining copy is recovered empty only if the user confirms it", async () => {
   await boot(4);
   await put(world.node(1), "k", "one");
   await world.run(2_000);
@@ -208,7 +214,7 @@ test("a store of which no copy is left is not recovered empty, unless a person s
   });
 });
 
-test("values stay when a fleet of three shrinks to one machine", async () => {
+test("values survive when a fleet of three shrinks to one node", async () => {
   await boot(3);
   await put(world.node(1), "k", "kept");
   for (const _ of [1, 2]) {
@@ -219,7 +225,7 @@ test("values stay when a fleet of three shrinks to one machine", async () => {
   expect([await get(steward(), "k"), codeOf(await put(steward(), "k", "next"))]).toEqual(["kept", "ok"]);
 });
 
-test("a namespace has 100 stores, and a deletion makes room", async () => {
+test("a namespace is limited to 100 stores, and deleting one allows another", async () => {
   await boot(1);
   const { stores } = agentOf(world.node(1));
   const value = { key: "k", bytes: Buffer.from("x"), secret: false };
@@ -234,7 +240,7 @@ test("a namespace has 100 stores, and a deletion makes room", async () => {
   expect(await write(storesMax)).toBe("ok");
 });
 
-test("fences and versions of a restored store lie above the old ones", async () => {
+test("fencing tokens and versions of a restored store are greater than the old ones", async () => {
   await boot(1);
   const { stores } = agentOf(world.node(1));
   const fence = async (): Promise<number> => {
@@ -259,7 +265,7 @@ test("fences and versions of a restored store lie above the old ones", async () 
   });
 });
 
-test("a watch at rest is sent no keys, calls none gone, and tells the next change", async () => {
+test("an idle watch transfers no keys, reports none as deleted, and delivers the next change", async () => {
   await boot(3);
   await put(world.node(1), "k", "one");
   const read = spyOn(StoreRoute.prototype, "read");

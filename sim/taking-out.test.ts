@@ -18,11 +18,14 @@ const specOf = (replicas: number, version: number) => ({
 interface Stop {
   readonly atMs: number;
   readonly replica: string;
-  /** Those that led new connections to it at that moment. */
+  /** The nodes that still routed new connections to the replica at that moment. */
   readonly ledBy: readonly string[];
 }
 
-/** Machines that lead connections to the replicas of `web`, a few milliseconds after they hear where those are. */
+/**
+ * Creates a fleet whose nodes route to the replicas of `web` a few milliseconds after they receive the
+ * endpoints.
+ */
 async function leadingFleet(seed: number, nodes: number) {
   const stops: Stop[] = [];
   const routes = new Map<SimulatedNode, readonly ReplicaEndpoint[]>();
@@ -81,7 +84,7 @@ async function leadingFleet(seed: number, nodes: number) {
 }
 
 test.each(seeds(1, 3))(
-  "seed %d: no node leads connections to a replica that is told to stop",
+  "seed %d: no node routes connections to a replica that is being stopped",
   async (seed) => {
     const { world, stops, routes, deployments, ask } = await leadingFleet(seed, 5);
     try {
@@ -107,11 +110,11 @@ test.each(seeds(1, 3))(
   },
 );
 
-test("a node that does not answer holds an update up once, and not for long", async () => {
+test("a node that does not acknowledge endpoints delays an update only once, and briefly", async () => {
   const { world, stops, deployments, ask } = await leadingFleet(4, 5);
   try {
     await ask(10, (options) => deployments.declare(specOf(10, 1), options));
-    // It is alive for membership, and its kernel does not take what it is told.
+    // The node stays alive for membership, but never finishes applying an endpoint update.
     defined(world.node(5).agent, "an agent").following.listen(async () => new Promise<void>(() => {}));
     const begun = world.clock.now();
     await ask(2, (options) => deployments.scale(key, 2, options));

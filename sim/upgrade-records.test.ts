@@ -1,4 +1,4 @@
-/** The directory rows of a disk that 0.1.0 or 0.2.0 wrote. */
+/** Migration of the directory rows that 0.1.0 or 0.2.0 wrote to disk. */
 import { expect, test } from "bun:test";
 import { recordSchema } from "../src/core/directory/kinds/record-schema.ts";
 import { joinRows } from "../src/core/directory/rows.ts";

@@ -59,7 +59,7 @@ async function voters(): Promise<readonly string[]> {
     .map(({ name }) => name);
 }
 
-test("a new field is refused while a machine lacks its version, also a dead machine", async () => {
+test("a new field is refused while any node lacks its protocol version, even a dead node", async () => {
   using _field = simulateNewHostnameField();
   await fleet(3, { hasOld: true });
   const message = "n2 runs an earlier release that does not support this";
@@ -73,7 +73,7 @@ test("a new field is refused while a machine lacks its version, also a dead mach
   expect(await declare(newSpec)).toMatchObject({ ok: true });
 });
 
-test("a machine that joins late without the version gets no replica and no vote, also after quorum loss", async () => {
+test("a node that joins late without the version gets no replica and no vote, also after quorum loss", async () => {
   using _field = simulateNewHostnameField();
   await fleet(4);
   await declare({ ...newSpec, replicas: 4 });
@@ -90,7 +90,7 @@ test("a machine that joins late without the version gets no replica and no vote,
   expect(await voters()).not.toContain(late.name);
 });
 
-test("a spec with the first release's label of a restart is what its manifest declares", async () => {
+test("a spec with the first release's restart label counts as equal to its manifest", async () => {
   await fleet(3);
   const labels = { ...spec.template.labels, "muster.restarted": "2026-01-31T00:00:00.000Z" };
   await declare({ ...spec, template: { ...spec.template, labels } });
@@ -100,7 +100,7 @@ test("a spec with the first release's label of a restart is what its manifest de
   expect((await inspect()).spec).toEqual(spec);
 });
 
-test("a machine that was upgraded, and stays off after a power cut, holds nothing back", async () => {
+test("an upgraded node that stays off after a power loss does not block new features", async () => {
   using _field = simulateNewHostnameField();
   await fleet(3, { hasOld: true });
   expect(await declare(newSpec)).toMatchObject({ error: { code: "unsupported" } });
@@ -113,7 +113,7 @@ test("a machine that was upgraded, and stays off after a power cut, holds nothin
   for (const node of back) expect(await declare(newSpec, node)).toMatchObject({ ok: true });
 });
 
-test("an outdated machine counts as dead and holds nothing back, and takes part again once it is upgraded", async () => {
+test("an outdated node counts as dead and blocks no features, and rejoins once it is upgraded", async () => {
   using _field = simulateNewHostnameField();
   await fleet(4);
   const old = world.node(2);

@@ -1,4 +1,7 @@
-/** No acknowledged value of a store is lost: whole agents under cuts, deaths, power losses and restarts. */
+/**
+ * No acknowledged value of a store is lost, with real agents under partitions, node failures, power losses
+ * and restarts.
+ */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { seeds } from "../test/rounds.ts";
@@ -16,7 +19,7 @@ test("short storms lose no acknowledged value", async () => {
   expect(total).toBeGreaterThan(all.length);
 });
 
-test("a recovery while the voter runs behind a cut loses values, and that is seen", async () => {
+test("the checker detects the values lost by a forced recovery while the voter runs behind a partition", async () => {
   const { problems } = await valueStorm(2, async (world) => {
     await world.run(3_000);
     world.net.cut(world.node(1).id, world.node(2).id);

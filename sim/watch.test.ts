@@ -44,13 +44,13 @@ async function eventually(condition: () => boolean, limitMs = 5_000): Promise<vo
   expect(await world.until(condition, limitMs), condition.toString()).toBe(true);
 }
 
-// In the first of these fleets deployments are founded anew.
+// The first of these seeds includes recovery after quorum loss.
 test.each(seeds(1, 48))(
-  "seed %d: readers that move through a storm end with what the fleet has",
+  "seed %d: clients that switch nodes during a storm converge on the fleet's state",
   async (seed) => expect((await storm({ seed, isWatched: true })).problems).toEqual([]),
 );
 
-test("a reader whose machine dies is told only what has changed, and each event once", async () => {
+test("a client whose node dies resumes with only the changes, and gets each event once", async () => {
   await fleet(3);
   for (const name of ["web", "old", "idle"]) await declare({ name, replicas: 0 });
   const reader = new Follower(world).moveTo(world.node(3));
@@ -75,7 +75,7 @@ test("a reader whose machine dies is told only what has changed, and each event 
   expect([...reader.missed]).toEqual([]);
 });
 
-test("a deployment that nobody leads is unsure, for a new reader too, until a steward is back", async () => {
+test("a deployment without a leader is listed as unsure, also for a new client, until it has a leader again", async () => {
   await fleet(3);
   await declare({ replicas: 3, guarantee: "exclusive" });
   const reader = new Follower(world).moveTo(world.node(3));
@@ -92,7 +92,7 @@ test("a deployment that nobody leads is unsure, for a new reader too, until a st
   expect(reader.lines.filter((line) => "gone" in line)).toEqual([]);
 });
 
-test("a reader from now on misses nothing that happens while it changes the node", async () => {
+test("a client that starts with tail 0 misses no event while it switches nodes", async () => {
   await fleet(3);
   await declare({ replicas: 0 });
   const reader = new Follower(world, { kinds: ["event"], tail: 0 }).moveTo(world.node(2));
@@ -108,10 +108,11 @@ test("a reader from now on misses nothing that happens while it changes the node
   ]);
 });
 
-test("a reader of one namespace gets its lines and the machines; the last reader takes all traffic along", async () => {
+test("a client limited to one namespace gets only its lines and the nodes, and watch traffic ends with the last client", async () => {
   await fleet(3);
   for (const namespace of ["shop", "bank"]) await declare({ namespace });
-  // Nodes call each other now and then, watched or not. How often in a while depends on its start, but not with which methods.
+  // Nodes call each other periodically even without a watch. The number of calls in a window varies, so
+  // compare the set of methods.
   const callsInAWhile = async (): Promise<readonly string[]> => {
     const { methods } = world.node(2).traffic;
     methods.clear();

@@ -10,8 +10,8 @@ const key = { namespace: "default", name: "web" };
 const seeds = rounds(2, 10);
 
 /**
- * Writes one after the other from a node that lives, while the steward's machine loses power:
- * the longest time without an answer.
+ * Returns the longest time without a response while a surviving node writes continuously and the leader's
+ * node loses power.
  */
 async function longestGapMs(seed: number): Promise<number> {
   const rng = createRng(seed);
@@ -50,7 +50,7 @@ async function longestGapMs(seed: number): Promise<number> {
   }
 }
 
-test(`writes go on within 2 s of the death of the steward's machine, ${seeds} times`, async () => {
+test(`writes resume within 2 s after the leader's node dies, in ${seeds} runs`, async () => {
   const gaps: number[] = [];
   for (let seed = 1; seed <= seeds; seed++) gaps.push(await longestGapMs(seed));
   gaps.sort((a, b) => a - b);

@@ -1,6 +1,6 @@
 /**
- * Seeds that find a mistake when it is made again, and what the mistake was; each was seen to fail without its mend
- * when it was added. They are run with every change.
+ * Regression seeds, each with the bug that it reproduces. Each seed failed without its fix when it was added.
+ * They run with every change.
  */
 export const regressions: readonly { readonly seed: number; readonly broke: string }[] = [
   {

@@ -1,4 +1,7 @@
-/** An exclusive deployment that runs, and then cuts, pauses, kills and losses of power, on machines whose clocks go up to a tenth wrong. */
+/**
+ * A workload for exclusive deployments: partitions, pauses, kills and power losses, on nodes whose clock
+ * rates are off by up to 10%.
+ */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
@@ -7,16 +10,16 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { templateOf } from "./profile.ts";
 
 const replicas = 4;
-/** As a machine has it where nobody says otherwise: others would be founded anew. */
+/** The product's default, after which a non-exclusive deployment would be recovered. */
 const recoverAfterMs = 5_000;
 const rounds = 40;
 const roundMsMax = 4_000;
-/** The longest that a machine is missed for, and a lease. */
+/** The longest time until a missing node counts as lost, plus one lease. */
 const convergeMs = 120_000;
 
 export interface TroubledResult {
   readonly problems: readonly string[];
-  /** Instances that began. */
+  /** Number of instances that started. */
   readonly instances: number;
 }
 

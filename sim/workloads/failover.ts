@@ -1,4 +1,7 @@
-/** How long a healthy fleet of three takes to be whole again after one node's power goes, in virtual time. */
+/**
+ * Measures, in virtual time, how long a healthy three-node fleet takes to run all replicas again after one
+ * node loses power.
+ */
 import { createRng } from "../../src/core/rng.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World } from "../world/world.ts";
@@ -6,14 +9,14 @@ import { templateOf } from "./profile.ts";
 
 export interface Failover {
   readonly seed: number;
-  /** Undefined when it never was whole: before, or within the limit afterwards. */
+  /** Undefined if not all replicas ran, either before the failure or within the time limit after it. */
   readonly wholeAfterMs: number | undefined;
 }
 
 const replicas = 3;
 const limitMs = 30_000;
 
-/** Powers off the steward's node, or any. */
+/** Runs one failover. Powers off the leader's node or a random one. */
 export async function failover(seed: number, victim: "any" | "steward"): Promise<Failover> {
   const rng = createRng(seed);
   const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -27,7 +30,7 @@ export async function failover(seed: number, victim: "any" | "steward"): Promise
       return { seed, wholeAfterMs: undefined };
     if (!(await world.until(() => running(world) === replicas, limitMs, 5)))
       return { seed, wholeAfterMs: undefined };
-    // Somewhere within the periods of probes and heartbeats.
+    // Fail at a random phase of the probe and heartbeat periods.
     await world.run(2_000 + rng.int(1_000));
     const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
     const node = victim === "steward" ? steward : world.live[rng.int(3)];
@@ -45,7 +48,7 @@ function running(world: World): number {
   return new Set(world.running().map(({ replica }) => replica)).size;
 }
 
-/** The middle one and the worst; Infinity when some never was whole. */
+/** Returns the median and worst failover times. A run that never recovered counts as Infinity. */
 export function figures(rounds: readonly Failover[]): {
   readonly medianMs: number;
   readonly worstMs: number;

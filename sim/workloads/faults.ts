@@ -1,4 +1,4 @@
-/** Everything that happens to machines, networks and disks. */
+/** Fault injection for nodes, networks and disks. */
 import type { Rng } from "../../src/core/rng.ts";
 import { availabilities } from "../../src/model/member.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
@@ -13,12 +13,12 @@ const badWeather = {
   reordering: 0.2,
   reorderingMs: 60,
 };
-/** Between two machines that go for good the cohorts have this long to replace the first. */
+/** Minimum time between two permanent node losses, so that cohorts can replace the first. */
 const restoreMs = 6_000;
-/** With nothing else wrong, every guardian answers in time. */
+/** Faults that cannot delay a directory node's response. */
 const harmless: ReadonlySet<keyof Weights> = new Set(["crashContainer", "skewClock", "join"]);
 const mending: ReadonlySet<keyof Weights> = new Set(["bringBack", "heal"]);
-/** So long at least a machine is off whose disk is set back. */
+/** Minimum time that a node stays off when its disk is rolled back. */
 const offMs = 2_000;
 const hourMs = 3_600_000;
 
@@ -31,9 +31,9 @@ export class Faults {
   #isOver = false;
   #lastLossAt = 0;
   #setBackAt = -offMs;
-  /** As they were when machines were lost together the last time. */
+  /** The disk images from the time of the last injected quorum loss. */
   #images = new Map<SimulatedNode, ReturnType<SimulatedNode["disk"]["image"]>>();
-  /** A machine has, and with those that were lost it may have been the last that knew what was acknowledged. */
+  /** Whether a node got an old disk during a quorum loss, in which case acknowledged writes may be gone. */
   hasForgotten = false;
   count = 0;
 
@@ -48,7 +48,7 @@ export class Faults {
   }
 
   async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
-    // Who has forgotten is as good as lost until it has learned anew: with another one a majority would be.
+    // A rolled-back node counts as lost until it has caught up, and another fault could cost a majority.
     const isLearning = this.#world.clock.now() < this.#setBackAt + restoreMs;
     if (isLearning && !harmless.has(kind) && !mending.has(kind)) return;
     if (!(await this.#carryOut(kind))) return;
@@ -56,7 +56,10 @@ export class Faults {
     if (!harmless.has(kind)) this.#ledger.canTie = true;
   }
 
-  /** What was acknowledged is kept, whoever dies next: the steward's agent, or those of all members at once. */
+  /**
+   * May kill agents right after a write is acknowledged: the leader's, or those of all members. The write
+   * must survive.
+   */
   followAnswer(name: string): void {
     const world = this.#world;
     const { deadlyAnswers } = this.#profile;
@@ -71,12 +74,12 @@ export class Faults {
     this.#ledger.canTie = true;
   }
 
-  /** All machines that are not gone for good are on, connected and healthy. */
+  /** Ends all faults. Every node that is not permanently gone is powered on, connected and healthy again. */
   async end(): Promise<void> {
     const world = this.#world;
     world.trace("calm");
     this.#isOver = true;
-    // No machine is set back so fast that nobody misses it.
+    // Keep a rolled-back node off long enough for its absence to be detected.
     if (world.clock.now() < this.#setBackAt + offMs) await world.run(offMs);
     this.#healAll();
     world.net.link = world.options.link;
@@ -92,17 +95,17 @@ export class Faults {
     const world = this.#world;
     for (const { agent, name } of world.live) {
       if (agent === undefined) continue;
-      // By the node itself: nobody else has to be there for that.
+      // Send the request to the node itself, so that it depends on no other node.
       const isOpen = async (): Promise<boolean> => (await agent.fleet.availabilities.set(name, "open")).ok;
       for (let attempt = 0; attempt < 20 && (await world.settle(isOpen(), 5_000)) !== true; attempt++) {
         await world.run(1_000);
-        // What was asked for last comes to its end meanwhile.
+        // The last user requests may complete in the meantime.
         this.#ledger.observe();
       }
     }
   }
 
-  /** True when it is a fault and could be done. */
+  /** Performs an action. Returns true if it is a fault and could be injected. */
   async #carryOut(kind: Exclude<keyof Weights, "request">): Promise<boolean> {
     const world = this.#world;
     const live = this.#pick(world.live);
@@ -156,7 +159,10 @@ export class Faults {
     }
   }
 
-  /** Said at any machine; refused while some do not know the word, or the machine does not answer. */
+  /**
+   * Sets a node's availability through a random node. The request is refused while some nodes do not support
+   * it, or if the target does not respond.
+   */
   #setAvailability(node: SimulatedNode, availability = this.#pick(availabilities) ?? "open"): void {
     const asked = this.#pick(this.#world.live)?.agent;
     if (asked === undefined) return;
@@ -253,7 +259,8 @@ export class Faults {
     for (const node of lost.slice(0, count)) {
       world.powerOff(node);
       const image = this.#images.get(node);
-      // One of them: where most voters of a cohort forget who its voters are, two may go on.
+      // Roll back at most one node. If most voters of a cohort forget its configuration, two cohorts may
+      // continue.
       const isSpared = this.hasForgotten || this.#rng.int(2) === 0;
       if (this.#profile.hasOldDisks !== true || image === undefined || isSpared) continue;
       world.trace(`${node.name} will come back with an old disk`);
@@ -265,7 +272,7 @@ export class Faults {
     return lost.length > 0;
   }
 
-  /** Only one at a time, and only while every cohort can replace what it loses. */
+  /** Removes a node permanently, only one at a time and only while every cohort can replace it. */
   #loseForGood(kind: "leave" | "destroy"): boolean {
     const world = this.#world;
     const staying = world.nodes.filter(({ isGone }) => !isGone);
@@ -281,8 +288,8 @@ export class Faults {
   }
 
   /**
-   * To what was on the disk some seconds ago. Only one at a time, and while every cohort could do without the machine: who has forgotten
-   * is as good as lost until it has learned anew.
+   * Rolls a node's disk back by some seconds. Does so for one node at a time and only while every cohort can
+   * spare it, because the node counts as lost until it has caught up.
    */
   #setBack(): boolean {
     const world = this.#world;
@@ -303,7 +310,7 @@ export class Faults {
     return true;
   }
 
-  /** All that are not gone for good are up, and reach each other. */
+  /** Returns whether all remaining nodes are up and connected. */
   #isCalm(): boolean {
     const staying = this.#world.nodes.filter(({ isGone }) => !isGone);
     return !this.#hasCuts && staying.every(({ agent, life }) => agent !== undefined && !life.isStopped);
@@ -316,7 +323,7 @@ export class Faults {
       for (const group of other.agent?.cohorts() ?? []) {
         const { voters } = group.status();
         if (voters.some((id) => gone.has(id)) || voters.length < 3) return false;
-        // A voter that has nothing yet is no help when another one goes.
+        // A voter without state yet cannot make up for the loss of another.
         const holders = this.#world.live.filter(
           ({ id, agent }) =>
             voters.includes(id) &&
@@ -325,7 +332,7 @@ export class Faults {
         if (holders.length < voters.length) return false;
         if (group.isSteward) led.add(group.id);
       }
-    // A cohort without a steward cannot be asked whom it needs.
+    // Without a leader, it is unknown which nodes a cohort needs.
     return (node.agent?.cohorts() ?? []).every(({ id }) => led.has(id));
   }
 

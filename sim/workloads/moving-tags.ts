@@ -1,4 +1,7 @@
-/** Builds are pushed under the tags that run, and machines prune and pull by hand. With dice of its own: the rest of a storm draws as without it. */
+/**
+ * A workload that pushes new builds to the tags in use, and prunes and pulls images on nodes. It has its own
+ * RNG, so it does not affect the storm's other draws.
+ */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Pin } from "../../src/model/images/pin.ts";
 import { ProblemError } from "../../src/model/problem.ts";
@@ -6,7 +9,7 @@ import type { World } from "../world/world.ts";
 
 const tags = ["web", "job"] as const;
 
-/** The same program, and another digest. */
+/** Pushes a build with the same program and a new digest. */
 export function pushBuild(world: Pick<World, "registry">, tag: string, build: number): void {
   const config = { entrypoint: [`/${tag}`], command: [], workingDirectory: "/", user: "" };
   world.registry.publish(tag, { ...config, env: [`BUILD=${build}`] });
@@ -18,7 +21,7 @@ export class MovingTags {
   readonly #isMoving: boolean;
   #builds = 0;
 
-  /** In every other fleet. */
+  /** Tags move in half of the fleets. */
   constructor(world: World, seed: number) {
     this.#world = world;
     this.#rng = createRng(seed ^ 0x7a65);
@@ -43,7 +46,7 @@ export class MovingTags {
     }
   }
 
-  /** What a user says of the tags: now and then what they mean in this moment. */
+  /** Returns the pins for a user's request: sometimes the tags' current digests, otherwise none. */
   pins(): { readonly pins?: readonly Pin[] } {
     if (!this.#isMoving || this.#rng.int(3) > 0) return {};
     const { registry } = this.#world;

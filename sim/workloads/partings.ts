@@ -1,6 +1,7 @@
 /**
- * A network that fails in the ways which take longer than a storm's other faults: a machine's link blinks, then the fleet parts in two, and
- * then one side parts again, each time for long enough that deployments are founded, and founded anew, on every side.
+ * A schedule of network partitions that last longer than a storm's other faults. First one node's link drops
+ * briefly, then the fleet splits in two, and then one side splits again. Each partition lasts long enough for
+ * deployments to be created and recovered on every side.
  */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -9,9 +10,9 @@ type Side = readonly SimulatedNode[];
 
 export class Partings {
   readonly #world: World;
-  /** Its own: the storm draws the same with and without partings. */
+  /** A separate RNG, so that the storm's draws are the same with and without partitions. */
   readonly #rng: Rng;
-  /** What is yet to happen, by the storm's time. */
+  /** The remaining steps, timed from the start of the storm. */
   readonly #plan: { readonly atMs: number; readonly act: () => void }[];
 
   constructor(world: World, seed: number) {

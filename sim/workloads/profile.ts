@@ -1,4 +1,4 @@
-/** What one seed's storm is made of. */
+/** Storm profiles: the fleet size, deployments and fault mix that a seed selects. */
 import type { Prerequisites } from "../../src/model/order.ts";
 import type { Place } from "../../src/model/place.ts";
 import type { Probe } from "../../src/model/container/probe.ts";
@@ -12,7 +12,7 @@ import {
 } from "../../src/model/template.ts";
 import type { LogOptions } from "../../src/node/log-options.ts";
 
-/** Relative frequency of what happens in one step; what is left of 100 is nothing. */
+/** The probability of each action per step, in percent. In the remaining steps nothing happens. */
 export interface Weights {
   readonly request: number;
   readonly powerOff: number;
@@ -29,9 +29,9 @@ export interface Weights {
   readonly join: number;
   readonly leave: number;
   readonly destroy: number;
-  /** A machine is set back to what its disk held a while ago. */
+  /** A node's disk is rolled back to an earlier state. */
   readonly setBack: number;
-  /** A machine is to give its replicas away, or to take no new ones, or both again. */
+  /** A node is drained, cordoned or opened again. */
   readonly drain: number;
   /** Most voters of a deployment lose power at once. */
   readonly majority: number;
@@ -43,28 +43,28 @@ export interface Profile {
   /** The fleet never grows past this many machines. */
   readonly nodesMax: number;
   readonly deployments: readonly string[];
-  /** By deployment: what others have to have come to before it begins. */
+  /** The `after` dependencies, by deployment. */
   readonly after?: Readonly<Record<string, Prerequisites>>;
-  /** By deployment: where it may be. Nodes are tainted now and then, too. */
+  /** The placement rules, by deployment. If set, nodes are also tainted from time to time. */
   readonly place?: Readonly<Record<string, Place>>;
-  /** Deployments of which no replica may run twice. */
+  /** Deployments with `guarantee: exclusive`. */
   readonly exclusive?: readonly string[];
-  /** One of the machines that are lost together comes back with the disk that it had a while before. */
+  /** In a quorum loss, one of the failed nodes may return with an older disk. */
   readonly hasOldDisks?: boolean;
-  /** The network parts, and parts again: `partings.ts`. */
+  /** The network is partitioned repeatedly (see `Partings`). */
   readonly isParted?: boolean;
-  /** Undefined: no deployment is founded anew. */
+  /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
-  /** Chance that a declaration is of a version whose programs end again and again. */
+  /** Probability that a declared version crash-loops. */
   readonly badVersions?: number;
   readonly runtimeFailures: number;
   readonly log: LogOptions;
   readonly weights: Weights;
-  /** Most replicas a request asks for. */
+  /** Maximum number of replicas in a request. */
   readonly replicasMax: number;
-  /** Chance that agents which have a write are killed in the moment its user hears that it is done. */
+  /** Probability that the agents with a write are killed at the moment it is acknowledged. */
   readonly deadlyAnswers: number;
-  /** Least and most that a sync takes at the beginning. */
+  /** Initial minimum and maximum duration of a disk sync. */
   readonly syncMs: readonly [number, number];
 }
 
@@ -104,7 +104,7 @@ const usersOnly: Weights = {
 
 const nodesMax = 9;
 
-/** Every profile comes with every size of fleet; the seed decides. */
+/** Draws a profile and a fleet size. */
 export function profileOf(rng: Rng): Profile {
   const kind = rng.int(8);
   const base = {
@@ -145,7 +145,7 @@ export function profileOf(rng: Rng): Profile {
         name: "answers",
         weights: { ...usersOnly, bringBack: 30 },
         deadlyAnswers: 0.3,
-        // What is on its way to the disk is lost with the agent: the longer the way, the more is.
+        // Unsynced writes are lost with the agent, so slow syncs put more at risk.
         syncMs: [5, 100],
       };
     default:
@@ -153,7 +153,10 @@ export function profileOf(rng: Rng): Profile {
   }
 }
 
-/** Machines keep their power and their containers: what ends, the fleet has ended. */
+/**
+ * Returns the profile for repeated partitions. No node loses power and no container crashes, so only the
+ * fleet itself can stop a replica.
+ */
 export function partedProfile({ nodes, log }: Profile): Profile {
   return {
     name: "parted",
@@ -172,7 +175,7 @@ export function partedProfile({ nodes, log }: Profile): Profile {
 
 const mebibyte = 1024 * 1024;
 
-/** Its programs end two seconds after each start. */
+/** Returns a template whose process exits two seconds after each start. */
 export function failingTemplate(): ReplicaTemplate {
   const resources = { ...containerResourcesDefault, cpuMillis: 100, memoryBytes: 16 * mebibyte };
   return singleContainer({ image: "job", command: ["3"], resources }, { stopTimeoutMs: 1_000 });
@@ -182,7 +185,10 @@ export function isFailing(template: ReplicaTemplate): boolean {
   return template.restart === "always" && template.containers[0]?.image === "job";
 }
 
-/** What a deployment of this name runs, in one of its versions. A node has 4,000 thousandths of a core and 1 GiB. */
+/**
+ * Returns the template for a version of the named deployment. A simulated node has 4,000 millicores and 1
+ * GiB.
+ */
 export function templateOf(name: string, version: number): ReplicaTemplate {
   const container: ContainerTemplate = {
     ...containerDefaults,

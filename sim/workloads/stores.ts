@@ -1,4 +1,7 @@
-/** Holders of one lock and writers that count one value up, on every machine, under the faults of `exclusive.ts`. */
+/**
+ * A workload for stores: every node competes for one lock and increments one counter, under the faults of
+ * `exclusive.ts`.
+ */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import type { Holding } from "../../src/model/lock.ts";
 import { ProblemError } from "../../src/model/problem.ts";
@@ -18,7 +21,9 @@ interface Scene {
   isOver: boolean;
 }
 
-/** `slowest`: the rate of the slowest clock. The store is founded by whoever comes first. */
+/**
+ * Runs one storm over a store, which the first request creates. `slowest` is the rate of the slowest clock.
+ */
 export async function storeStorm(seed: number, slowest = 0.9) {
   const rng = createRng(seed * 7_919);
   const nodes = seed % 2 === 0 ? 3 : 5;
@@ -59,7 +64,7 @@ export async function storeStorm(seed: number, slowest = 0.9) {
       employ();
       await world.run(rng.int(4_000));
       await hurt(world, rng);
-      // Most of the time a majority is there.
+      // Repair regularly, so that there is a quorum most of the time.
       if (round % 6 === 5) await mend(world);
     }
     await mend(world);
@@ -80,7 +85,10 @@ export async function mend(world: World): Promise<void> {
   for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
 }
 
-/** As `withLock` does it: the reader counts by its machine's clock from before it asked, and outlives its agent. */
+/**
+ * Holds the lock like `withLock`: the client measures the lease on its node's clock from before the request,
+ * and outlives its agent.
+ */
 async function hold(scene: Scene, node: SimulatedNode, agent: Agent): Promise<void> {
   const { world, rng, checker } = scene;
   const reading = new AbortController();
@@ -102,7 +110,7 @@ async function hold(scene: Scene, node: SimulatedNode, agent: Agent): Promise<vo
     checker.leased(line.fence, world.clock.now(), openedAt + (line.afterMs + line.forMs) / rate);
     const { fence } = line;
     const value = { key: "fence", bytes: Buffer.from(`${fence}`), secret: false };
-    // Late, as by a holder that stood still.
+    // Write after a delay, like a lock holder that was paused.
     const conditions = { ifHeld: holding };
     world.clock.at(world.clock.now() + rng.int(6_000), () => {
       if (node.agent !== agent || node.life.isStopped) return;
@@ -130,5 +138,5 @@ async function count({ rng, checker }: Scene, _node: SimulatedNode, agent: Agent
   if (written.ok) checker.counted(seen + 1);
 }
 
-/** A write whose agent dies has no answer to check. */
+/** A write whose agent dies has no response to check. */
 function ignore(): void {}

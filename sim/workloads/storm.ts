@@ -1,4 +1,7 @@
-/** A seeded storm over a small fleet: users' requests and every fault there is, then calm and a look. */
+/**
+ * A storm: a seeded run of random user requests and faults on a small fleet, followed by a fault-free period
+ * and the final checks.
+ */
 import type { LinkConditions } from "../../src/adapters/transports/memory-network.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
@@ -22,9 +25,9 @@ export interface StormOptions {
   readonly seed: number;
   readonly trace?: (line: string) => void;
   readonly doubles?: Doubles;
-  /** Instead of the one the seed decides on. */
+  /** Overrides for the profile that the seed selects. */
   readonly profile?: Partial<Profile>;
-  /** Readers of the watch go from node to node until the fleet has converged. */
+  /** Runs watch clients that switch nodes until the fleet has converged. */
   readonly isWatched?: boolean;
 }
 
@@ -42,23 +45,31 @@ export interface StormResult {
 }
 
 const stormMs = 25_000;
-/** What a fleet cannot keep when most voters have forgotten it; ids of promises are given again then, too. */
+/**
+ * Invariants that cannot hold once most voters have lost their state. Promise IDs are reused in that case
+ * too.
+ */
 const ofMemory = /\b(?:W[1237]|X[1-6]):/;
 const drainWeight = 6;
 const majorityWeight = 6;
 const recoverAfterMs = 3_000;
 /** Twice the longest backoff, and a crash loop's pause. */
 const convergeMs = 130_000;
-/** The longest pause before what has no place is tried again, and its reasons said anew. */
+/** The longest backoff before an unschedulable replica is retried and its reasons are updated. */
 const settleMs = 34_000;
 const calmMs = 15_000;
-/** A program that ends after two seconds has been started four times by then, and its replicas were replaced. */
+/**
+ * Enough time for a process that exits after two seconds to start four times, and for its replicas to be
+ * replaced.
+ */
 const failureMs = 60_000;
 const answerMs = 5_000;
 const mendsMax = 10;
-/** The longest that a replica waits before it moves to a machine that has less to do, from when its steward hears of that. */
+/**
+ * The longest delay from when a leader learns of an imbalance until a replica moves to a less loaded node.
+ */
 const balanceMs = 5 * defaultCohortOptions.balanceMs + 35_000;
-/** For a replica to move. */
+/** Time for one replica to move. */
 const moveMs = 5_000;
 const turnsMax = 6;
 const stepMs = 250;
@@ -66,15 +77,15 @@ const stepMs = 250;
 export async function storm(options: StormOptions): Promise<StormResult> {
   const rng = createRng(options.seed);
   const drawn: Profile = { ...profileOf(rng), ...options.profile };
-  // In every fifth fleet machines are taken out of work, unless somebody says what is to happen.
+  // Every fifth fleet drains nodes, unless the caller gives a profile.
   const isDrained = options.seed % 5 === 3 && options.profile === undefined;
   const drain = isDrained ? drainWeight : drawn.weights.drain;
-  // In every fourth fleet deployments lose most of their voters at once, and are founded anew.
+  // In every fourth fleet, deployments lose their quorum and are recovered.
   const isAnew = options.seed % 4 === 1 && options.profile === undefined;
   const majority = isAnew ? majorityWeight : drawn.weights.majority;
-  // In half of these machines come back with an old disk, and in the others one deployment must never run twice.
+  // Half of those fleets have nodes that return with an old disk. The others have one exclusive deployment.
   const isExclusive = isAnew && options.seed % 8 === 5;
-  // In every eighth fleet the network parts twice.
+  // Every eighth fleet has repeated partitions.
   const isParted = [10, 15].includes(options.seed % 16) && options.profile === undefined;
   const stormy = {
     ...drawn,
@@ -105,19 +116,25 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   }
 }
 
-/** The machines of every seventh fleet are 10 to 400 ms apart. */
+/** Returns the network conditions. Every seventh fleet has an RTT of 10 to 400 ms. */
 function linkOf(seed: number): LinkConditions {
   return seed % 7 === 3 ? farLink(10 + createRng(~seed).int(391)) : lanLink;
 }
 
-/** In every fifth fleet the labels of machines change, and in another fifth versions are declared that do not run, unless enough else happens. */
+/**
+ * Returns the extra faults for a seed: label changes in one fifth of the fleets, and failing versions in
+ * another fifth.
+ */
 function troubleOf(seed: number, { deployments }: Profile): Partial<Profile> {
   if (seed % 5 === 1) return { badVersions: 0.4 };
   if (seed % 5 !== 2) return {};
   return { place: Object.fromEntries(deployments.map((name) => [name, { on: ["disk!=hdd"] }])) };
 }
 
-/** A9: no disk was set back, and a deployment was founded anew as if some had been. */
+/**
+ * A9: returns the history causes that blame a recovery on lost voter state. Without a disk rollback there
+ * must be none.
+ */
 function forgetful(world: World): readonly string[] {
   const states = world.live.flatMap(
     ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
@@ -173,7 +190,8 @@ class Storm {
     await this.#faults.end();
     if (this.#profile.badVersions !== undefined) await this.#mend();
     const from = world.clock.now();
-    // Where three lineages meet, one takes in another and yields to the third within milliseconds.
+    // Observe after every event. When three lineages merge, one can absorb another and yield to the third
+    // within milliseconds.
     const { looked } = world;
     if (partings !== undefined) world.looked = () => (looked(), this.#ledger.observe());
     const isWhole = await world.until(() => this.#isWhole(), convergeMs, stepMs);
@@ -220,16 +238,19 @@ class Storm {
     return new Partings(this.#world, seed);
   }
 
-  /** All that the fleet is to run. */
+  /** All deployments that the fleet should run. */
   get #deployments(): readonly string[] {
     return [...this.#profile.deployments, ...(this.#inPlace === undefined ? [] : InPlaceChecker.names)];
   }
 
-  /** A version that fails gives way to the one before, where one has run. */
+  /**
+   * Waits for failing versions to be rolled back, and declares a working version where there is none to roll
+   * back to.
+   */
   async #mend(): Promise<void> {
     const isOver = (): boolean => {
       this.#look();
-      // What is still under way may declare one more.
+      // A pending request may declare another failing version.
       return this.#users.pending === 0 && this.#users.failing.size === 0;
     };
     let isMended = await this.#world.until(isOver, failureMs, stepMs);
@@ -253,16 +274,16 @@ class Storm {
     );
   }
 
-  /** After convergence leftovers are settled in peace; then nothing may move and little be said. */
+  /** Lets the converged fleet settle, then checks that nothing changes and that it sends few messages. */
   async #watchCalm(problems: string[]): Promise<void> {
     const world = this.#world;
     await world.run(settleMs);
-    // As long as some have more to do than others replicas may move, one by one.
+    // Replicas may move one by one for as long as the load is uneven.
     let before = activity(world);
     for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < turnsMax; turn++) {
       last = before;
       await world.run(balanceMs);
-      // The last of them may be on its way.
+      // The last replica may still be moving.
       if (!isUneven(world)) await world.run(moveMs);
       before = activity(world);
     }

@@ -1,4 +1,4 @@
-/** People at several nodes who declare, scale and delete without asking each other. */
+/** Simulated users, who declare, scale and delete deployments on several nodes without coordination. */
 import type { WriteAnswer } from "../../src/api/writes.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
@@ -9,11 +9,11 @@ import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
 
-/** An agent that runs answers within this, whatever the answer is. */
+/** A running agent must respond within this time, even if only with an error. */
 const answerMs = 20_000;
 const lookMs = 1_500;
 const lookPauseMs = 150;
-/** Requests between two changes of whom the namespace is open to. */
+/** Number of requests between two attempts to open or close the namespace. */
 const turnsEach = 7;
 const taintsEach = 3;
 
@@ -27,7 +27,7 @@ export class Users {
   #requests = 0;
   acknowledged = 0;
   refused = 0;
-  /** Requests without an answer so far. */
+  /** Number of requests without a response so far. */
   pending = 0;
 
   constructor(
@@ -36,7 +36,7 @@ export class Users {
       readonly rng: Rng;
       readonly ledger: WriteLedger;
       readonly tags?: MovingTags;
-      /** Called in the moment in which a user hears that a change of this deployment is done. */
+      /** Called at the moment when a write to this deployment is acknowledged. */
       readonly heardDone: (name: string) => void;
     },
     profile: Profile,
@@ -54,7 +54,7 @@ export class Users {
     const name = this.#pick(this.#profile.deployments);
     if (node === undefined || name === undefined) return;
     this.#ask(node, name, this.#rng.int(10));
-    // Sometimes another user wants something else of the same name at the same moment.
+    // Sometimes a second user sends a concurrent request for the same deployment.
     const other = this.#pick(this.#world.live);
     if (this.#rng.int(6) === 0 && other !== undefined) this.#ask(other, name, this.#rng.int(10));
   }
@@ -92,7 +92,7 @@ export class Users {
     void this.#hear({ requestId, name }, node, answer);
   }
 
-  /** Deployments whose version does not run, with their replicas, as far as anybody knows. */
+  /** The replica counts of deployments whose version is failing, according to any member. */
   get failing(): ReadonlyMap<string, number> {
     const states = this.#world.live.flatMap(
       ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
@@ -101,7 +101,10 @@ export class Users {
     return new Map(failing.map(({ spec }) => [spec.name, spec.replicas]));
   }
 
-  /** Where no version has run before, somebody declares another one. */
+  /**
+   * Declares a working version for each failing deployment. Needed if there is no earlier version to roll
+   * back to.
+   */
   mend(): void {
     const node = this.#pick(this.#world.live);
     if (node?.agent === undefined) return;
@@ -121,14 +124,17 @@ export class Users {
     }
   }
 
-  /** Somebody opens the namespace, or closes it: refused where it is not known yet, or too many machines are gone. */
+  /**
+   * Opens or closes the namespace. The request is refused if the namespace is not known yet, or too many
+   * nodes are down.
+   */
   #turn(agent: Agent, isOpen: boolean): void {
     agent.namespaces.set("default", isOpen).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) this.#world.failures.push(`a namespace: ${String(error)}`);
     });
   }
 
-  /** Somebody says of a node that it is broken, or whole again, and which disk it has. */
+  /** Sets or clears a node's `broken` taint and its `disk` label. */
   #mark(agent: Agent): void {
     const name = `n${1 + (this.#requests % this.#world.nodes.length)}`;
     const disk = this.#requests % (4 * taintsEach) === 0 ? "hdd" : null;
@@ -186,7 +192,7 @@ export class Users {
     let giveUp = (): void => undefined;
     const wait = (): void => {
       giveUp = clock.at(clock.now() + answerMs, () => {
-        // Who stands still cannot answer, and has had little time to if it did before.
+        // A paused agent cannot respond, so extend the timeout.
         if (life.isStopped && !life.isOver) return wait();
         isWaiting = false;
         this.pending -= 1;
@@ -201,7 +207,7 @@ export class Users {
       if (outcome.ok) this.#heardDone(name);
       if (outcome.ok && this.#profile.deadlyAnswers > 0) this.#look(name);
     } catch (error) {
-      // A node with a sick disk says so; whether the write was done is not known.
+      // A node with a failing disk reports an error, and the outcome of the write is unknown.
       if (error instanceof ProblemError) this.refused += 1;
       else this.#world.failures.push(`request ${requestId} threw: ${String(error)}`);
     }
@@ -210,7 +216,7 @@ export class Users {
     this.pending -= 1;
   }
 
-  /** People ask what has become of it, now and for a while. */
+  /** Polls the deployment for a while after a write, to check that reads are fresh. */
   #look(name: string): void {
     const { clock } = this.#world;
     for (let afterMs = 0; afterMs < lookMs; afterMs += lookPauseMs)

@@ -1,4 +1,7 @@
-/** A short and dense storm over the values of one store, cheap enough to be run by the thousand. `stores.ts` has the long one, with locks. */
+/**
+ * A short, dense storm over the values of one store, cheap enough for thousands of runs. `stores.ts` has the
+ * long storm, with locks.
+ */
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { ProblemError } from "../../src/model/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
@@ -19,11 +22,14 @@ const fiveFaults: Faults = async (world, rng, employ) => {
     await hurt(world, rng);
     employ();
   }
-  // What was acknowledged a moment ago has to be on disks.
+  // A fleet-wide power loss checks that recently acknowledged writes are on disk.
   if (rng.int(3) === 0) for (const node of world.nodes) world.powerOff(node);
 };
 
-/** Each machine writes keys that nobody writes again, so each lost write shows in the end. Whoever comes first founds the store. */
+/**
+ * Runs one storm. Each key is written only once, so every lost write is visible in the end. The first write
+ * creates the store.
+ */
 export async function valueStorm(seed: number, faults = fiveFaults) {
   const rng = createRng(seed * 7_919);
   const nodes = [3, 3, 2, 4][seed % 4] ?? 3;

@@ -1,6 +1,6 @@
 import type { ExecSession } from "../../src/model/container/exec.ts";
 
-/** What simulated programs do with a connection: they say at which port they are, and then repeat what comes. */
+/** The echo server of simulated containers: sends its port number, then echoes all input. */
 export function echoSession(port: number): ExecSession {
   const chunks: Uint8Array[] = [new TextEncoder().encode(`port ${port}\n`)];
   const exit = Promise.withResolvers<number>();

@@ -1,6 +1,6 @@
 /**
- * What belongs to one life of an agent: when it is killed, its timers never fire and its calls never return; while
- * its process is stopped, everything that would reach it waits, in order, until it goes on.
+ * One run of a simulated agent process. After the agent is killed, its timers never fire and its calls never
+ * return. While it is stopped, all its inputs are queued in order until it resumes.
  */
 import type { Instant } from "../../src/core/machine.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -22,12 +22,12 @@ export class Life {
     this.#backlog = [];
   }
 
-  /** As SIGSTOP does. */
+  /** Pauses the agent, like SIGSTOP. */
   stop(): void {
     this.#isStopped = true;
   }
 
-  /** As SIGCONT does: everything that waited comes at once. */
+  /** Resumes the agent, like SIGCONT, and delivers all queued inputs. */
   resume(): void {
     this.#isStopped = false;
     const backlog = this.#backlog;
@@ -35,14 +35,14 @@ export class Life {
     for (const act of backlog) this.reach(act);
   }
 
-  /** Does it at once, or when the process runs again, or never. */
+  /** Runs `act` immediately, queues it if the agent is stopped, or drops it if the agent is dead. */
   reach(act: () => void): void {
     if (this.isOver) return;
     if (this.#isStopped) this.#backlog.push(act);
     else act();
   }
 
-  /** The value when it comes within this life; a dead agent waits for ever. */
+  /** Returns the promise's result once the agent can receive it. Never settles if the agent is dead. */
   async within<T>(promise: Promise<T>): Promise<T> {
     const outcome = await promise.then(
       (value) => ({ ok: true, value }) as const,
@@ -60,7 +60,7 @@ export class MortalClock implements Clock {
   readonly #skewMs: () => number;
   readonly #latenessMs: number;
 
-  /** `skewMs` is how far this machine's wall clock is off, `latenessMs` how long after their time its timers fire. */
+  /** `skewMs` is the offset of this node's wall clock, and `latenessMs` is how late its timers fire. */
   constructor(clock: Clock, life: Life, skewMs: () => number, latenessMs: number) {
     this.#clock = clock;
     this.#life = life;
@@ -91,16 +91,18 @@ export class MortalClock implements Clock {
   }
 }
 
-/** What an agent sends, by kind. */
+/** Counts of the messages that an agent sends, by kind. */
 export interface Traffic {
   datagrams: number;
   posts: number;
   calls: number;
-  /** Of the calls. */
+  /** The methods that were called. */
   readonly methods: Set<string>;
 }
 
-/** A transport that counts what goes out, and hands nothing to an agent that is stopped. */
+/**
+ * Wraps a transport to count outgoing messages, and to hold back incoming ones while the agent is stopped.
+ */
 export function mortalTransport(transport: Transport, life: Life, traffic: Traffic): Transport {
   return {
     start: async (handlers) =>
@@ -140,7 +142,7 @@ export interface RuntimeConditions {
   fails(): boolean;
 }
 
-/** A runtime that takes its time, fails as told, and is silent once its agent is dead. */
+/** Wraps a runtime with delays and injected failures. Its calls never return once the agent is dead. */
 export function slowRuntime(
   runtime: ContainerRuntime,
   clock: Clock,
@@ -172,7 +174,7 @@ export function slowRuntime(
   };
 }
 
-/** An overlay that a dead agent cannot change any more, and a stopped one only when it goes on. */
+/** Wraps an overlay so that a dead agent cannot change it, and a stopped agent only after it resumes. */
 export function mortalOverlay(overlay: Overlay, life: Life): Overlay {
   const call = async <T>(act: () => Promise<T>): Promise<T> => {
     await new Promise<void>((resolve) => life.reach(resolve));

@@ -1,8 +1,8 @@
-/** The clock of a machine that goes too fast or too slowly: `rate` of its milliseconds pass in each one of the world's. */
+/** A drifting clock: `rate` of its milliseconds pass for each millisecond of the simulation. */
 import type { Instant } from "../../src/core/machine.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 
-/** A timer never fires before its time, however the division was rounded. */
+/** Added to each deadline, so that rounding never makes a timer fire early. */
 const roundingMs = 1e-6;
 
 export class TiltedClock implements Clock {

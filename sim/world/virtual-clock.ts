@@ -1,4 +1,7 @@
-/** Time that passes only when the world says so. Events of one instant run in the order they were asked for. */
+/**
+ * A virtual clock that advances only when the simulation tells it to. Events at the same instant run in the
+ * order in which they were scheduled.
+ */
 import type { Instant } from "../../src/core/machine.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 
@@ -8,10 +11,13 @@ interface Timer {
   callback: (() => void) | undefined;
 }
 
-/** 2026-01-01, so that wall-clock readings look like readings. */
+/** 2026-01-01, so that wall-clock times look realistic. */
 const wallOriginMs = 1_767_225_600_000;
 
-/** A machine whose deadline is always now keeps time from passing: that is its mistake, and no reason to hang. */
+/**
+ * A state machine whose deadline is always the current time would stop the clock. This limit turns such a
+ * hang into an error.
+ */
 const eventsPerInstantMax = 100_000;
 
 export class VirtualClock implements Clock {
@@ -37,13 +43,13 @@ export class VirtualClock implements Clock {
     };
   }
 
-  /** The instant of the next event; undefined when there is none. */
+  /** The time of the next event, or undefined if there is none. */
   get next(): Instant | undefined {
     while (this.#heap[0] !== undefined && this.#heap[0].callback === undefined) this.#pop();
     return this.#heap[0]?.when;
   }
 
-  /** Moves to the next event and runs it; false when there was none up to `limit`. */
+  /** Advances to the next event and runs it. Returns false if there is none up to `limit`. */
   advance(limit: Instant): boolean {
     const next = this.next;
     if (next === undefined || next > limit) {

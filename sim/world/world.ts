@@ -1,6 +1,6 @@
 /**
- * A fleet in one process under virtual time: the very agent that ships, over memory adapters. One seed
- * decides everything, so it repeats a run to the last event.
+ * A simulated fleet in one process, in virtual time. It runs the production agent on in-memory adapters. The
+ * seed determines every event, so a run is exactly reproducible.
  */
 import { createHash } from "node:crypto";
 import { MemoryFabric, MemoryNetwork as MachineNetwork } from "../../src/adapters/fabrics/memory-fabric.ts";
@@ -52,7 +52,9 @@ import { Life, MortalClock, mortalOverlay, mortalTransport, slowRuntime, type Tr
 import { TiltedClock } from "./tilted-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
-/** What a test puts in the place of a real part, to see that the checkers notice. */
+/**
+ * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
+ */
 export interface Doubles {
   readonly transport?: (transport: Transport, node: SimulatedNode) => Transport;
   readonly runtime?: (runtime: ContainerRuntime, node: SimulatedNode) => ContainerRuntime;
@@ -60,7 +62,7 @@ export interface Doubles {
   readonly images?: (images: MemoryImageStore, node: SimulatedNode) => MemoryImageStore;
   readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
-  /** What takes the connections of `forward`, in place of an echo. */
+  /** Accepts the connections of `forward`, instead of the default echo server. */
   readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
 }
 
@@ -71,18 +73,20 @@ export interface WorldOptions {
   /** Probability that one runtime operation fails. */
   readonly runtimeFailures: number;
   readonly log: LogOptions;
-  /** What programs do; without it `/job` ends by itself and all else waits. */
+  /**
+   * The behaviour of container processes. By default `/job` exits after 2 s and all others run until stopped.
+   */
   readonly programOf?: MemoryMachineOptions["programOf"];
-  /** How long after its time each timer of an agent fires, as on a busy machine. */
+  /** How late each timer of an agent fires, as on a busy machine. */
   readonly timersLateMs?: number;
   readonly doubles?: Doubles;
-  /** Undefined: no deployment is founded anew. */
+  /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
   readonly failureTimeoutFactor?: number;
   readonly trace?: (line: string) => void;
-  /** How fast the clocks of the nodes go, in their order; the others' are right. */
+  /** Clock rates, in node order. Nodes without an entry have the rate 1. */
   readonly clockRates?: readonly number[];
-  /** Of the nodes, in their order; the others are in none. */
+  /** Zones, in node order. Nodes without an entry have no zone. */
   readonly zones?: readonly string[];
 }
 
@@ -95,35 +99,38 @@ export const lanLink: LinkConditions = {
   reorderingMs: 0,
 };
 
-/** Each way takes half of the round trip, less up to a tenth. */
+/** Returns the conditions of a long-distance link. Each direction takes 45% to 50% of the round trip. */
 export function farLink(roundTripMs: number): LinkConditions {
   return { ...lanLink, latencyMs: 0.45 * roundTripMs, jitterMs: 0.05 * roundTripMs };
 }
 
-/** What survives power loss is here; the agent comes and goes. */
+/** A simulated machine. This object survives power loss, while its agent is replaced on each start. */
 export interface SimulatedNode {
-  /** It has the keys of the fleet and knows of no other machine, nor any of it: so begins one that restores a backup. */
+  /**
+   * The node has the fleet's keys, but it knows no other node and none knows it, like a node that restores a
+   * backup.
+   */
   isApart?: true;
   readonly index: number;
   readonly id: NodeId;
   readonly name: string;
   readonly address: string;
-  /** As the network names the machine; the id, but for a copy. */
+  /** The machine's name in the simulated network. Equal to `id`, except for a clone. */
   readonly host: string;
-  /** It found out that it is a copy of the machine at this address. */
+  /** Set to the original's address once this node detects that it is a clone. */
   originalAt: string | undefined;
   readonly disk: MemoryDisk;
   readonly images: MemoryImages;
   readonly volumes: MemoryVolumes;
-  /** The fleet's, as they are on its disk. */
+  /** The fleet's keys, as stored on this node's disk. */
   keys: KeyChain;
   readonly machine: MemoryMachine;
-  /** As fast as it goes on this machine. */
+  /** The machine's clock, which may drift. */
   readonly clock: Clock;
   readonly guard: MemoryGuard;
   readonly network: MachineNetwork;
   readonly routes: MemoryRoutes;
-  /** Where its replicas ask for names. */
+  /** The queue of DNS queries from this node's replicas. */
   readonly questions: MemoryQuestions;
   agent: Agent | undefined;
   store: MemoryStore | undefined;
@@ -133,15 +140,15 @@ export interface SimulatedNode {
   isGone: boolean;
   /** How far the wall clock is off. */
   skewMs: number;
-  /** Least and most that one sync of the disk takes. */
+  /** Minimum and maximum duration of a disk sync. */
   syncMs: readonly [number, number];
-  /** Those that its next agent tells of. */
+  /** The protocol versions that the next agent on this node announces. */
   protocolVersions: readonly [min: number, max: number];
-  /** Those that its machine has a route to. */
+  /** The networks that the machine has a route to. */
   networks: readonly Ipv4Range[];
-  /** Where its next agent takes its block. */
+  /** The range from which the next agent allocates its address block. */
   replicaRange?: Ipv4Range;
-  /** What it has sent since it was made. */
+  /** Counts of the messages sent since the node was created. */
   readonly traffic: Traffic;
 }
 
@@ -152,7 +159,7 @@ export interface Running {
   readonly container: string;
   readonly deployment: string;
   readonly replica: number;
-  /** Of an instance that runs by a lease. */
+  /** The fencing token, if the instance runs under a lease. */
   readonly token: number | undefined;
 }
 
@@ -171,7 +178,7 @@ export class World {
   readonly failures: string[] = [];
   /** Deployments for which an agent has warned that a deletion on the other side of a partition won over a change. */
   readonly deletedElsewhere = new Set<string>();
-  /** Chance that a probe finds its container not to be well. */
+  /** Probability that a container probe fails. */
   sickness = 0;
   /** Called after every event. */
   looked: () => void = () => {};
@@ -205,7 +212,7 @@ export class World {
     return node;
   }
 
-  /** A machine that was cloned with its disk, at an address of its own; not started yet. */
+  /** Adds a clone of a node, with a copy of its disk and its own address. The clone is not started. */
   addCopyOf(node: SimulatedNode): SimulatedNode {
     const index = this.nodes.length + 1;
     const copy = { ...this.#makeNode(index), id: node.id, host: `${node.id}/${index}` };
@@ -214,12 +221,12 @@ export class World {
     return copy;
   }
 
-  /** Those whose agent runs. */
+  /** The nodes with a running agent. */
   get live(): readonly SimulatedNode[] {
     return this.nodes.filter(({ agent }) => agent !== undefined);
   }
 
-  /** Founds the fleet: every node starts and joins the first. */
+  /** Bootstraps the fleet by starting every node. */
   async boot(): Promise<void> {
     for (const node of this.nodes) await this.startAgent(node);
     await this.run(1_500);
@@ -312,7 +319,7 @@ export class World {
         disown: (original) => (node.originalAt = original),
         residentBytes: () => 0,
         machineUsage: () => ({
-          // Half a core, all the time.
+          // A constant load of half a core.
           cpuMicros: clock.now() * 500,
           cpuCount: 2,
           memoryBytes: 1_024 * mebibyte,
@@ -351,7 +358,7 @@ export class World {
     if (isUp !== true && !life.isOver) this.failures.push(`${node.name} did not start`);
   }
 
-  /** The machine loses power: agent and containers are gone without a word; the disk stays. */
+  /** Cuts the machine's power. The agent and containers die without notice, and the disk is kept. */
   powerOff(node: SimulatedNode): void {
     this.trace(`power-off ${node.name}`);
     this.net.powerOff(node.host);
@@ -363,7 +370,10 @@ export class World {
     node.isPowered = false;
   }
 
-  /** The process is stopped for a while, as by a debugger or a starved machine; then all that waited comes at once. */
+  /**
+   * Pauses the agent for `forMs`, as a debugger or CPU starvation would. All queued inputs arrive when it
+   * resumes.
+   */
   stopAgent(node: SimulatedNode, forMs: number): void {
     const { life } = node;
     this.trace(`stop ${node.name} for ${forMs}`);
@@ -374,7 +384,7 @@ export class World {
     });
   }
 
-  /** The node leaves for good, as `muster down` does; or it stays, where a deployment needs it. */
+  /** Makes the node leave permanently, like `muster down`. The node stays if a deployment needs it. */
   leave(node: SimulatedNode): void {
     const { agent, life } = node;
     if (agent === undefined) return;
@@ -401,14 +411,14 @@ export class World {
     node.isGone = true;
   }
 
-  /** Only the agent dies; its containers go on. */
+  /** Kills only the agent. Its containers keep running. */
   killAgent(node: SimulatedNode): void {
     this.trace(`kill-agent ${node.name}`);
     this.net.crashAgent(node.host);
     this.#endLife(node);
   }
 
-  /** Everything that runs anywhere, powered machines only. */
+  /** Returns the running containers of all powered nodes. */
   running(): readonly Running[] {
     const all: Running[] = [];
     for (const node of this.nodes) {
@@ -440,7 +450,7 @@ export class World {
     }
   }
 
-  /** Lets time pass until the condition holds; false when it does not within the limit. */
+  /** Advances time until the condition holds. Returns false on timeout. */
   async until(condition: () => boolean, limitMs: number, stepMs = 20): Promise<boolean> {
     const end = this.clock.now() + limitMs;
     while (this.clock.now() < end) {
@@ -450,7 +460,7 @@ export class World {
     return condition();
   }
 
-  /** The promise's value, with time passing until it is there; undefined when it is not within the limit. */
+  /** Advances time until the promise resolves, and returns its value, or undefined on timeout. */
   async settle<T>(promise: Promise<T>, limitMs: number): Promise<T | undefined> {
     let result: { readonly value: T } | undefined;
     promise.then(
@@ -467,7 +477,7 @@ export class World {
     this.options.trace?.(stamped);
   }
 
-  /** Of everything traced: equal for equal seeds. */
+  /** A hash of the whole trace. Equal seeds give equal hashes. */
   get traceHash(): string {
     return this.#hash.copy().digest("hex").slice(0, 16);
   }
@@ -484,7 +494,10 @@ export class World {
     await drain();
   }
 
-  /** Every machine that is still there: one that was let in by one of them hears of all. The first founds the fleet. */
+  /**
+   * Returns all remaining nodes as seeds, because a node that joins through one learns of all. The first node
+   * has no seeds and creates the fleet.
+   */
   #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
     if (node.index === 1 || node.isApart === true) return [];
     const others = this.nodes.filter((other) => other !== node && !other.isGone && other.isApart !== true);
@@ -566,7 +579,7 @@ export class World {
   }
 }
 
-/** `/job 0` ends by itself with this code, all else runs until it is stopped. */
+/** `/job N` exits with code N after 2 s. All other processes run until they are stopped. */
 function programOf(args: readonly string[]): MemoryProgram {
   if (args[0] !== "/job") return waitingProgram;
   return { ...waitingProgram, endsAfterMs: 2_000, exitCode: Number(args[1] ?? 0) };
