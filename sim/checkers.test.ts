@@ -224,7 +224,7 @@ test("a machine whose deadline is always now does not hang the simulator", () =>
   const run = (): void => {
     while (clock.advance(10));
   };
-  expect(run).toThrow("time stands still at 1 ms");
+  expect(run).toThrow("virtual time is stuck at 1 ms");
 });
 
 test("X1 detects a deployment that disappears without a delete request", async () => {
@@ -232,7 +232,7 @@ test("X1 detects a deployment that disappears without a delete request", async (
     await world.run(1_000);
     for (const node of world.nodes) world.powerOff(node);
     ledger.judge(["web"]);
-    expect(ledger.violations.join()).toContain("nobody deleted it");
+    expect(ledger.violations.join()).toContain("without a delete request");
   });
 });
 
@@ -304,7 +304,7 @@ test("N2 detects wrong allow lists, private deployments and open namespaces in t
     });
     expect(said()).toBe("n1 lets [a/b] to default/web, not []");
     routes.privateDeployments = ["default/web"];
-    expect(said()).toBe("n1 takes [default/web] for private, not []");
+    expect(said()).toBe("n1 has the private deployments [default/web], expected []");
     routes.privateDeployments = [];
     routes.openNamespaces = ["shop"];
     expect(said()).toMatch(/^open namespaces: \[shop\] on n1, \[\] on n/);
@@ -331,7 +331,7 @@ test("N1 and N2 detect an overlay that routes to replicas that are gone", async 
       if (overlay === undefined) expect(said).toBe("");
       else
         expect(said).toMatch(
-          /N1: n1 leads default\/web to n3, which is dead to it[^]*\nn1 leads default\/web to \[/,
+          /N1: n1 routes default\/web to n3, which it considers dead[^]*\nn1 leads default\/web to \[/,
         );
     });
   }

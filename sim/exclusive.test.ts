@@ -160,7 +160,7 @@ test("W9 detects two instances when the lease guard is killed with its agent", a
     for (const { spec } of holder.machine.all()) holder.guard.letGo(spec.id.replace(/-0-0$/, ""));
     expect(await world.until(() => world.running().length === 2, 20_000)).toBe(true);
   });
-  expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs by tokens/)]);
+  expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs with tokens/)]);
 });
 
 test("no slot has two instances under any fault, and all replicas run in the end", async () => {

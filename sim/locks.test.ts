@@ -32,11 +32,11 @@ test("the checker finds two lock holders when a clock runs at a fifth of the nor
   let problems = "";
   for (let seed = knownSeed; seed < knownSeed + 100; seed++) {
     problems = (await storeStorm(seed, 0.2)).problems.join();
-    if (!problems.includes("two holders")) continue;
+    if (!problems.includes("two lock holders")) continue;
     if (seed !== knownSeed) console.log(`set knownSeed to ${seed} to skip ${seed - knownSeed} storms`);
     break;
   }
-  expect(problems).toContain("two holders");
+  expect(problems).toContain("two lock holders");
 });
 
 test("the checker detects a lost write, a write that counted twice, and a write by a former lock holder", () => {

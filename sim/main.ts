@@ -76,7 +76,8 @@ async function checkDeterminism(results: readonly StormResult[]): Promise<void> 
     seedsByHash.set(traceHash, seed);
     if (!repeatedSeeds.includes(seed)) continue;
     currentSeed = seed;
-    if (!Bun.deepEquals(result, await storm({ seed }))) fail(seed, "gives another result in its second run");
+    if (!Bun.deepEquals(result, await storm({ seed })))
+      fail(seed, "gives a different result in its second run");
   }
 }
 

@@ -29,5 +29,5 @@ test("the checker detects the values lost by a forced recovery while the voter r
     await world.settle(stores.recover(stormStore, { lostAreOff: true }), 10_000);
     await world.run(3_000);
   });
-  expect(problems.join()).toContain("was acknowledged, and is lost");
+  expect(problems.join()).toContain("was acknowledged but is lost");
 });

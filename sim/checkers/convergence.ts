@@ -24,7 +24,7 @@ export function difference(world: World, ledger: WriteLedger, names: readonly st
     const state = ledger.living(name);
     if (state === undefined) {
       const member = headless(world, name);
-      if (member !== undefined) return `${name} has no steward, and ${member} takes its cohort for alive`;
+      if (member !== undefined) return `${name} has no leader, but ${member} considers its cohort active`;
       continue;
     }
     const slots = isWaiting(state) ? orderDifference(ledger, state) : slotsDifference(world, state);
@@ -48,7 +48,7 @@ function headless(world: World, name: string): string | undefined {
  * reached yet.
  */
 function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: CohortState): string | undefined {
-  if (promises.size > 0) return `${spec.name} has promises, and waits for ${Object.keys(awaits).join()}`;
+  if (promises.size > 0) return `${spec.name} has promises but still waits for ${Object.keys(awaits).join()}`;
   for (const [other, milestone] of Object.entries(awaits)) {
     const state = ledger.living(other.slice(other.indexOf("/") + 1));
     const endpoints = state === undefined ? undefined : endpointsOf(state);
@@ -83,7 +83,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     const marks = world.live.find(({ id }) => id === promise.node)?.agent?.bookSummary().site.marks;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";
     if (isLeft && isMarkedAgainst(marks, state.spec.place) && placeFor(world, state) !== undefined)
-      return `${at} is on a node that is none for it`;
+      return `${at} is on a node that its placement rules exclude`;
     if (isOutdated && !isKept && !isStopped) return `${at} is outdated`;
     served.add(promise.replica);
   }
@@ -92,7 +92,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
   const place = placeFor(world, state);
   return place === undefined
     ? undefined
-    : `${name} runs ${served.size} of ${replicas}, and ${place} has room`;
+    : `${name} runs ${served.size} of ${replicas} replicas, although ${place} has capacity`;
 }
 
 /**
@@ -190,7 +190,7 @@ function containersDifference(
   for (const { promise, container, node, deployment, replica } of world.running()) {
     const known = wanted.get(promise)?.record;
     if (known === undefined || known.node !== node.id)
-      return `${deployment}/${replica} (${promise}) runs on ${node.name} and is in no log`;
+      return `${deployment}/${replica} (${promise}) runs on ${node.name} but is in no log`;
     const key = `${promise} ${container}`;
     counts.set(key, (counts.get(key) ?? 0) + 1);
     if (counts.get(key) !== 1) return `${container} of ${promise} runs ${counts.get(key)} times`;
@@ -200,7 +200,7 @@ function containersDifference(
     if (record.phase === "running" && !record.ready) return `${at} is not ready: ${record.message}`;
     for (const { name: container, phase } of record.containers)
       if (phase === "running" && !counts.has(`${promise} ${container}`))
-        return `${container} of ${at} is said to run and does not`;
+        return `${container} of ${at} is reported as running but is not`;
   }
   return undefined;
 }

@@ -35,25 +35,27 @@ export function judgeDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
     const real = listed.filter((run) => !isLine(run));
     const tries = begun.filter((one) => one.dueMs === dueMs);
     const times = Math.max(0, ...tries.map((one) => tries.filter((other) => other.try === one.try).length));
-    if (listed.length === 0) fault(dueMs, "neither a run nor a line");
+    if (listed.length === 0) fault(dueMs, "not listed as run, skipped or missed");
     if (listed.some((run) => isLine(run) && (run.reason ?? "") === ""))
-      fault(dueMs, "a line without a reason");
-    if (listed.filter((run) => run.isOfOtherSide !== true).length > 1) fault(dueMs, "two runs of one side");
+      fault(dueMs, "skipped or missed without a reason");
+    if (listed.filter((run) => run.isOfOtherSide !== true).length > 1)
+      fault(dueMs, "two runs on the same side of a partition");
     // A cohort that loses all voters also loses its last entries, and the next cohort's entry reports that.
     const doubted = listed.some(({ reason }) => reason?.includes("may have run") === true) ? 1 : 0;
-    if (isExclusive && times > 1) fault(dueMs, `exclusive, and begun ${times} times`);
+    if (isExclusive && times > 1) fault(dueMs, `exclusive, but started ${times} times`);
     else if (times > Math.max(real.length, doubted))
-      fault(dueMs, `begun ${times} times, listed ${real.length}`);
+      fault(dueMs, `started ${times} times, listed ${real.length}`);
     // For a run that did not succeed, the start of the last try may be unreported.
     const told = real.reduce((sum, run) => sum + run.tries + (run.result === "ok" ? 0 : 1), doubted);
     if (times < tries.length && real.length >= times && tries.length > told)
       fault(dueMs, `${tries.length} tries, listed ${told}`);
-    if (times === 0 && real.some(({ result }) => result === "ok")) fault(dueMs, "ok, and never begun");
+    if (times === 0 && real.some(({ result }) => result === "ok"))
+      fault(dueMs, "listed as ok, but never started");
     if (times > 0) return times > 1 ? "twice" : "once";
     if (real.length > 0) return "unbegun";
     return listed.some(({ result }) => result === "skipped") ? "skipped" : "missed";
   });
   for (const dueMs of new Set([...runs, ...begun].map((one) => one.dueMs)))
-    if (!dueTimes.includes(dueMs)) fault(dueMs, "a run at a time that has not been due");
+    if (!dueTimes.includes(dueMs)) fault(dueMs, "a run at a time that was not due");
   return { faults, fates };
 }

@@ -29,14 +29,14 @@ export class ExclusiveChecker {
       const other = tokens.get(slot);
       tokens.set(slot, token);
       if (other !== undefined && other !== token)
-        this.violations.add(`W9: ${slot} runs by tokens ${other} and ${token}, the latter on ${node.name}`);
+        this.violations.add(`W9: ${slot} runs with tokens ${other} and ${token}, the latter on ${node.name}`);
       const newest = this.#newest.get(slot) ?? 0;
       if (token > newest) {
         this.#newest.set(slot, token);
         this.count += 1;
       }
       const isNews = other === undefined && token < newest;
-      if (isNews) this.violations.add(`W10: ${slot} runs by ${token} after ${newest}`);
+      if (isNews) this.violations.add(`W10: ${slot} runs with token ${token} after ${newest}`);
     }
   }
 }

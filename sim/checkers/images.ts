@@ -23,7 +23,7 @@ export function imageDifference(
       const digest = pinFor(state.pins.get(promise.templateHash), image)?.digest;
       const own = `sha256:${layers[0]?.split("/").at(-1)}`;
       if (own !== digest)
-        return `V1: ${promise.id} of ${state.spec.name} runs ${own}, its version has ${digest}`;
+        return `V1: ${promise.id} of ${state.spec.name} runs ${own}, but its version pins ${digest}`;
     }
   return undefined;
 }

@@ -49,7 +49,7 @@ export class InPlaceChecker {
   check(): void {
     const now = this.#look();
     for (const one of this.#running.difference(now))
-      this.violations.push(`${this.#world.clock.now().toFixed(1)} ms: P1: ${one} was ended`);
+      this.violations.push(`${this.#world.clock.now().toFixed(1)} ms: P1: ${one} was stopped`);
     this.#running = this.#running.intersection(now);
   }
 

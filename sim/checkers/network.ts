@@ -54,7 +54,9 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
   return told.flatMap((service) =>
     service.replicas.flatMap(({ node }) => {
       const other = dead.get(node);
-      return other === undefined ? [] : [`${name} leads ${service.name} to ${other}, which is dead to it`];
+      return other === undefined
+        ? []
+        : [`${name} routes ${service.name} to ${other}, which it considers dead`];
     }),
   );
 }
@@ -68,7 +70,7 @@ export function networkDifference(
   const blocks = new Map<string, string>();
   for (const { name, routes } of world.live) {
     const block = routes.place?.block;
-    if (block === undefined) return `${name} has no block of addresses`;
+    if (block === undefined) return `${name} has no address block`;
     const other = blocks.get(block);
     if (other !== undefined) return `${name} and ${other} both have ${block}`;
     blocks.set(block, name);
@@ -82,7 +84,7 @@ export function networkDifference(
     .join();
   for (const { name, routes } of world.live) {
     const told = routes.privateDeployments.join();
-    if (told !== hidden) return `${name} takes [${told}] for private, not [${hidden}]`;
+    if (told !== hidden) return `${name} has the private deployments [${told}], expected [${hidden}]`;
   }
   if (open.size > 1)
     return `open namespaces: ${Array.from(open, ([some, name]) => `[${some}] on ${name}`).join(", ")}`;
@@ -100,9 +102,10 @@ function peersDifference(world: World, { id, name, routes }: SimulatedNode): str
     if (other.id === id) continue;
     const peer = peers.get(other.id);
     if (peer === undefined) return `${name} does not reach ${other.name}`;
-    if (peer.block !== other.routes.place?.block) return `${name} looks for ${other.name} at ${peer.block}`;
+    if (peer.block !== other.routes.place?.block)
+      return `${name} has the wrong block ${peer.block} for ${other.name}`;
   }
-  return peers.size === world.live.length - 1 ? undefined : `${name} has peers that are not there`;
+  return peers.size === world.live.length - 1 ? undefined : `${name} has peers that do not exist`;
 }
 
 interface Wanted {
@@ -134,14 +137,14 @@ function servicesDifference(
   for (const service of routes.services.values()) {
     const is = service.replicas.map(textOf).toSorted().join(", ");
     const deployment = wanted.get(service.deployment);
-    if (deployment === undefined) return `${name} leads to ${service.name}, which is no more`;
+    if (deployment === undefined) return `${name} routes to ${service.name}, which does not exist`;
     const should = deployment.replicas.join(", ");
     const allow = service.allow?.join() ?? "";
     if (allow !== deployment.allow)
-      return `${name} lets [${allow}] to ${service.name}, not [${deployment.allow}]`;
-    if (is !== should) return `${name} leads ${service.name} to [${is}], not to [${should}]`;
+      return `${name} allows [${allow}] to reach ${service.name}, expected [${deployment.allow}]`;
+    if (is !== should) return `${name} routes ${service.name} to [${is}], expected [${should}]`;
   }
   for (const [deployment, { isForAll }] of wanted)
-    if (isForAll && !routes.services.has(deployment)) return `${name} leads nobody to ${deployment}`;
+    if (isForAll && !routes.services.has(deployment)) return `${name} has no route to ${deployment}`;
   return undefined;
 }

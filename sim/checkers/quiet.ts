@@ -44,7 +44,7 @@ export class QuietChecker {
         const rate = (node.traffic[kind] - before[kind]) / seconds;
         if (rate > limits[kind])
           found.push(
-            `Q1: ${node.name} sends ${rate.toFixed(1)} ${kind}/s at rest, ${limits[kind]} are enough`,
+            `Q1: ${node.name} sends ${rate.toFixed(1)} ${kind}/s while idle; the limit is ${limits[kind]}`,
           );
       }
     }

@@ -126,7 +126,8 @@ export class SafetyChecker {
     for (const { holder, place } of summary.lines) {
       const others = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
       const beside = summary.lines.find((line) => line.holder !== holder && others.includes(line.holder));
-      if (beside !== undefined) this.#fail(`W8: ${node.name} has ${beside.holder} beside ${holder}`);
+      if (beside !== undefined)
+        this.#fail(`W8: ${node.name} has both ${beside.holder} and ${holder}, despite anti-affinity`);
       const count = summary.lines.filter((line) => line.holder === holder).length;
       const most = others.includes(holder) || place?.everywhere === true ? 1 : (place?.perNode ?? Infinity);
       if (count > most) this.#fail(`W8: ${node.name} has ${count} replicas of ${holder}`);
@@ -150,7 +151,7 @@ export class SafetyChecker {
     }
     for (const [key, since] of this.#strays) {
       if (!key.startsWith(`${node.name} `) || this.#world.clock.now() - since < strayGraceMs) continue;
-      this.#fail(`W5: ${key} runs and nobody promised it`);
+      this.#fail(`W5: ${key} runs without a promise`);
       this.#strays.delete(key);
     }
   }

@@ -15,8 +15,9 @@ export class StoreChecker {
   leased(fence: number, now: number, until: number): void {
     if (until <= now) return;
     for (const [other, end] of this.#until) {
-      if (other !== fence && end > now) this.violations.push(`two holders at ${now}: ${other}, ${fence}`);
-      if (other > fence) this.violations.push(`the fence ${fence} is held after ${other}`);
+      if (other !== fence && end > now)
+        this.violations.push(`two lock holders at ${now}: ${other}, ${fence}`);
+      if (other > fence) this.violations.push(`the fencing token ${fence} is held after ${other}`);
     }
     this.#until.set(fence, until);
   }
@@ -28,7 +29,7 @@ export class StoreChecker {
   /** Records an acknowledged write that used `If-Held`. */
   fenced(fence: number, version: number): void {
     if (this.#fenced.some((one) => (one.fence - fence) * (one.version - version) < 0))
-      this.violations.push(`a write with the fence ${fence} is out of order at version ${version}`);
+      this.violations.push(`a write with the fencing token ${fence} is out of order at version ${version}`);
     this.#fenced.push({ fence, version });
   }
 

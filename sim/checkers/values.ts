@@ -12,7 +12,7 @@ export class ValueChecker {
 
   acknowledged(key: string, version: number): void {
     if (this.#versions.values().some((given) => given === version))
-      this.violations.push(`the version ${version} was given twice`);
+      this.violations.push(`the version ${version} was assigned twice`);
     this.#versions.set(key, version);
   }
 
@@ -21,6 +21,6 @@ export class ValueChecker {
     const has = new Map(values.map(({ key, version }) => [key, version]));
     for (const key of before)
       if (has.get(key) !== this.#versions.get(key))
-        this.violations.push(`${key} was acknowledged, and is lost`);
+        this.violations.push(`${key} was acknowledged but is lost`);
   }
 }

@@ -160,18 +160,20 @@ export class WatchChecker {
     this.violations.push(...differences());
     for (const [name, { group }] of ledStates(world))
       if (this.#left.has(lineageIn(group)))
-        this.violations.push(`watch W2: a reader left the ${name} that lives`);
+        this.violations.push(`watch W2: a client abandoned the surviving lineage of ${name}`);
     for (const follower of this.#followers) {
       follower.leave();
       for (const [label, same] of Map.groupBy([...follower.events.values()].flat(), labelOf))
         if (same.length > (this.#written.get(label) ?? 0))
-          this.violations.push(`watch W5: told ${same.length} times: ${label}`);
+          this.violations.push(`watch W5: delivered ${same.length} times: ${label}`);
     }
   }
 
   #differences({ states, events, unsure, missed }: Follower): readonly string[] {
     const led = ledStates(this.#world);
-    const found = [...states.keys()].filter((name) => !led.has(name)).map((name) => `W1: ${name} is kept`);
+    const found = [...states.keys()]
+      .filter((name) => !led.has(name))
+      .map((name) => `W1: a client still has the deleted ${name}`);
     if (unsure?.length !== 0) found.push(`W1: unsure of ${unsure?.join() ?? "all"}`);
     for (const [name, state] of led) {
       const { version = "", is } = states.get(name) ?? {};
@@ -201,15 +203,17 @@ export class WatchChecker {
     const breach = (words: string): void =>
       void this.violations.push(`watch ${words}: ${JSON.stringify(line).slice(0, 100)}`);
     if ("missed" in line && !this.#deleted.has(line.event) && this.#lineages.get(line.event)?.size === 1)
-      breach("W5: lines of a short history are missed");
+      breach("W5: events of a short history are reported as missed");
     if (!("deployment" in line)) return;
     const had = parseVersion(states.get(line.deployment)?.version ?? "")?.position;
     if ("gone" in line) {
-      if ((this.#deleted.get(line.deployment) ?? -1) < (had?.firstEpoch ?? 0)) breach("W3: it lives");
+      if ((this.#deleted.get(line.deployment) ?? -1) < (had?.firstEpoch ?? 0))
+        breach("W3: an existing deployment is reported as gone");
       return;
     }
     const next = defined(parseVersion(line.version), "a version").position;
-    if (had?.lineage === next.lineage && next.index < had.index) breach(`W2: back from ${had.index}`);
+    if (had?.lineage === next.lineage && next.index < had.index)
+      breach(`W2: the index went back from ${had.index}`);
     if (had !== undefined && had.lineage !== next.lineage && next.firstEpoch < had.firstEpoch)
       this.#left.add(had.lineage);
   }

@@ -187,7 +187,7 @@ export class WriteLedger {
     }
     const at =
       living?.group === group ? indexIn(living, requestId) : this.#seen.get(group)?.requests.get(requestId);
-    if (at !== index) this.violations.push(`X1: ${told} was to be at ${index} and is at ${at ?? "no index"}`);
+    if (at !== index) this.violations.push(`X1: ${told} should be at ${index} but is at ${at ?? "no index"}`);
   }
 
   /** Returns the highest-ranking cohort that acknowledged a write. The cohort may have been deleted since. */
@@ -219,7 +219,7 @@ export class WriteLedger {
       if (!this.#mayBeDeleted(name, group))
         this.violations.push(`X3: ${told} lost to ${last.group} without a deletion`);
     } else if (!this.canTie || this.#beginnings.couldHear(last.group, group)) {
-      this.violations.push(`X4: ${told} lost to ${last.group}, founded at the same time`);
+      this.violations.push(`X4: ${told} lost to ${last.group}, created at the same time`);
     }
   }
 
@@ -266,7 +266,7 @@ export class WriteLedger {
       );
       if (stale !== undefined)
         this.violations.push(
-          `X5: ${requestId} is at ${index}, and a steward asked after that knew ${stale.index} entries`,
+          `X5: ${requestId} is at ${index}, but a later read from the leader saw only ${stale.index} entries`,
         );
     }
   }
@@ -289,7 +289,7 @@ export class WriteLedger {
     const isDeleted = groups.some((one) => declared(one) === newest && one.state.status !== "active");
     if (!isDeleted)
       this.violations.push(
-        `X1: ${name} is gone and nobody deleted it (${acknowledged.map(({ requestId }) => requestId).join()})`,
+        `X1: ${name} is gone without a delete request (${acknowledged.map(({ requestId }) => requestId).join()})`,
       );
   }
 

@@ -5,154 +5,158 @@
 export const regressions: readonly { readonly seed: number; readonly broke: string }[] = [
   {
     seed: 2,
-    broke: "containers promised to a deposed or deleted cohort ran on, because nobody released them",
+    broke:
+      "containers promised to a deposed or deleted cohort kept running, because they were never released",
   },
-  { seed: 9, broke: "the same, with published ports that nobody else could have" },
-  { seed: 5, broke: "a learner that believed in a silent leader kept a deleted cohort for ever" },
-  { seed: 203, broke: "the same, and two cohorts of one deployment were taken for alive" },
+  { seed: 9, broke: "unreleased containers of a deposed or deleted cohort blocked their published ports" },
+  { seed: 5, broke: "a learner that trusted an unresponsive leader kept a deleted cohort forever" },
+  {
+    seed: 203,
+    broke: "a learner trusted an unresponsive leader, and two cohorts of one deployment counted as active",
+  },
   {
     seed: 25,
-    broke: "an answer of the directory that came after its question was given up ended the agent's turn",
+    broke: "a directory response that arrived after its request was abandoned aborted the agent's turn",
   },
-  { seed: 132, broke: "a learner added after the last command never got a snapshot that knew it" },
+  { seed: 132, broke: "a learner added after the last command never got a snapshot that included it" },
   {
     seed: 483,
     broke:
-      "a node that membership had forgotten was never given up: its grace ended a rounding after the timer",
+      "a node dropped from the member list was never abandoned, because its grace period ended a rounding error after the timer",
   },
   {
     seed: 297,
     broke:
-      "a steward that had not heard of its successor told a node to let go of what that one had awarded, and took the node's last word on it",
+      "a deposed leader told a node to release a promise that its successor had awarded, and consumed the node's final report on it",
   },
   {
     seed: 902,
     broke:
-      "of two foundings at once the lower founder's won over one that had been acknowledged a moment before",
+      "of two concurrent creations, the one with the lower node ID won over one that had just been acknowledged",
   },
   {
     seed: 526,
     broke:
-      "a deleted cohort's steward forgot it first, and the checker took the next one's heartbeats for a fleet that does not come to rest",
+      "a deleted cohort's leader dropped it first, and the checker mistook the next leader's heartbeats for a fleet that never goes idle",
   },
   {
     seed: 822,
     broke:
-      "a founding that had lost was forgotten a quarter of a second later: its voter died meanwhile, and the lost cohort won after all",
+      "a losing creation was discarded 250 ms late; its voter died in that time, and the losing cohort won after all",
   },
   {
     seed: 775,
     broke:
-      "a founding whose founder had died came back with its voters, and won over a deployment that was accepted meanwhile; or one voter forgot it, and the other was alone with it for ever",
+      "a creation whose bootstrap node had died returned with its voters and won over a deployment accepted since; or one voter dropped it, and the other kept it alone forever",
   },
   {
     seed: 16,
     broke:
-      "a steward asked the guardians while it was cut off, and led once the cut was healed: the checker took it for one that could hear of the other side's cohort",
+      "a leader queried the directory while partitioned and led after the partition healed; the checker assumed that it could have known of the other side's cohort",
   },
   {
     seed: 823,
     broke:
-      "a founder whose disk was full took its own silence for the guardians', and deposed a deployment that had been acknowledged; its own was given up by then, so both were lost",
+      "a bootstrap node with a full disk mistook its own stall for unresponsive directory nodes and deposed an acknowledged deployment; its own creation was abandoned by then, so both were lost",
   },
   {
     seed: 704,
     broke:
-      "a namespace was closed on the node that had founded it, and open on all that its word had not reached",
+      "a namespace was closed on the node that had created it, and open on all nodes that its update had not reached",
   },
   {
     seed: 406,
     broke:
-      "a version that does not run was declared as the storm ended, and answered after nobody looked for one to mend any more",
+      "a failing version was declared as the storm ended, and acknowledged after the workload had stopped repairing failing versions",
   },
   {
     seed: 5539,
     broke:
-      "of two foundings at once one was published while the steward that its voters had elected asked the guardians: it was taken back, and was the deployment's for everybody",
+      "one of two concurrent creations was published while its elected leader queried the directory; it was revoked, but all nodes treated it as the deployment's cohort",
   },
   {
     seed: 8342,
     broke:
-      "of two foundings at once one was taken back while its sponsor was off, which had published it to itself: the acknowledged one yielded to it for ever",
+      "one of two concurrent creations was revoked while its bootstrap node, which had published it locally, was off; the acknowledged one yielded to it forever",
   },
   {
     seed: 9681,
     broke:
-      "entries got their numbers a second time after most voters were set back to old disks: a follower took them for those it knew, and led to an address that was no more",
+      "log indexes were reused after most voters were rolled back to old disks; a follower mistook the new entries for known ones and routed to a stale address",
   },
   {
     seed: 9925,
     broke:
-      "a node that had just started led to a dead machine until something else happened, because nobody spoke of that one",
+      "a node that had just started routed to a dead node until another change occurred, because no gossip mentioned that node",
   },
   {
     seed: 4717,
     broke:
-      "machines that had just joined knew nothing of an exclusive deployment, and founded it a second time while the only one that ran it was off",
+      "newly joined nodes did not know an exclusive deployment, and created it again while the only node that ran it was off",
   },
   {
     seed: 4480,
     broke:
-      "a full disk did not take that a machine had left, and that was not written again: after a restart it counted as one of an earlier release, and held the others back",
+      "a full disk failed to record that a node had left, and the write was not retried; after a restart that node counted as an earlier release and held the others back",
   },
   {
     seed: 341,
     broke:
-      "a cohort that was yielding to another one was led once more meanwhile, and what it accepted then was lost",
+      "a cohort that was yielding to another got a leader again, and the writes that it then accepted were lost",
   },
   {
     seed: 633,
     broke:
-      "a steward with an old disk gave an id a second time, and the machine took the new promise for the one that it had: another replica ran in its place",
+      "a leader with an old disk reused a promise ID, and the node mistook the new promise for its existing one, so the wrong replica ran",
   },
   {
     seed: 1437,
     broke:
-      "a machine left although another voter's disk was full, which had nothing of a deployment yet: nobody could lead it any more",
+      "a node left while another voter had a full disk and no state of a deployment yet, so the deployment could not elect a leader",
   },
   {
     seed: 3448,
     broke:
-      "a founding that three of five voters had was left to one of them and the two others, and nobody could lead it any more",
+      "a creation that three of five voters had stored was left with one of them and the other two, and could not elect a leader",
   },
   {
     seed: 4737,
     broke:
-      "a voter with an old disk gave a majority to those that had been voters before, and two halves of one cohort went on beside each other",
+      "a voter with an old disk gave a majority to former voters, and the cohort continued as two halves",
   },
   {
     seed: 10621,
     broke:
-      "one of seven machines was lost right after they had founded the fleet, and the others took each other for newcomers for ever",
+      "one of seven nodes was lost right after they created the fleet, and the others treated each other as newcomers forever",
   },
   {
     seed: 1261,
     broke:
-      "a cohort was to hold against another one when its steward was lost, and the next one asked the guardians before it knew: both went on",
+      "a cohort lost its leader just as it was to win a merge, and the next leader queried the directory before it knew that; both cohorts continued",
   },
   {
     seed: 1837,
     broke:
-      "voters that had yet to hear of the last entry counted as forgetful, and a deployment was founded anew while all were up",
+      "voters that had not received the last entry yet counted as having lost data, and a deployment was recovered while all nodes were up",
   },
   {
     seed: 47,
     broke:
-      "replicas with data and of `everywhere` were ended after a blink of their link, and when their node still held them for a lineage that yielded",
+      "replicas with data or of `everywhere` deployments were stopped after a brief link failure, and when their node still held them for a lineage that yielded",
   },
   {
     seed: 474,
     broke:
-      "a cohort held against one that was forgotten because it had just yielded to a third one, and brought a deleted deployment back",
+      "a cohort won against one that was dropped because it had just yielded to a third, and resurrected a deleted deployment",
   },
   {
     seed: 738,
     broke:
-      "a sponsor that had stood still took its founding back when its own node was the steward already, and the published cohort had no leader",
+      "a bootstrap node that had been paused revoked its creation when it was already the leader, so the published cohort had no leader",
   },
   {
     seed: 173,
     broke:
-      "a voter that came back while the others were asked counted as lost, and was said to have forgotten its cohort",
+      "a voter that returned during the recovery queries counted as lost, and was reported to have lost its cohort's state",
   },
 ];

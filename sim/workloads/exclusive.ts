@@ -44,7 +44,8 @@ export async function troubled(seed: number): Promise<TroubledResult> {
     const agent = defined(world.node(1).agent, "an agent");
     await world.settle(agent.deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     const isWhole = (): boolean => world.running().length === replicas;
-    if (!(await world.until(isWhole, 10_000))) return { problems: ["it did not begin"], instances: 0 };
+    if (!(await world.until(isWhole, 10_000)))
+      return { problems: ["the deployment did not start"], instances: 0 };
     for (let round = 0; round < rounds; round++) {
       await hurt(world, rng);
       await world.run(rng.int(roundMsMax));
@@ -53,7 +54,7 @@ export async function troubled(seed: number): Promise<TroubledResult> {
     for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
     const problems = (await world.until(isWhole, convergeMs))
       ? []
-      : [`${world.running().length} run in the end`];
+      : [`${world.running().length} replicas run in the end`];
     return { problems: [...problems, ...checker.violations, ...world.failures], instances: checker.count };
   } finally {
     await world.close();

@@ -72,7 +72,9 @@ export async function storeStorm(seed: number, slowest = 0.9) {
     const before = checker.counts;
     const goesOn = (): boolean =>
       checker.counts.holdings > before.holdings && checker.counts.writes > before.writes;
-    const stuck = (await world.until(goesOn, 90_000, 200)) ? [] : ["the store does not go on in the end"];
+    const stuck = (await world.until(goesOn, 90_000, 200))
+      ? []
+      : ["the store makes no progress after the faults end"];
     return { problems: [...stuck, ...checker.violations, ...world.failures], ...checker.counts };
   } finally {
     scene.isOver = true;

@@ -199,7 +199,7 @@ class Storm {
     const convergedMs = world.clock.now() - from;
     if (!isWhole)
       problems.push(
-        `not converged: ${difference(world, this.#ledger, this.#deployments) ?? "requests hang"}`,
+        `not converged: ${difference(world, this.#ledger, this.#deployments) ?? "some requests are still pending"}`,
       );
     else {
       await watch?.judge();
@@ -292,14 +292,13 @@ class Storm {
     this.#look();
     const deployments = this.#deployments;
     const gone = difference(world, this.#ledger, deployments);
-    if (gone !== undefined) problems.push(`fell apart after convergence: ${gone}`);
+    if (gone !== undefined) problems.push(`diverged after convergence: ${gone}`);
     const astray = networkDifference(world, this.#ledger, deployments);
     if (gone === undefined && astray !== undefined) problems.push(`N2: ${astray}`);
     const mixed = imageDifference(world, this.#ledger, deployments);
     if (mixed !== undefined) problems.push(mixed);
     const after = activity(world);
-    if (after !== before)
-      problems.push(`something still moves after convergence:\n${changes(before, after)}`);
+    if (after !== before) problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations());
   }
 

@@ -130,7 +130,8 @@ export class Users {
    */
   #turn(agent: Agent, isOpen: boolean): void {
     agent.namespaces.set("default", isOpen).catch((error: unknown) => {
-      if (!(error instanceof ProblemError)) this.#world.failures.push(`a namespace: ${String(error)}`);
+      if (!(error instanceof ProblemError))
+        this.#world.failures.push(`opening or closing a namespace failed: ${String(error)}`);
     });
   }
 
@@ -141,7 +142,8 @@ export class Users {
     const change = { labels: { disk }, taints: { broken: this.#requests % (2 * taintsEach) === 0 } };
     this.#world.trace(`labels and taints of ${name}: ${JSON.stringify(change)}`);
     agent.fleet.marks.change(name, change).catch((error: unknown) => {
-      if (!(error instanceof ProblemError)) this.#world.failures.push(`a taint: ${String(error)}`);
+      if (!(error instanceof ProblemError))
+        this.#world.failures.push(`changing labels and taints failed: ${String(error)}`);
     });
   }
 

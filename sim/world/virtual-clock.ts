@@ -59,7 +59,7 @@ export class VirtualClock implements Clock {
     const timer = this.#pop();
     this.#eventsNow = next === this.#now ? this.#eventsNow + 1 : 0;
     if (this.#eventsNow > eventsPerInstantMax)
-      throw new Error(`time stands still at ${next} ms: something is due again and again`);
+      throw new Error(`virtual time is stuck at ${next} ms: a timer keeps firing without delay`);
     this.#now = next;
     const callback = timer?.callback;
     if (timer !== undefined) timer.callback = undefined;
