@@ -302,7 +302,7 @@ test("N2 detects wrong allow lists, private deployments and open namespaces in t
       ...defined(service, "it"),
       allow: ["a/b"],
     });
-    expect(said()).toBe("n1 lets [a/b] to default/web, not []");
+    expect(said()).toBe("n1 allows [a/b] to reach default/web, expected []");
     routes.privateDeployments = ["default/web"];
     expect(said()).toBe("n1 has the private deployments [default/web], expected []");
     routes.privateDeployments = [];
@@ -331,7 +331,7 @@ test("N1 and N2 detect an overlay that routes to replicas that are gone", async 
       if (overlay === undefined) expect(said).toBe("");
       else
         expect(said).toMatch(
-          /N1: n1 routes default\/web to n3, which it considers dead[^]*\nn1 leads default\/web to \[/,
+          /N1: n1 routes default\/web to n3, which it considers dead[^]*\nn1 routes default\/web to \[/,
         );
     });
   }

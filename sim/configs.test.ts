@@ -47,7 +47,7 @@ test.each(seeds(2, 30))(
         if (answer?.ok === true) return answer.value;
         await world.run(250);
       }
-      throw new Error("nobody answers");
+      throw new Error("no node responds");
     };
     const set = (name: "pw" | "conf", content: string) =>
       ask((agent, options) =>
@@ -126,7 +126,7 @@ test.each(seeds(2, 30))(
     // A node that is alone restarts its promised replicas with the reloaded config.
     const holder = defined(
       world.nodes.find(({ machine }) => machine.all().some((one) => of("reader").includes(one))),
-      "a holder",
+      "a replica's node",
     );
     for (const node of world.nodes) world.powerOff(node);
     await world.startAgent(holder);

@@ -27,7 +27,7 @@ test.each([
   });
   try {
     await world.boot();
-    const founder = defined(world.node(1).agent, "the founder's agent");
+    const founder = defined(world.node(1).agent, "the bootstrap node's agent");
     const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
     const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
     expect((await world.settle(founding, 5_000))?.ok).toBe(true);
@@ -73,7 +73,7 @@ test("a clone never starts an exclusive replica", async () => {
     world.looked = () => (most = Math.max(most, world.running().length));
     try {
       await world.boot();
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const spec = { ...key, replicas: 1, template: templateOf("web", 0), guarantee: "exclusive" } as const;
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);

@@ -46,7 +46,7 @@ test.each([
     expect(world.running().map(({ promise }) => promise)).toEqual(before);
     expect(lines.filter((line) => / (warn|error) /.test(line))).toEqual([]);
     const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
-    world.powerOff(defined(steward, "a steward"));
+    world.powerOff(defined(steward, "a leader"));
     const lostAt = world.clock.now();
     await runs(3 + nodes);
     console.log(

@@ -100,7 +100,7 @@ test("events report when a dead node was last seen, scheduling failures are stru
     const { replicas = [], voters = [] } = before?.ok === true ? before.value : {};
     const holder = defined(
       world.nodes.find(({ id }) => id === replicas[0]?.node),
-      "the holder",
+      "the replica's node",
     );
     const outsider = world.nodes.find(({ id }) => id !== holder.id && !voters.includes(id));
     const agent = defined(outsider?.agent, "an agent outside the cohort");

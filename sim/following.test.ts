@@ -80,7 +80,7 @@ test.each([...seeds(1, 3), 21])(
           world.live.find(({ agent }) =>
             agent?.cohorts().some((group) => group.isSteward && group.charter.deployment === deployment),
           ),
-          "a steward",
+          "a leader",
         );
       for (const deployment of [web, db]) {
         const victim = stewardOf(deployment);

@@ -21,7 +21,7 @@ async function withFleet(seed: number, play: (world: World) => Promise<void>, no
 }
 
 async function declared(world: World): Promise<void> {
-  const founder = defined(world.node(1).agent, "the founder's agent");
+  const founder = defined(world.node(1).agent, "the bootstrap node's agent");
   const answer = await world.settle(
     founder.deployments.declare(spec, { requestId: "r1", createOnly: true }),
     5_000,
@@ -137,7 +137,7 @@ test("an unacknowledged creation yields to a deployment that was accepted later"
 test("the only voter of an unacknowledged creation looks for its fleet before it resumes the cohort", async () => {
   const play = async (world: World): Promise<void> => {
     const [voter, founder] = world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
-    await beginFounding(world, defined(founder, "the founder"));
+    await beginFounding(world, defined(founder, "the bootstrap node"));
     world.powerOff(defined(voter, "the only voter"));
     await world.run(12_000);
     await accept(world, "r2");
@@ -185,7 +185,7 @@ test("a node that is leaving its fleet gets no vote in a new cohort", async () =
     const leaving = world.node(3);
     world.leave(leaving);
     await world.run(100);
-    const sponsor = defined(world.node(1).agent, "the sponsor's agent");
+    const sponsor = defined(world.node(1).agent, "the bootstrap node's agent");
     const declaring = sponsor.deployments.declare(
       { ...spec, name: "late" },
       { requestId: "r2", createOnly: true },

@@ -71,7 +71,7 @@ test.each(seeds(1, 40))(
         if (answer?.ok === true) return answer.value;
         await world.run(250);
       }
-      throw new Error("nobody answers");
+      throw new Error("no node responds");
     };
     const view = (name: Name) => ask((agent) => agent.deployments.inspect({ namespace: "default", name }));
     const harm = async (name: Name): Promise<void> => {

@@ -27,7 +27,7 @@ test.each(seeds(1, 3))(
           )
           .toSorted();
       expect(await world.until(() => stewards().length === 3, 10_000)).toBe(true);
-      const led = defined(stewards()[0], "a steward");
+      const led = defined(stewards()[0], "a leader");
       expect(stewards()).toEqual([led, led, led]);
       // Fill the node with two replicas of 400 MiB and several small ones.
       await declare("big", "big", 2, { place: { on: [`node=${led}`] } });

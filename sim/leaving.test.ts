@@ -22,19 +22,19 @@ test.each([
     try {
       await world.boot();
       const spec = { ...key, replicas: 2, template: templateOf("web", 0) };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 2, 10_000)).toBe(true);
       const isSteward = (node: World["nodes"][number]): boolean =>
         node.agent?.cohorts().some((group) => group.isSteward) ?? false;
       expect(await world.until(() => world.live.some(isSteward), 5_000)).toBe(true);
-      const steward = defined(world.live.find(isSteward), "a steward");
+      const steward = defined(world.live.find(isSteward), "a leader");
       const begunAt = world.clock.now();
       world.leave(steward);
       expect(await world.until(() => steward.isGone, 20_000)).toBe(true);
       expect(world.clock.now() - begunAt).toBeLessThan(8_000);
-      const witness = defined(world.live[0]?.agent, "who stays");
+      const witness = defined(world.live[0]?.agent, "a remaining agent");
       const scaled = await world.settle(witness.deployments.scale(key, 3, { requestId: "r2" }), 5_000);
       expect(scaled).toMatchObject({ ok: true });
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
@@ -51,7 +51,7 @@ test.each([1, 2, 3, 4, 5, 6])(
     try {
       await world.boot();
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
@@ -63,7 +63,7 @@ test.each([1, 2, 3, 4, 5, 6])(
         // The second node leaves immediately in some runs, and after the fleet has settled in the others.
         await world.run(seed % 3 === 0 ? 100 : 6_000);
       }
-      const witness = defined(world.live[0]?.agent, "who stays");
+      const witness = defined(world.live[0]?.agent, "a remaining agent");
       const scaled = await world.settle(witness.deployments.scale(key, 1, { requestId: "r2" }), 10_000);
       expect(scaled).toMatchObject({ ok: true });
       expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
@@ -80,7 +80,7 @@ test.each(seeds(3, 10))(
     try {
       await world.boot();
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
@@ -88,11 +88,11 @@ test.each(seeds(3, 10))(
         node.agent?.cohorts().some((group) => group.isSteward) ?? false;
       // The other members become voters a moment later.
       await world.run(3_000);
-      const steward = defined(world.live.find(isSteward), "a steward");
+      const steward = defined(world.live.find(isSteward), "a leader");
       world.leave(steward);
       expect(await world.until(() => steward.isGone, 20_000)).toBe(true);
       const leftAt = world.clock.now();
-      const witness = defined(world.live[0]?.agent, "who stays");
+      const witness = defined(world.live[0]?.agent, "a remaining agent");
       for (const round of [1, 2, 3, 4, 5, 6, 7, 8]) {
         const scaled = witness.deployments.scale(key, 2 + (round % 2), { requestId: `s${round}` });
         expect(await world.settle(scaled, 500)).toMatchObject({ ok: true });
@@ -113,7 +113,7 @@ test.each([1, 2, 3, 4, 5, 6])(
     try {
       await world.boot();
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
@@ -123,7 +123,7 @@ test.each([1, 2, 3, 4, 5, 6])(
       await world.run(5_000);
       world.leave(leaving);
       expect(await world.until(() => leaving.isGone, 20_000)).toBe(true);
-      const witness = defined(world.live[0]?.agent, "who stays");
+      const witness = defined(world.live[0]?.agent, "a remaining agent");
       const scaled = await world.settle(witness.deployments.scale(key, 1, { requestId: "r2" }), 10_000);
       expect(scaled).toMatchObject({ ok: true });
       expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
@@ -140,7 +140,7 @@ test.each(seeds(1, 3))(
     try {
       await world.boot();
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);

@@ -30,7 +30,7 @@ test("a node that resolves a deployment subscribes to it for as long as it runs 
     await declare(world, "web", 1);
     const asker = defined(
       world.nodes.find(({ agent }) => agent?.cohorts().length === 0),
-      "a node that keeps nothing of it",
+      "a node outside the cohort",
     );
     const found = await resolve(world, asker, "web");
     expect(found).toMatchObject({ ok: true, value: { namespace: "default", name: "web", isFresh: true } });
@@ -172,7 +172,7 @@ test("an alias resolves on all nodes, also right after an agent restart, until i
     for (const alias of ["database", "my_db"]) expect(await owners(alias)).toEqual(Array(6).fill("db"));
     const asker = defined(
       world.nodes.find(({ agent }) => agent?.cohorts().length === 0),
-      "a node that keeps nothing of it",
+      "a node outside the cohort",
     );
     world.killAgent(asker);
     await world.startAgent(asker);

@@ -29,13 +29,13 @@ test.each(seeds(2, 6))(
     });
     try {
       await world.boot();
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       await world.run(3_000);
-      const steward = defined(world.live.find(isSteward), "a steward");
+      const steward = defined(world.live.find(isSteward), "a leader");
       const [forgetful, other] = world.live.filter((node) => node !== steward);
       const victim = defined(forgetful, "a voter");
       const image = victim.disk.image();
@@ -76,12 +76,12 @@ test.each(seeds(2, 4))(
     const world = new World({ seed, nodes: 2, link: lanLink, runtimeFailures: 0, log, trace });
     try {
       await world.boot();
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const spec = { ...key, replicas: 2, template: templateOf("web", 0) };
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       await world.run(5_000);
-      const steward = defined(world.live.find(isSteward), "a steward");
+      const steward = defined(world.live.find(isSteward), "a leader");
       const scale = async (replicas: number, requestId: string) => {
         const asked = defined(steward.agent, "its agent").deployments.scale(key, replicas, { requestId });
         expect(await world.settle(asked, 5_000)).toMatchObject({ ok: true });
@@ -178,7 +178,7 @@ test("replicas restart when their node returns with an older disk before its abs
     await world.boot();
     await world.run(5_000);
     const images = new Map(world.nodes.map((node) => [node, node.disk.image()]));
-    const { deployments } = defined(world.node(1).agent, "the founder's agent");
+    const { deployments } = defined(world.node(1).agent, "the bootstrap node's agent");
     const spec = { ...key, replicas: 8, template: templateOf("web", 0), place: { perNode: 1 } };
     await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     const isWhole = (): boolean => world.running().length === 8;
@@ -187,7 +187,7 @@ test("replicas restart when their node returns with an older disk before its abs
     // Pick a node outside the cohort, because the leader would detect a member's data loss immediately.
     const holder = defined(
       world.live.find(({ agent }) => agent?.cohorts().length === 0),
-      "who only runs a replica",
+      "a node outside the cohort",
     );
     world.powerOff(holder);
     holder.disk.restore(defined(images.get(holder), "its disk"));

@@ -35,7 +35,7 @@ test.each([
       const [container] = containers;
       const job = { ...defined(container, "its container"), command: ["0"] };
       const spec = { ...key, replicas: 1, template: { ...template, containers: [job] } };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 1, 5_000)).toBe(true);
@@ -75,7 +75,7 @@ test.each(seeds(1, 3))(
     try {
       await world.boot();
       const spec = { ...key, replicas: 1, template: { ...templateOf("job", 1), restart: "never" as const } };
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       await world.settle(founder.deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
       expect(await world.until(() => world.running().length === 1, 5_000)).toBe(true);
       const holder = defined(world.running()[0], "the replica").node;

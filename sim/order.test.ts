@@ -26,7 +26,7 @@ async function fleetOf(seed: number) {
       if (answer?.ok === true) return answer.value;
       await world.run(250);
     }
-    throw new Error("nobody answers");
+    throw new Error("no node responds");
   };
   const declare = async (name: string, { after, version = 0 }: { after?: Prerequisites; version?: number }) =>
     ask((agent) =>
@@ -59,7 +59,7 @@ test.each(seeds(1, 3))(
         const { steward } = await view("web");
         const node = defined(
           world.nodes.find(({ id }) => id === steward),
-          "the steward's node",
+          "the leader's node",
         );
         world.powerOff(node);
         await world.run(5_000);

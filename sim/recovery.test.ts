@@ -247,7 +247,7 @@ test("a declaration that most voters lost in a disk rollback is restored", async
       await world.run(15_000);
       const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
       const others = world.nodes.filter((node) => node !== steward);
-      const victims = nodes === 2 ? [defined(steward, "a steward")] : others;
+      const victims = nodes === 2 ? [defined(steward, "a leader")] : others;
       const images = victims.map(({ disk }) => disk.image());
       await fleet.write(5);
       await fleet.whole(5, 10_000);

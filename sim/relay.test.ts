@@ -26,7 +26,7 @@ test("a write succeeds through a relay when its node cannot reach the leader dir
     const stewardId = view?.ok === true ? view.value.steward : undefined;
     const steward = defined(
       world.nodes.find(({ id }) => id === stewardId),
-      "the steward's node",
+      "the leader's node",
     );
     const asker = defined(
       world.nodes.find((node) => node !== steward),

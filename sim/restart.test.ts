@@ -33,7 +33,7 @@ async function written(seed: number, more: number, write = scale) {
     await world.run(5_000);
     const steward = defined(
       world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward)),
-      "a steward",
+      "a leader",
     );
     const [asked, ...others] = world.live.filter((node) => node !== steward);
     for (const node of [steward, ...others.slice(0, more)]) world.killAgent(node);

@@ -11,7 +11,7 @@ import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-test.each(["nothing", "the steward's agent", "a machine", "a drain"] as const)(
+test.each(["nothing", "the leader's agent", "a machine", "a drain"] as const)(
   "the previous version is restored when the update is disrupted by %s",
   async (trouble) => {
     for (const seed of [1, 2]) {
@@ -34,7 +34,7 @@ test.each(["nothing", "the steward's agent", "a machine", "a drain"] as const)(
         const others = world.live.filter((node) => node.agent !== witness);
         const leader = others.find(({ id }) => id === before.steward) ?? others[0];
         const victim: SimulatedNode = defined(leader, "another machine");
-        if (trouble === "the steward's agent") {
+        if (trouble === "the leader's agent") {
           world.killAgent(victim);
           world.startAgent(victim);
         } else if (trouble === "a machine") world.destroy(victim);

@@ -74,7 +74,7 @@ test("the replica count follows the load, despite repeated declarations and lead
     world.powerOff(
       defined(
         world.nodes.find(({ id }) => id === steward),
-        "a steward",
+        "a leader",
       ),
     );
     await world.run(290_000);

@@ -21,7 +21,7 @@ async function written(fault: Fault) {
     const { voter: [voter] = [], other: [other] = [] } = Object.groupBy(world.live, ({ agent }) =>
       agent?.cohorts().some(({ isSteward }) => isSteward) === true ? "voter" : "other",
     );
-    fault(world, defined(voter, "a steward"));
+    fault(world, defined(voter, "a leader"));
     const askedAt = world.clock.now();
     const answer = at(defined(other, "another node"))
       .scale(key, 2, { requestId: "r2" })

@@ -52,14 +52,14 @@ test("in a fleet of 30, nodes outside a deployment store only its directory reco
     // uninvolved.
     const holder = defined(
       world.running().find(({ node }) => node.agent?.cohorts().length === 0),
-      "a holder without a vote",
+      "a replica's node without a vote",
     );
     world.powerOff(holder.node);
     expect(await world.until(() => world.running().length === 15, 10_000)).toBe(true);
     await world.run(1_000);
     const steward = defined(
       world.live.flatMap((node) => node.agent?.cohorts() ?? []).find(({ isSteward }) => isSteward),
-      "a steward",
+      "a leader",
     );
     const trail = (steward.state?.history ?? []).filter(({ replica }) => replica === holder.replica);
     const told = trail.map(({ kind }) => kind).filter((kind) => kind !== "starting");

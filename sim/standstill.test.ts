@@ -23,7 +23,7 @@ test.each([
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
       await world.boot();
-      const founder = defined(world.node(1).agent, "the founder's agent");
+      const founder = defined(world.node(1).agent, "the bootstrap node's agent");
       const spec = { ...key, replicas: 4, template: templateOf("web", 0) };
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);

@@ -59,7 +59,7 @@ function memberOn(node: SimulatedNode) {
 function steward(): SimulatedNode {
   return defined(
     world.live.find((node) => memberOn(node)?.isSteward),
-    "a steward",
+    "a leader",
   );
 }
 

@@ -24,7 +24,7 @@ async function longestGapMs(seed: number): Promise<number> {
     expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
     const isSteward = (node: World["nodes"][number]): boolean =>
       node.agent?.cohorts().some((group) => group.isSteward) ?? false;
-    const steward = defined(world.live.find(isSteward), "a steward");
+    const steward = defined(world.live.find(isSteward), "a leader");
     const witness = defined(
       world.live.find((node) => node !== steward),
       "a witness",

@@ -30,7 +30,7 @@ const patterns: Readonly<Record<string, RegExp>> = {
   "a destroyed node": /^destroy /,
   "a drained node": / is to be draining$/,
   "quorum loss": /^quorum loss /,
-  "recovery after quorum loss": / info founded anew /,
+  "recovery after quorum loss": / info recovered after quorum loss /,
   "an old disk": / will come back with an old disk$/,
   "a full disk": /^disk of \S+ full /,
   "a slow disk": /^disk of \S+ takes 20 /,
