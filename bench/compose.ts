@@ -1,16 +1,17 @@
 /**
- * How many Compose files of other people apply unchanged and mean the same: each is read by itself, without variables of the
- * shell, and counts when it becomes deployments without an error. Prints a line for each group, and for each folder directly
- * below FOLDER; with --reasons also what keeps the others back, the most frequent first.
+ * Measures how many third-party Compose files apply unchanged and keep their meaning. Each file is read on
+ * its own, without the shell's variables, and passes if it converts to deployments without an error. Prints a
+ * line for each group, and for each folder directly below FOLDER. With --reasons it also prints why the other
+ * files fail, most frequent reason first.
  *
- *     bun bench/compose.ts [--reasons] FOLDER
+ * Usage: `bun bench/compose.ts [--reasons] FOLDER`
  *
- * The share is of the files that are whole: each of their services names an image, and none depends on what is not there. One
- * with a service to build, or that only adds to another file, is counted apart.
+ * The percentage counts only self-contained files: every service names an image and depends only on services
+ * in the file. A file that builds a service, or that only overrides another file, is counted separately.
  *
- * What a file demands is its user's to give, and is given here: a variable that cannot be empty is a number of its own, which
- * does for a port, a tag, an amount and a name, and a path in `volumes`; files of variables and passwords are there, and empty;
- * and so is Docker's socket, which is of use on machines that have a Docker.
+ * The script supplies the inputs that a file's user would provide. A required variable gets a unique number,
+ * which is valid as a port, tag, amount or name; in `volumes` it gets a path. Env files and secret files
+ * exist and are empty. The Docker socket exists too, as on a machine that runs Docker.
  */
 import { readFileSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -31,13 +32,15 @@ const { values, positionals } = parseArgs({
 const [folder] = positionals;
 if (folder === undefined) throw new Error("name a folder: bun bench/compose.ts FOLDER");
 
-/** Collections by the names of their folders; all others are `own`, which projects ship for people to run. */
+/**
+ * Folder names by group. Every other folder is in the group `own`: files that projects ship for their users.
+ */
 const groupsByFolder: Readonly<Record<string, readonly string[]>> = {
-  /** For servers at home. */
+  /** Collections for home servers. */
   home: ["compose-examples"],
-  /** Templates of app stores, which add ports, names and a proxy of their own. */
+  /** Templates of app stores, which add their own ports, names and proxy. */
   store: ["casaos-appstore", "coolify-templates", "dokploy-templates"],
-  /** Of programs that read Compose files. */
+  /** Test data of programs that read Compose files. */
   tests: ["compose-go", "docker-compose-e2e", "kompose", "podman", "uncloud"],
 };
 
@@ -45,7 +48,7 @@ class Tally {
   files = 0;
   whole = 0;
   applied = 0;
-  /** Applied, once what they demand was given. */
+  /** Files that applied only after the script supplied their required inputs. */
   demanding = 0;
 
   line(name: string): string {
@@ -58,7 +61,7 @@ class Tally {
 
 const groups = new Map(["own", "home", "store", "tests"].map((name) => [name, new Tally()]));
 const folders = new Map<string, Tally>();
-/** By the field that is refused. */
+/** Failures, keyed by the rejected field. */
 const reasons = new Map<string, { readonly files: Set<string>; readonly example: string }>();
 for (const path of [...new Glob("**/*.{yaml,yml,json}").scanSync({ cwd: folder, dot: true })].toSorted()) {
   const name = join(folder, path);
@@ -101,7 +104,7 @@ function note(path: string, faults: readonly Fault[]): void {
   }
 }
 
-/** A service that extends another has the other's image. */
+/** Returns whether the file is self-contained. A service with `extends` inherits its image. */
 function isWhole(text: string): boolean {
   return parseAllDocuments(text, { merge: true, logLevel: "silent", uniqueKeys: false }).every((document) => {
     if (document.errors.length > 0) return true;

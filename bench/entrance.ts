@@ -1,9 +1,12 @@
 /**
- * Requests a second by TLS through the entrance, beside the same HAProxy with three configurations written by hand, in turns.
- * All are replicas on the one machine of a lab, behind published ports, and lead to the same replica.
- * The workloads are GETs, POSTs of 1 KiB and uploads (PUT) of 1 MiB. The ingress opens a new connection to the replica for each
- * request with a body, and the other proxies do not.
- * Run as `bun bench/entrance.ts [--rounds 30] [--seconds 1] [--only get|post|upload]` by root.
+ * Measures HTTPS requests per second through the ingress, alternating with the same HAProxy under three
+ * manual configurations. All proxies run as replicas behind published ports in a one-machine lab, and forward
+ * to the same backend replica.
+ *
+ * The workloads are GETs, POSTs of 1 KiB and uploads (PUT) of 1 MiB. The ingress opens a new backend
+ * connection for each request with a body, and the other proxies do not.
+ *
+ * Run as root: `bun bench/entrance.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,7 +29,7 @@ const { values } = parseArgs({
 });
 const host = "shop.example.org";
 const uploadHost = "upload.example.org";
-/** Applies to GETs only. */
+/** Minimum GET throughput of the ingress, as a fraction of that of the `hand` configuration. */
 const leastShare = 0.9;
 
 interface Workload {
@@ -45,7 +48,7 @@ if (workloads.length === 0) throw new Error("--only takes get, post or upload");
 const backend = `frontend web
  bind :8080
  http-request return status 200 content-type text/plain string hello`;
-/** Reads the whole body before it responds. */
+/** A backend that reads the whole request body before it responds. */
 const sink = `global
  tune.bufsize 1200000
 frontend web
@@ -72,8 +75,9 @@ const hand = configOf(
   " balance leastconn\n retry-on conn-failure empty-response\n option redispatch 1",
 );
 /**
- * `hand` has the ingress's headers and retries, with HAProxy's default buffers of 16 KiB. `buffers` also has the ingress's buffers,
- * and so takes the same requests. `bare` sends no request again, so a dead replica fails clients.
+ * `hand` has the ingress's headers and retries, with HAProxy's default buffers of 16 KiB. `buffers` also has
+ * the ingress's buffer sizes, so it accepts the same requests. `bare` never retries, so clients get errors
+ * when a replica dies.
  */
 const byHand = {
   hand,
@@ -98,7 +102,10 @@ const quantile = (numbers: readonly number[], share: number): number =>
 const scripts = mkdtempSync(`${tmpdir()}/bench-entrance-`);
 const lab = await EntranceLab.up("bentr", 1, { productionTimers: true });
 
-/** Of all threads of a deployment's containers, so the entrance's feeder counts too. */
+/**
+ * Returns the CPU time of all threads in a deployment's containers. For the ingress, this includes the
+ * ingress controller.
+ */
 function cpuNs(name: string): number {
   const threads = lab.fleet
     .containers(name)

@@ -1,10 +1,10 @@
 /**
- * What idle deployments cost a node:
- * `bun bench/idle.ts [--binary dist/muster] [--deployments 500] [--replicas 0] [--seconds 60] [--settle 100]`.
+ * Measures the cost of idle deployments to a node. Run as root: `bun bench/idle.ts [--binary dist/muster]
+ * [--deployments 500] [--replicas 0] [--seconds 60] [--settle 100]`.
  *
- * Two labs of three machines run side by side, one with the deployments and one without any, so that both figures come from the
- * same seconds of the same computer. Prints what an agent uses of a processor, what its machine sends and receives, and how much more the
- * deployments make of it. Replicas are programs of the machine that sleep. Needs root.
+ * Two labs of three machines run side by side, one with the deployments and one without, so that both are
+ * measured under the same host load. Prints each agent's CPU usage, each machine's network traffic, and the
+ * CPU ratio between the labs. Replicas are host processes that sleep.
  */
 import { readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -57,7 +57,7 @@ try {
   }
 }
 
-/** Of each machine. */
+/** Measures the CPU usage and traffic of each machine. */
 async function usesOf(lab: Lab): Promise<readonly Use[]> {
   return Promise.all(
     lab.machines.map(async ({ name }): Promise<Use> => {
@@ -75,7 +75,7 @@ async function usesOf(lab: Lab): Promise<readonly Use[]> {
   );
 }
 
-/** Bytes of the machine's own link so far (proc_pid_net(5)). */
+/** Returns the byte counters of the machine's `eth0` (proc_pid_net(5)). */
 function trafficOf(pid: number): { readonly sent: number; readonly received: number } {
   const line = /^\s*eth0:\s*(.*)$/m.exec(readFileSync(`/proc/${pid}/net/dev`, "utf8"))?.[1];
   if (line === undefined) throw new Error("the machine has a link");

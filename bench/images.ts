@@ -1,11 +1,13 @@
 /**
- * Pull and unpack of a generated image, ours beside `skopeo copy` + `umoci unpack`: median of some rounds,
- * back to back, from the same registry on loopback. Also how long the event loop stood still meanwhile, and how long
- * it takes to read and hash the same bytes once: compressed, as they came, and unpacked, as they are checked.
- * Layers are unpacked by the built program when there is one. Prints human lines, or one JSON object with --json.
- * Needs root and the tools of test/integration/registry.ts.
+ * Measures the time to pull and unpack a generated image, compared with `skopeo copy` + `umoci unpack`. Both
+ * pull in alternation from the same registry on loopback, and the result is the median of the rounds. Also
+ * reports the longest event loop stall, and the time to read and hash the same bytes once, both compressed
+ * and unpacked.
  *
- *     bun bench/images.ts [--json] [--megabytes 200] [--layers 10] [--rounds 3]
+ * The built binary unpacks the layers if it exists. Prints text, or one JSON object with --json. Needs root
+ * and the tools of test/integration/registry.ts.
+ *
+ * Usage: `bun bench/images.ts [--json] [--megabytes 200] [--layers 10] [--rounds 3]`
  */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
@@ -79,7 +81,10 @@ try {
   await rm(directory, { recursive: true, force: true });
 }
 
-/** Layers of 200 files each, half noise and half text, so that compression has something to do. */
+/**
+ * Pushes an image with 200 files in each layer. Each file is half random bytes and half text, so that it is
+ * partly compressible.
+ */
 async function pushGenerated(reference: string): Promise<void> {
   const layout = join(directory, "oci");
   await buildBusyboxImage(directory, layout, "1");
@@ -102,7 +107,7 @@ async function pushGenerated(reference: string): Promise<void> {
 
 async function measureOurs(reference: string): Promise<{ ms: number; stallMs: number; hashMs: number }> {
   const harness = await openOciStore(children);
-  // The garbage of making the image is not the pull's.
+  // Collect the garbage from generating the image first, so that it does not count against the pull.
   Bun.gc(true);
   const loop = watchLoop();
   try {
@@ -117,7 +122,7 @@ async function measureOurs(reference: string): Promise<{ ms: number; stallMs: nu
   }
 }
 
-/** Every file below the directories, read and hashed one after the other. */
+/** Returns the milliseconds needed to read and hash every file below the directories, sequentially. */
 async function measureHashing(directories: readonly string[]): Promise<number> {
   const from = performance.now();
   for (const directory of directories)
@@ -142,7 +147,7 @@ async function measureTheirs(reference: string): Promise<number> {
   return ms;
 }
 
-/** A timer that should fire each millisecond; the longest it was late. */
+/** Starts a 1 ms timer. `stop` returns its longest delay in milliseconds. */
 function watchLoop(): { stop(): number } {
   let last = performance.now();
   let longest = 0;

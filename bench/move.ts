@@ -1,6 +1,6 @@
 /**
- * How long a database is away when it moves under constant writes, beside its stop, its start and a full copy in the same run.
- * Run as `bun bench/move.ts [--megabytes 1000] [--rounds 3]` by root.
+ * Measures the downtime of a database that is moved under constant writes, compared with a restart and a full
+ * copy in the same run. Run as root: `bun bench/move.ts [--megabytes 1000] [--rounds 3]`.
  */
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";

@@ -1,6 +1,7 @@
 /**
- * Answers a second for names of the fleet and for names outside, beside dnsmasq in the same rounds. Run as `bun bench/names.ts` by
- * root; takes a minute. Both ask the same resolver for what is outside; dnsmasq is measured with and without its cache.
+ * Measures DNS responses per second for fleet names and external names, compared with dnsmasq with and
+ * without its cache. Both servers forward external names to the same resolver. Run as root: `bun
+ * bench/names.ts`. Takes a minute.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +22,10 @@ const children: Bun.Subprocess[] = [];
 const inside = (...command: readonly string[]): void =>
   void children.push(Bun.spawn([...rig.inside, ...command], { stdio: ["ignore", "ignore", "ignore"] }));
 
-/** Listens in the namespace where replicas ask, as our server does. */
+/**
+ * Starts dnsmasq in the network namespace that receives the replicas' queries, where Muster's server also
+ * listens.
+ */
 function dnsmasq(port: number, ...words: readonly string[]): void {
   const own = [
     "--keep-in-foreground",
@@ -36,7 +40,8 @@ function dnsmasq(port: number, ...words: readonly string[]): void {
 async function rate(questions: string, server: string, port: number): Promise<number> {
   const load = [
     "dnsperf",
-    // What comes from the node's own address is the machine's, which has to ask elsewhere.
+    // The server treats a query from the node's own address as the host's, and the host must use another
+    // listener.
     "-a",
     "127.0.0.1",
     "-s",
@@ -66,7 +71,7 @@ try {
   dnsmasq(ports.upstream, "--address=/example.com/192.0.2.7");
   dnsmasq(ports.cached, ...service, upstream, "--cache-size=10000");
   dnsmasq(ports.plain, ...service, upstream, "--cache-size=0");
-  // Of this bench's own: the server asks it from the same namespace.
+  // The benchmark's own upstream resolver, which the server queries from the same namespace.
   writeFileSync(rig.file, "nameserver 127.0.0.1\n");
   const script = join(import.meta.dir, "../test/integration/name-server-process.ts");
   inside(process.execPath, script, rig.network, rig.holderPath, rig.file, String(ports.upstream));

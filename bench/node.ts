@@ -1,10 +1,11 @@
 /**
- * One node beside Docker and beside the bare runtime, in the same run:
- * `bun bench/node.ts [--binary dist/muster] [--parts weight,run,many,pods,restart] [--count 100] [--rounds 15] [--no-docker]
+ * Compares one node with Docker and with the bare runtime, in the same run: `bun bench/node.ts [--binary
+ * dist/muster] [--parts weight,run,many,pods,restart] [--count 100] [--rounds 15] [--no-docker]
  * [--own-disk]`.
  *
- * Needs root, and docker-registry, umoci, skopeo, runc, conmon, and dockerd unless it is left out. Everything runs in a network and a mount
- * namespace of its own; the daemons are told other directories than the machine's and are ended by their ids.
+ * Needs root, docker-registry, umoci, skopeo, runc, conmon and, without --no-docker, dockerd. Everything runs
+ * in private network and mount namespaces. The daemons use temporary directories, and are stopped by process
+ * ID.
  */
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -51,13 +52,14 @@ const count = Number(values.count);
 const rounds = Number(values.rounds);
 const restartCount = 300;
 const webPort = 8080;
-/** As many at a time as the agent makes. */
+/** The same concurrency as the agent uses to create containers. */
 const parallel = 2;
 
 await run(["ip", "link", "set", "lo", "up"]);
 const root = await mkdtemp(join(tmpdir(), "muster-bench-node-"));
-// A fresh file system for everybody: one on which many files were deleted just now makes new ones slowly. But what is made durable
-// goes through two of them, which takes several times as long: what waits for that is measured on the machine's own.
+// All subjects use a fresh file system, because file creation is slow after many recent deletions. However,
+// an fsync then passes through two file systems and takes several times as long, so measure fsync-bound parts
+// with --own-disk.
 const disk = values["own-disk"] ? undefined : `${root}.disk`;
 if (disk !== undefined) {
   await run(["truncate", "-s", "8G", disk]);
@@ -68,7 +70,7 @@ const registry = await startRegistry();
 const muster = new MusterSubject(resolve(values.binary), join(root, "m"));
 const docker = values["no-docker"] ? undefined : new DockerSubject(join(root, "d"));
 const beginnings = new Beginnings(join(root, "begun"));
-/** As `run -v` takes it, here and at Docker. */
+/** The argument of `run -v`, for both Muster and Docker. */
 const shared = `${beginnings.directory}:${beginnings.target}`;
 let bareSubject: BareSubject | undefined;
 let marks = 1_000_000 + Math.floor(Math.random() * 1_000_000);
@@ -78,7 +80,8 @@ try {
   await muster.start();
   await docker?.start();
   await docker?.cli("pull", "-q", image);
-  // The first one pulls and unpacks; it stays, and lends its root to the bare runtime.
+  // The first container pulls and unpacks the image. It keeps running, because the bare runtime uses its root
+  // file system.
   const first = nextMark();
   await mkdir(beginnings.directory);
   await muster.cli("run", image, "--name", "first", "-v", shared, "--wait", "--", ...program(first));
@@ -110,12 +113,14 @@ function print(what: string, value: number, unit: string): void {
   console.log(`${what.padEnd(66)} ${value.toFixed(value < 10 ? 2 : 1).padStart(8)} ${unit}`);
 }
 
-/** Ends at once when it is told to; the mark is the last word of the process that sleeps. */
+/**
+ * Returns a command that exits immediately on SIGTERM. `mark` is the last argument of its `sleep` process.
+ */
 function program(mark: string): readonly string[] {
   return ["/bin/sh", "-c", `trap 'exit 0' TERM; sleep ${mark} & wait`];
 }
 
-/** At rest, empty and with many containers. */
+/** Measures idle memory and CPU, without containers and with many. */
 async function weight(image: string): Promise<void> {
   const mark = nextMark();
   await muster.cli("delete", "first", "--wait");
@@ -165,7 +170,10 @@ async function weight(image: string): Promise<void> {
   for (let i = 0; i < count; i++) await docker.removeOne(`weight-${i}`);
 }
 
-/** From the command to the first instruction of its program, one after the other, in turns. */
+/**
+ * Measures the time from the run command to the container's first instruction, one container at a time,
+ * alternating between subjects.
+ */
 async function runOne(image: string, bare: BareSubject): Promise<void> {
   const samples = {
     bare: [] as number[],
@@ -228,7 +236,10 @@ function podManifest(image: string, mark: string): string {
   });
 }
 
-/** Many replicas of three containers, until each answers; beside as many bare containers. */
+/**
+ * Measures the time until many three-container replicas all respond, compared with the same number of bare
+ * containers.
+ */
 async function pods(image: string, bare: BareSubject): Promise<void> {
   const mark = nextMark();
   const ids = Array.from({ length: 3 * count }, (_, index) => `pod-${index}`);
@@ -252,7 +263,7 @@ async function pods(image: string, bare: BareSubject): Promise<void> {
   print("  ratio", down / bareDown, "");
 }
 
-/** Any answer of the web server counts. */
+/** Waits for any HTTP response from the replica. */
 async function untilAnswers(address: string): Promise<void> {
   await until(`${address} answers`, 30_000, async () =>
     fetch(`http://[${address}]:${webPort}/`).then(
@@ -262,7 +273,9 @@ async function untilAnswers(address: string): Promise<void> {
   );
 }
 
-/** Many at once, up and down, beside conmon and runc alone with as many at a time. */
+/**
+ * Measures starting and removing many containers, compared with bare conmon and runc at the same concurrency.
+ */
 async function many(image: string, bare: BareSubject): Promise<void> {
   const mark = nextMark();
   const ids = Array.from({ length: count }, (_, index) => `many-${index}`);
@@ -298,7 +311,7 @@ async function eachInParallel(steps: readonly (() => Promise<void>)[]): Promise<
   await Promise.all(Array.from({ length: parallel }, work));
 }
 
-/** The agent is killed and started again while its containers go on. */
+/** Measures an agent restart after SIGKILL, while its containers keep running. */
 async function restart(image: string): Promise<void> {
   const mark = nextMark();
   await muster.cli(

@@ -1,9 +1,11 @@
 /**
- * What open pages cost the answering machine:
- * `bun bench/pages.ts [--binary dist/muster] [--deployments 30] [--replicas 1] [--pages 10] [--settle 60] [--seconds 20] [--rounds 3]`.
+ * Measures the cost of open web dashboards to the machine that serves them. Run as root: `bun bench/pages.ts
+ * [--binary dist/muster] [--deployments 30] [--replicas 1] [--pages 10] [--settle 60] [--seconds 20]
+ * [--rounds 3]`.
  *
- * One lab of three machines takes turns: nobody looks, the pages are open, one program asks `GET /v1/deployments` each second.
- * The pages cost the agent and `muster ui --web`. The program costs only the agent: its own CPU is not counted. Needs root.
+ * A lab of three machines alternates between three loads: no clients, the open pages, and one client that
+ * polls `GET /v1/deployments` each second. For the pages, the CPU of both the agent and `muster ui --web` is
+ * counted. For the polling client, only the agent's CPU is counted.
  */
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -43,7 +45,10 @@ try {
   const token = String(await (await fetch(new URL("/session", link), { method: "POST", body })).json());
   await Bun.sleep(Number(values.settle) * 1_000);
 
-  /** The agent's share and the server's, once what a beginning leaves to the collector is over. */
+  /**
+   * Returns the CPU usage of the agent and the web server, after a pause for garbage collection from the
+   * previous phase.
+   */
   const measure = async (): Promise<readonly number[]> => {
     await Bun.sleep(3_000);
     return Promise.all([agent, pid].map((one) => cpuShare([one], Number(values.seconds))));
@@ -77,7 +82,10 @@ try {
   await rm(place.directory, { recursive: true, force: true });
 }
 
-/** The socket of a page that has the whole fleet. `close` throws when the page has not been served all along. */
+/**
+ * Opens the WebSocket of a page, and waits until it has received the whole fleet. `close` throws if the
+ * updates were interrupted.
+ */
 async function open(link: URL, token: string): Promise<{ close(): void }> {
   const socket = new WebSocket(`ws://${link.host}/watch`, [subprotocol, `bearer.${token}`]);
   const told = { deployments: 0, usages: 0, losses: 0 };

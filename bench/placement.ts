@@ -1,13 +1,14 @@
 /**
- * How well and how quickly replicas find places, by the functions that stewards and nodes use, in one process.
+ * Measures scheduling speed and quality in one process, with the placement functions that leaders and nodes
+ * use.
  *
- *     bun bench/placement.ts [--machines 5000] [--replicas 100000] [--each 10]
- *     bun bench/placement.ts --nodes openb_node_list_all_node.csv --pods openb_pod_list_default.csv [--load 0.95]
+ * - `bun bench/placement.ts [--machines 5000] [--replicas 100000] [--each 10]` prints placements per second,
+ *   and the duration of one request for offers.
+ * - `bun bench/placement.ts --nodes openb_node_list_all_node.csv --pods openb_pod_list_default.csv [--load
+ *   0.95]` replays a trace. It submits the trace's tasks in random order, repeatedly, until they request that
+ *   fraction of all CPU or memory. It compares scheduling by offers with a central best-fit scheduler.
  *
- * The first prints placements a second, and the time of one call for volunteers. The second fills the machines of a trace with
- * its tasks in an order drawn by chance, again and again until they have asked for that share of all CPU or memory, once by calls and once
- * by somebody who sees all machines and takes the one with the least room left. The trace is Alibaba's openb, from
- * hkust-adsl/kubernetes-scheduler-simulator, data/csv.
+ * The trace is Alibaba's openb, from hkust-adsl/kubernetes-scheduler-simulator, data/csv.
  */
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -50,7 +51,10 @@ class Fleet {
     }
   }
 
-  /** As a steward does it, with hints that are up to date. How many of them found a place. */
+  /**
+   * Schedules replicas as a leader does, with up-to-date capacity hints. Returns the number of replicas
+   * scheduled.
+   */
   place(deployment: string, count: number, resources: Resources): number {
     const request: PlacementRequest = { deployment, count, resources, ports: [], images: [] };
     const { first, rest } = policy.sample([...this.#hints.values()], request);
@@ -77,7 +81,10 @@ class Fleet {
   }
 }
 
-/** Where everything is known to one: the machine that has the least room left afterwards. */
+/**
+ * A central scheduler with full knowledge, which picks the machine with the least capacity left afterwards.
+ * Returns the number of tasks scheduled.
+ */
 function bestFit(capacities: readonly Resources[], tasks: readonly Resources[]): number {
   const free = capacities.map((capacity) => ({ ...capacity }));
   let placed = 0;

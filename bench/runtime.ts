@@ -1,6 +1,7 @@
 /**
- * What a container and its network cost, against the bare programs on the same bundle, back to back:
- * `bun bench/runtime.ts [rounds]`, as root. Prints medians; CPU is that of all processes involved.
+ * Measures the cost of a container and its network, alternating with bare conmon and runc on the same bundle.
+ * Run as root: `bun bench/runtime.ts [rounds]`. Prints median times, and the CPU time of all processes
+ * involved.
  */
 import { mkdirSync, readFileSync, rmdirSync, writeFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
@@ -32,7 +33,7 @@ function median(values: readonly number[]): number {
   return defined(values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)], "a measurement");
 }
 
-/** CPU of this process, all it spawns and all containers, by the kernel's account of one control group. */
+/** Measures the CPU time of this process, its children and all containers, by putting them in one cgroup. */
 class CpuMeter {
   readonly #group: string;
   readonly #home: string;
@@ -75,7 +76,10 @@ function print(what: string, samples: readonly Sample[]): void {
   console.log(`${what.padEnd(44)} ${wall.padStart(7)} ms   ${cpu.padStart(6)} ms CPU`);
 }
 
-/** The same bundle as the runtime makes, mounted and configured, so that only conmon and runc are timed. */
+/**
+ * Prepares the same bundle as the runtime does, mounted and configured, so that only conmon and runc are
+ * timed.
+ */
 async function bareBundle(rig: OciRig, machine: Machine, id: string): Promise<BundlePaths> {
   const directories = runtimeDirectories(rig.options.root);
   for (const directory of Object.values(directories)) mkdirSync(directory, { recursive: true });
@@ -164,7 +168,8 @@ async function benchFabric(): Promise<void> {
   try {
     const fabric: Fabric = rig.fabric;
     const standing = { id: "standing", owner: "bench", ipv6: "fd00::ffff", ports: [] };
-    // The first endpoint of a node brings the table with it, the last one takes it away.
+    // A node's first endpoint creates the nftables table and its last endpoint deletes it, so that case is
+    // measured separately.
     for (const { name, published, isFirst } of [
       { name: "the only endpoint", published: false, isFirst: true },
       { name: "without published ports", published: false, isFirst: false },

@@ -1,6 +1,6 @@
 /**
- * What services cost a node: loading many, memory, and one replica more or less among few and among many. Run as
- * `bun bench/services.ts` by root; takes some 20 s.
+ * Measures the cost of services to a node: the time and memory to load many, and the time to add or remove
+ * one replica among few and among many. Run as root: `bun bench/services.ts`. Takes about 20 s.
  */
 import { readFileSync } from "node:fs";
 import { serviceAddress } from "../src/model/network/address.ts";
@@ -28,7 +28,10 @@ function serviceOf(index: number, replicas = 3): OverlayService {
 const median = (values: readonly number[]): number =>
   values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
-/** Milliseconds that this process kept a processor busy: others may be busy as well. */
+/**
+ * Returns the CPU milliseconds that this process spends on `work`. Unlike wall time, this does not depend on
+ * other processes.
+ */
 async function processorMs(work: () => Promise<unknown>): Promise<number> {
   const before = process.cpuUsage();
   await work();
@@ -36,7 +39,7 @@ async function processorMs(work: () => Promise<unknown>): Promise<number> {
   return (user + system) / 1_000;
 }
 
-/** Of the kernel, for what has no page of a program. */
+/** Returns the kernel's own memory usage: slab, vmalloc and per-CPU allocations. */
 function kernelKib(): number {
   const text = readFileSync("/proc/meminfo", "utf8");
   const of = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(text)?.[1]);
@@ -46,7 +49,7 @@ function kernelKib(): number {
 const rig = await BalancerRig.make();
 try {
   const balancer = await rig.open();
-  /** Milliseconds of one replica less or more: the median, of a service that is there already. */
+  /** Returns the median milliseconds to add or remove one replica of an existing service. */
   const oneChange = async (): Promise<number> => {
     const times: number[] = [];
     for (let change = 0; change < changes; change += 1) {

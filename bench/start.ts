@@ -1,10 +1,11 @@
 /**
- * An idle node beside Docker's: `bun bench/start.ts [--binary dist/muster] [--before OTHER] [--reps 11] [--idle 60] [--no-docker]`.
+ * Compares an idle node with Docker: `bun bench/start.ts [--binary dist/muster] [--before OTHER] [--reps 11]
+ * [--idle 60] [--no-docker]`.
  *
- * Prints how long `muster up` takes until the API answers, beside dockerd; what the idle agent weighs, beside dockerd and its containerd; how
- * long a command takes; and what an agent of a fleet of three uses of a processor while nothing happens. `--before` names another build of
- * muster, whose figures come from the same run. Daemons and builds take turns, in a network and a mount namespace of their own. Needs root,
- * and dockerd unless it is left out.
+ * Prints the time from `muster up` until the API responds and the idle agent's memory, both compared with
+ * dockerd and its containerd. Also prints the duration of a command, and the CPU usage of an idle agent in a
+ * fleet of three. `--before` names another build of muster to measure in the same run. Daemons and builds
+ * alternate, in private network and mount namespaces. Needs root and, without --no-docker, dockerd.
  */
 import { copyFile, mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -34,15 +35,15 @@ if (!values.inside) {
 
 const reps = Number(values.reps);
 const idleSeconds = Number(values.idle);
-/** A daemon takes seconds to end; as many starts of it as this tell enough. */
+/** dockerd takes seconds to stop, and this many samples are enough. */
 const dockerRepsMax = 5;
-/** A start is over by then, with all that follows from it. */
+/** Time for all startup activity to finish. */
 const settleMs = 20_000;
 
 interface Build {
   readonly name: string;
   readonly from: string;
-  /** A copy. */
+  /** A copy of `from`. */
   readonly binary: string;
   readonly again: number[];
   readonly fresh: number[];
@@ -63,13 +64,14 @@ const builds = [
 }));
 
 await run(["ip", "link", "set", "lo", "up"]);
-// As an installed program lies in memory: what the linker has just written is in smaller pieces there, and idles at half as much again.
+// Copy each binary to match an installed one. The linker's fresh output is cached in smaller pieces, which
+// raises the idle figure by half.
 for (const { from, binary } of builds) await copyFile(from, binary);
 const running: MusterSubject[] = [];
 const docker = values["no-docker"] ? undefined : new DockerSubject(join(root, "docker"));
 try {
   const dockerStarts: number[] = [];
-  // The first start makes its directory.
+  // The first start creates dockerd's data directory, and is not measured.
   await docker?.start();
   await docker?.close();
   for (let rep = 0; rep < reps; rep++) {
@@ -112,7 +114,7 @@ try {
   await removeCgroups("muster-bench-node");
 }
 
-/** What a killed agent had set up outlives it. */
+/** Shuts the agents down cleanly, because a killed agent would leave its resources behind. */
 async function leaveAll(): Promise<void> {
   for (const agent of running.splice(0)) await agent.close();
 }
@@ -125,7 +127,7 @@ async function started(binary: string, name: string, ...flags: readonly string[]
   return agent;
 }
 
-/** On a fresh directory, and on one that it knows. */
+/** Measures a start on a fresh data directory, and then a restart on the same directory. */
 async function startTwice({ binary, fresh, again, command }: Build, directory: string): Promise<void> {
   await mkdir(directory);
   const agent = new MusterSubject(binary, directory);

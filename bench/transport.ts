@@ -36,7 +36,7 @@ async function start(): Promise<TlsTransport> {
   return transport;
 }
 
-/** Microseconds per run, the median of `runs`. */
+/** Returns the median duration of `runs` calls, in microseconds. */
 async function medianUs(runs: number, run: () => Promise<unknown>): Promise<number> {
   const took: number[] = [];
   for (let i = 0; i < runs; i++) {

@@ -1,9 +1,9 @@
 /**
- * What watching costs the answering node:
- * `bun bench/watch.ts [--binary dist/muster] [--deployments 500] [--readers 10] [--kinds …] [--settle 60] [--seconds 20] [--rounds 3]`.
+ * Measures the cost of watch streams to the node that serves them. Run as root: `bun bench/watch.ts [--binary
+ * dist/muster] [--deployments 500] [--readers 10] [--kinds …] [--settle 60] [--seconds 20] [--rounds 3]`.
  *
- * One lab of three machines takes turns: nobody watches, the readers watch, one program asks `GET /v1/deployments` each second. Prints
- * the median of each agent's CPU. Needs root.
+ * A lab of three machines alternates between three loads: no clients, the watch readers, and one client that
+ * polls `GET /v1/deployments` each second. Prints each agent's median CPU usage.
  */
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ const { values } = parseArgs({
 });
 const deployments = Number(values.deployments);
 
-/** Resolves once it is under way, and goes on until the signal aborts. */
+/** Starts a load, which runs until the signal aborts. Resolves once the load is running. */
 type Load = (unix: string, signal: AbortSignal) => Promise<unknown>;
 
 const loads: readonly (readonly [string, Load])[] = [
@@ -46,7 +46,7 @@ try {
     for (const [at, [, load]] of loads.entries()) {
       const abort = new AbortController();
       await load(lab.socketOf("n1"), abort.signal);
-      // What a beginning or the last load leaves to the collector is not counted.
+      // Pause so that garbage collection from starting this load, or from the previous load, is not measured.
       await Bun.sleep(3_000);
       shares[at]?.push(await Promise.all(agents.map((pid) => cpuShare([pid], Number(values.seconds)))));
       abort.abort();
@@ -74,7 +74,7 @@ async function watchAll(unix: string, signal: AbortSignal): Promise<void> {
   await Promise.all(Array.from({ length: Number(values.readers) - 1 }, () => watch(unix, signal)));
 }
 
-/** Resolves with the bytes up to `synced`, and reads on. */
+/** Opens a watch, and resolves with the number of bytes received up to `synced`. Keeps reading afterwards. */
 async function watch(unix: string, signal: AbortSignal): Promise<number> {
   const { body } = await fetch(`http://muster/v1/watch?kinds=${values.kinds}`, { unix, signal });
   const synced = Promise.withResolvers<number>();

@@ -2,7 +2,7 @@
  * The smallest complete driver of the consensus core: three members in one process that agree on a list of
  * words, in virtual time. Run it with `bun examples/consensus.ts`.
  *
- * A real driver differs in where things go: `send` to a transport, `persist` to a disk, time from a clock.
+ * A real driver passes `send` to a transport and `persist` to a disk, and reads the time from a clock.
  */
 import { bootstrapState } from "../src/core/consensus/bootstrap.ts";
 import { ConsensusMachine, defaultConsensusOptions } from "../src/core/consensus/consensus-machine.ts";
@@ -34,7 +34,10 @@ class Member {
     for (const effect of this.machine.step(input, this.#world.now)) this.#carryOut(effect);
   }
 
-  /** In the order given, and nothing behind a `persist` before it is durable: here it is at once. */
+  /**
+   * Executes one effect. Effects run in order, and any effect after a `persist` must wait until the write is
+   * durable. Here, writes complete immediately.
+   */
   #carryOut(effect: ConsensusEffect): void {
     switch (effect.kind) {
       case "send":
@@ -61,7 +64,7 @@ class Member {
   }
 }
 
-/** A clock, a network and a switch for each machine. */
+/** A virtual clock and an in-memory network, with members that can be switched off. */
 class World {
   now = 0;
   readonly #members = new Map<string, Member>();
@@ -87,7 +90,10 @@ class World {
     this.#members.delete(member.machine.status().id);
   }
 
-  /** Handles everything that is waiting, else jumps to the next deadline. */
+  /**
+   * Delivers pending inputs until `isDone` returns true. With no pending input, advances the clock to the
+   * next deadline.
+   */
   runUntil(isDone: () => boolean): void {
     while (!isDone()) {
       const next = this.#inbox.shift();
@@ -102,7 +108,10 @@ class World {
   }
 }
 
-/** Elects, writes, loses the leader, elects and writes again; returns what the survivors hold. */
+/**
+ * Writes a word, switches the leader off, and writes another word under the next leader. Returns the words of
+ * each surviving member.
+ */
 export function runExample(print: (line: string) => void): string[][] {
   const world = new World();
   const write = (word: string): void => {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { exampleHost, tellStory } from "./keeper.ts";
 
-test("a promise is kept through a crash and a change of agents, and ends when it is released", async () => {
+test("a replica runs again after a crash, survives an agent restart, and stops when its promise is released", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-keeper-"));
   const lines: string[] = [];
   const host = exampleHost(directory);
@@ -13,7 +13,8 @@ test("a promise is kept through a crash and a change of agents, and ends when it
   } finally {
     rmSync(directory, { recursive: true });
   }
-  // On a busy machine it is also seen starting, and what is not acknowledged soon is said again.
+  // On a busy machine the log may also show the `starting` phase, and reports that were resent before their
+  // ack arrived.
   const told = lines.filter((line, index) => line !== lines[index - 1] && !line.includes("is starting"));
   expect(told).toEqual([
     "g/1 is running, restarts 0",

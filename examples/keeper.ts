@@ -1,7 +1,7 @@
 /**
- * The smallest complete driver of the keeper: a book in SQLite, containers, images and network in
- * memory. `bun examples/keeper.ts` makes a promise, lets its container crash, kills the agent, starts
- * another over the same book and machine, and releases the promise. The node's own driver is src/node/promises/book.ts.
+ * The smallest complete driver of the supervisor, with a promise table in SQLite, and containers, images and
+ * network in memory. `bun examples/keeper.ts` admits a promise, crashes its container, restarts the agent on
+ * the same table and machine, and releases the promise. The real driver is src/node/promises/book.ts.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -27,7 +27,7 @@ import { portsOf, requestOf, singleContainer } from "../src/model/template.ts";
 
 const clock = new SystemClock();
 
-/** What outlives an agent. */
+/** The state that survives an agent restart. */
 export interface ExampleHost {
   readonly directory: string;
   readonly machine: MemoryMachine;
@@ -60,7 +60,7 @@ export class ExampleAgent {
     this.feed({ kind: "start", records, containers, endpoints, wallMs: clock.wallMs() });
   }
 
-  /** The agent ends; what runs goes on. */
+  /** Stops the agent. Its containers keep running. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTimer();
@@ -77,7 +77,7 @@ export class ExampleAgent {
     if (deadline !== undefined) this.#cancelTimer = clock.at(deadline, () => this.feed({ kind: "timeout" }));
   }
 
-  /** In order, and nothing after a persist before it is durable. */
+  /** Executes the effects in order. An effect after a `persist` waits until the write is durable. */
   async #carryOut(): Promise<void> {
     if (this.#isBusy) return;
     this.#isBusy = true;
@@ -100,7 +100,7 @@ export class ExampleAgent {
     return this.#store.commit([...puts, ...deletes]);
   }
 
-  /** This example's steward hears everything, and says so. */
+  /** Stands in for the deployment's leader: receives every report and acknowledges it. */
   #report(report: InstanceReport): void {
     this.#listen(report);
     queueMicrotask(() => this.feed({ kind: "acked", acks: [{ promise: report.promise, seq: report.seq }] }));
@@ -169,7 +169,7 @@ export function exampleHost(directory: string): ExampleHost {
   return { directory, machine, network: new MemoryNetwork() };
 }
 
-/** The story above; `tell` gets a line for each thing that happens. */
+/** Runs the scenario that the file header describes, and passes one line per event to the callback. */
 export async function tellStory(host: ExampleHost, tell: (line: string) => void): Promise<void> {
   let wake: (report: InstanceReport) => void = () => {};
   const listen = (report: InstanceReport): void => {

@@ -8,7 +8,7 @@ afterEach(async () => {
   await Promise.all(nodes.splice(0).map((node) => node.stop()));
 });
 
-/** Resolves at the first event of this kind; the test's own timeout bounds the wait. */
+/** `until` checks its condition after every event. The test's timeout bounds the wait. */
 function watcher(): { listen(event: MembershipEvent): void; until(holds: () => boolean): Promise<void> } {
   let wake = (): void => {};
   return {
@@ -23,7 +23,7 @@ function watcher(): { listen(event: MembershipEvent): void; until(holds: () => b
   };
 }
 
-test("three nodes on loopback find each other, and a stopped one is refused, suspected and taken back", async () => {
+test("three nodes on loopback discover each other, and a stopped node becomes suspect and rejoins after a restart", async () => {
   const { listen, until } = watcher();
   const events: MembershipEvent[] = [];
   const record = (event: MembershipEvent): void => {
@@ -40,7 +40,8 @@ test("three nodes on loopback find each other, and a stopped one is refused, sus
 
   await third.stop();
   await until(() => first.machine.member(third.machine.self.id)?.status === "suspect");
-  // The machine answers, so it has the grace and is not dead.
+  // The machine refuses connections, so it is still up. The node gets a grace period before it is declared
+  // dead.
   expect(events.some(({ kind }) => kind === "member-refused")).toBe(true);
   expect(events.some(({ kind }) => kind === "member-dead")).toBe(false);
 

@@ -1,9 +1,11 @@
 /**
- * The smallest complete driver of the membership machine: datagrams over UDP, full state and stream probes over
- * HTTP, on loopback and without any security. The node's own driver is src/node/fleet/membership.ts.
+ * The smallest complete driver of the membership core. It sends datagrams over UDP, and full state and stream
+ * probes over HTTP, on loopback and without any security. The real driver is src/node/fleet/membership.ts.
  *
- * Three terminals: bun examples/membership.ts 7001; bun examples/membership.ts 7002 7001;
- * bun examples/membership.ts 7003 7001
+ * Run each command in its own terminal:
+ * - `bun examples/membership.ts 7001`
+ * - `bun examples/membership.ts 7002 7001`
+ * - `bun examples/membership.ts 7003 7001`
  */
 import { MembershipMachine } from "../src/core/membership/machine.ts";
 import { membershipDefaults } from "../src/core/membership/options.ts";
@@ -22,7 +24,7 @@ export interface ExampleNode {
   readonly machine: MembershipMachine;
   readonly address: string;
   join(address: string): void;
-  /** Stops without a goodbye. */
+  /** Stops the node without notifying the other members. */
   stop(): Promise<void>;
 }
 
@@ -58,7 +60,8 @@ export async function startNode(
         const message = decodeAs(membershipMessageSchema, new Uint8Array(payload));
         feed({ kind: "datagram", from: `${fromHost}:${fromPort}`, message });
       },
-      // What the kernel says of datagrams that nobody took; without a handler it ends the process.
+      // The kernel reports undeliverable datagrams here. Without a handler, the error would terminate the
+      // process.
       error: () => {},
     },
   });
@@ -89,12 +92,12 @@ export async function startNode(
         try {
           socket.send(encode(effect.message), Number(toPort), host);
         } catch {
-          // The kernel reports an earlier datagram that nobody took; datagrams are best effort.
+          // The kernel is reporting that an earlier datagram was undeliverable. Datagrams are best effort.
         }
         return;
       }
       case "push-pull": {
-        // A failed exchange needs no report: the machine tries again by itself.
+        // A failed exchange needs no report, because the core retries automatically.
         const answer = await fetch(`http://${effect.to}/`, {
           method: "POST",
           body: encode(effect.state),
@@ -116,7 +119,8 @@ export async function startNode(
           hostname,
           port: Number(toPort),
           socket: {
-            // The kernel takes connections for a frozen process too; only an answer shows that the agent runs.
+            // The kernel also accepts connections for a frozen process, so only a response proves that the
+            // agent is running.
             open: (stream) => {
               report("accepted");
               stream.write("GET / HTTP/1.0\r\n\r\n");

@@ -1,4 +1,4 @@
-/** The drivers as programs: what they say to a command line that they cannot use. */
+/** Tests the error output of the example drivers for invalid command lines. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 
@@ -25,7 +25,7 @@ test.each([
   });
 });
 
-test("membership names a port that is taken", async () => {
+test("membership reports a port that is already in use", async () => {
   using taken = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => {} } });
   expect(await run("membership", [String(taken.port)])).toEqual({
     code: 1,

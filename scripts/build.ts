@@ -1,10 +1,10 @@
 /**
- * Builds the one binary: `bun run scripts/build.ts [--target x64|arm64]`. The result holds all it needs; the
- * last step runs it where no node_modules can be seen.
+ * Builds the self-contained binary: `bun run scripts/build.ts [--target x64|arm64]`. The last step checks
+ * that it runs without node_modules.
  *
- * Bun compiles the program to machine code for the kind of processor that it runs on. For the other kind it cannot:
- * that program holds bytecode and is compiled while it runs, so a command takes twice the processor time to start.
- * Without the bytecode it would be five times.
+ * Bun compiles ahead of time to machine code only for the host's architecture. A cross-built binary contains
+ * bytecode that is compiled at run time, so a command needs twice the CPU time to start. Without the bytecode
+ * it would need five times as much.
  */
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,12 +13,12 @@ import manifest from "../package.json" with { type: "json" };
 import { pageFiles } from "../src/addons/ui/server/page-files.ts";
 
 declare module "bun" {
-  /** What Bun's own types do not know yet. */
+  /** Options that are missing from Bun's type definitions. */
   interface CompileBuildOptions {
-    /** Machine code, which Bun makes only for the kind of processor that it runs on. */
+    /** Compiles ahead of time to machine code. Works only for the host's architecture. */
     aot?: boolean;
     disallowCodeGenerationFromStrings?: "strict";
-    /** Leaves out what of Bun the program never calls, and what it is told to remove. */
+    /** Omits the parts of Bun that the program never calls, and the parts listed in `remove`. */
     trim?: { remove: readonly string[] };
   }
 }
@@ -27,8 +27,8 @@ const root = join(import.meta.dir, "..");
 const { values } = parseArgs({ options: { target: { type: "string", default: process.arch } } });
 
 /**
- * Parts of Bun that neither we nor our packages use, which Bun cannot be certain of by itself: 10 MiB.
- * What calls one after all fails with `ERR_FEATURE_REMOVED`.
+ * Parts of Bun that neither Muster nor its dependencies use, but that Bun cannot prove unused. Removing them
+ * saves 10 MiB. A call to a removed part fails with `ERR_FEATURE_REMOVED`.
  */
 const unused = [
   "bundler",
@@ -51,7 +51,8 @@ const { target } = values;
 if (target !== "x64" && target !== "arm64") throw new Error(`--target is x64 or arm64, not ${target}`);
 const isOurs = target === process.arch;
 const outfile = join(root, "dist", target === "x64" ? "muster" : "muster-arm64");
-// Built aside and renamed: who runs the old file goes on, who starts one gets a whole one.
+// The binary is built in a temporary directory and then renamed, so running processes keep the old file and
+// new ones never see a partial file.
 const aside = join(root, "dist", `.build-${process.pid}`);
 const built = join(aside, "muster");
 
@@ -90,7 +91,10 @@ try {
 const { size } = await Bun.file(outfile).stat();
 console.log(`${outfile}: ${(size / 2 ** 20).toFixed(1)} MiB, ${said ?? "not run"}`);
 
-/** What the binary says to --version, in an empty directory with node_modules hidden where the system lets us. */
+/**
+ * Returns the binary's --version output, or undefined if it cannot run here. As root, hides node_modules
+ * during the run.
+ */
 async function check(binary: string, architecture: "x64" | "arm64"): Promise<string | undefined> {
   const machine = architecture === "x64" ? "x86_64" : "aarch64";
   const emulator =
@@ -98,7 +102,7 @@ async function check(binary: string, architecture: "x64" | "arm64"): Promise<str
       ? undefined
       : (Bun.which(`qemu-${machine}`) ?? Bun.which(`qemu-${machine}-static`));
   if (emulator === null) return unchecked(`there is no qemu-${machine}`);
-  // Where Debian's packages of another processor's C library are.
+  // Debian installs the C library of a foreign architecture here.
   const libraries = `/usr/${machine}-linux-gnu`;
   const command = [...(emulator === undefined ? [] : [emulator, "-L", libraries]), binary, "--version"];
   const hidden = [
@@ -120,14 +124,14 @@ async function check(binary: string, architecture: "x64" | "arm64"): Promise<str
   }
 }
 
-/** Where CI is set, what cannot be run is a failure. */
+/** Warns that the binary could not be run. Throws if `CI` is `true`. */
 function unchecked(reason: string): undefined {
   if (process.env["CI"] === "true")
     throw new Error(`the program for another processor was not run: ${reason}`);
   console.warn(`not run: ${reason}`);
 }
 
-/** Short hash of the sources, with a mark when they differ from it. */
+/** Returns the short hash of HEAD, with `-dirty` if tracked files have changed. */
 async function commitOf(directory: string): Promise<string> {
   const git = (...args: string[]) => run(["git", "-C", directory, ...args]);
   try {
@@ -139,7 +143,7 @@ async function commitOf(directory: string): Promise<string> {
   }
 }
 
-/** Standard output; throws with all that the command said when it fails. */
+/** Runs a command and returns its stdout. If it fails, throws an error with all of its output. */
 async function run(command: readonly string[]): Promise<string> {
   const child = Bun.spawn([...command], { cwd: root, stdin: "ignore", stdout: "pipe", stderr: "pipe" });
   const [out, errors, code] = await Promise.all([

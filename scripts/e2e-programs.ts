@@ -1,13 +1,13 @@
 /**
- * Makes what test/e2e runs: the program, its packages and the last release.
- * Its files run side by side, and a program that one of them replaced would be another one to the machines of the others.
+ * Builds the binary, its packages and the last release before test/e2e starts. The test files run in
+ * parallel, so a rebuild by one of them would replace the binary under the others.
  */
 import { join } from "node:path";
 import { version } from "../package.json";
 import { buildIfOld, packIfOld } from "../test/e2e/binary.ts";
 import { buildRelease } from "../test/e2e/release-programs.ts";
 
-// The program is built with the packages that hold it.
+// Packaging also builds the binary.
 await packIfOld(join(import.meta.dir, "../dist", `muster-${version}.tgz`));
 await buildIfOld();
 await buildRelease();

@@ -21,7 +21,10 @@ async function succeeds(...command: readonly string[]): Promise<boolean> {
   return (await child.exited) === 0;
 }
 
-/** A failure in the compiled simulator is replayed from the sources, so both must take the same course. */
+/**
+ * Checks that the compiled simulator produces the same trace as the sources, because failures are replayed
+ * from the sources.
+ */
 async function agreesWithSources(seed: number): Promise<boolean> {
   const output = await new Response(Bun.spawn([compiled, "--seed", String(seed)]).stdout).text();
   const { traceHash } = await storm({ seed });

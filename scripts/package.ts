@@ -1,8 +1,8 @@
 /**
- * `bun run package` makes what programs are installed from, in dist/:
- * `muster_VERSION_ARCH.deb` for Debian and its like, and `muster-VERSION.tgz` for npm.
- * Debian's own tools do the work (packaging/debian); here they get the program and what it says of itself.
- * The same commit gives the same packages.
+ * `bun run package` builds the installable packages in dist/: `muster_VERSION_ARCH.deb` for Debian and its
+ * derivatives, and `muster-VERSION.tgz` for npm. Debian's tools build the .deb from packaging/debian; this
+ * script supplies the binary, the systemd unit, the shell completions and the man pages. The packages are
+ * reproducible from a commit.
  */
 import { cp, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { version } from "../package.json";
 import { systemdUnit } from "../src/cli/machine/systemd-unit.ts";
 import { commands } from "../src/cli/program.ts";
 
-/** Where a command runs; in the builder's environment unless told. */
+/** The working directory and environment of a command. `env` defaults to this process's environment. */
 interface Place {
   readonly cwd: string;
   readonly env?: Record<string, string | undefined>;
@@ -30,12 +30,13 @@ if (missing.length > 0) {
 }
 
 await import("./build.ts");
-// Debian's tools leave their results beside the directory that they are started in.
+// Debian's tools write their results to the parent of their working directory.
 const aside = join(dist, `.package-${process.pid}`);
 const tree = join(aside, "muster");
 const program = join(tree, "muster");
 try {
-  // What the builder's environment sets shall not be in the help that becomes the manual.
+  // A fixed environment keeps the builder's variables out of the help text from which the man pages are
+  // generated.
   const env = {
     PATH: process.env["PATH"],
     HOME: aside,
@@ -71,9 +72,9 @@ async function keep(path: string, name: string): Promise<void> {
   console.log(`${target}: ${(Bun.file(target).size / 2 ** 20).toFixed(1)} MiB`);
 }
 
-/** Debian's tools take version and date from here. */
+/** Returns debian/changelog, from which Debian's tools read the version and date. */
 async function changelog(): Promise<string> {
-  // A release comes after its candidates: Debian writes 1.0~rc.1 where npm writes 1.0-rc.1.
+  // A release must sort after its candidates, so npm's 1.0-rc.1 becomes 1.0~rc.1 in Debian.
   return [
     `muster (${version.replace("-", "~")}) unstable; urgency=medium`,
     "",
@@ -84,7 +85,7 @@ async function changelog(): Promise<string> {
   ].join("\n");
 }
 
-/** A page for the program and one for each command, so that `man muster run` works. */
+/** Writes a man page for `muster` and one for each command, so that `man muster run` works. */
 async function writeManual(directory: string, inTree: Place): Promise<void> {
   await mkdir(directory, { recursive: true });
   const pages = [{ name: "", description: "container orchestrator without a control plane" }, ...commands];
@@ -97,22 +98,22 @@ async function writeManual(directory: string, inTree: Place): Promise<void> {
         "--section=1",
         `--name=${description}`,
         `--version-string=${page} ${version}`,
-        // By a shell, with --help behind it.
+        // help2man runs this through a shell, and appends --help.
         `debian/help-for-manual ./muster ${name}`,
       ],
       inTree,
     );
-    // Flush left: an example is copied as it stands.
+    // Turn off justification, so that examples can be copied without extra spaces.
     await Bun.write(join(directory, `${page}.1`), text.replace(/^(?=\.SH EXAMPLES$)/m, ".ad l\n"));
   }
 }
 
-/** `format` is of git-log(1). */
+/** Formats the last commit. `format` is a format string of git-log(1). */
 async function lastCommit(format: string): Promise<string> {
   return (await run(["git", "log", "-1", `--format=${format}`])).trim();
 }
 
-/** Standard output; throws with all that the command said when it fails. */
+/** Runs a command and returns its stdout. If it fails, throws an error with all of its output. */
 async function run(command: readonly string[], place: Place = { cwd: root }): Promise<string> {
   const child = Bun.spawn([...command], { ...place, stdin: "ignore", stdout: "pipe", stderr: "pipe" });
   const [out, errors, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);

@@ -1,6 +1,7 @@
 /**
- * Makes docs/page.png, the picture in the README: the page of a lab in which a machine has lost power.
- * As root, with the tools of the end-to-end tests and Debian's fonts-inter, fonts-jetbrains-mono and pngquant.
+ * Generates docs/page.png, the README's screenshot of the web dashboard, from a lab in which one machine has
+ * lost power. Needs root, the tools of the end-to-end tests, and Debian's fonts-inter, fonts-jetbrains-mono
+ * and pngquant.
  */
 import { join } from "node:path";
 import { missingTools, mustRun } from "../test/e2e/binary.ts";
@@ -50,7 +51,8 @@ try {
   await page.getByText("volume forget").first().waitFor();
   await page.getByRole("heading", { name: "Two of six deployments need attention." }).waitFor();
   await page.locator("tr", { hasText: "worker" }).getByText("4/4").waitFor();
-  // By then the figures are those of the replicas in their new places.
+  // Wait at least ten seconds after the power loss, so that the usage figures come from the rescheduled
+  // replicas.
   await page.getByText(/last seen \d\d+s ago/).waitFor();
 
   const shot = join(fleet.directory, "page.png");

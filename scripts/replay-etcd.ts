@@ -1,9 +1,9 @@
 /**
- * Replays every interaction scenario of a directory, in the format of etcd-io/raft's test data, against our core.
+ * Replays a directory of interaction scenarios, in the format of etcd-io/raft's test data, against Muster's
+ * Raft core: `bun scripts/replay-etcd.ts [DIRECTORY] [--level 1|2|3]`.
  *
- *   bun scripts/replay-etcd.ts [DIRECTORY] [--level 1|2|3]
- *
- * Level 1 compares states wherever a scenario looks at them, 2 also messages, 3 all that is printed but log lines.
+ * Level 1 compares the states wherever a scenario prints them. Level 2 also compares messages, and level 3
+ * all output except log lines.
  */
 import { parseArgs } from "node:util";
 import { publishedScenarios, readTranscripts } from "../test/datadriven/etcd-data.ts";

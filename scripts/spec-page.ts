@@ -1,4 +1,4 @@
-/** Writes the tables of docs/reference/manifest.md anew: `bun scripts/spec-page.ts`. */
+/** Regenerates the tables of docs/reference/manifest.md: `bun scripts/spec-page.ts`. */
 import { join } from "node:path";
 import { withReference } from "../src/manifest/reference.ts";
 

@@ -1,12 +1,16 @@
-/** `bun scripts/with-shared-lab.ts COMMAND...` runs a command beside the lab that `Fleet.shared` attaches to. */
+/**
+ * `bun scripts/with-shared-lab.ts COMMAND...` starts the lab that `Fleet.shared` attaches to, runs the
+ * command, and removes the lab.
+ */
 import { missingTools } from "../test/e2e/binary.ts";
 import { Fleet, sharedLabVariable } from "../test/e2e/fleet.ts";
 
-// The handlers come first, so that an interrupt during the lab's start still removes the lab.
+// The signal handlers are installed first, so that an interrupt during the lab's startup still removes the
+// lab.
 const interrupted = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => interrupted.abort());
 
-// Without the tools, the tests report what is missing.
+// If tools are missing, no lab is started, and the tests report the missing tools themselves.
 const fleet = missingTools().length === 0 ? await Fleet.up("share", 3) : undefined;
 try {
   interrupted.signal.throwIfAborted();

@@ -1,4 +1,7 @@
-/** runc alone on the same bundle, and conmon with runc: the floor under what anybody can reach. */
+/**
+ * The baseline: runc alone, and conmon with runc, on the same bundle. No orchestrator can be faster than
+ * this.
+ */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { run } from "./measure.ts";
@@ -21,7 +24,10 @@ export class BareSubject {
   readonly #root: string;
   readonly #ids = new Set<string>();
 
-  /** `bundle` is a container's of somebody else: its root and its settings are used, its network is not. */
+  /**
+   * `bundle` belongs to an existing container. Its root file system and settings are reused, but not its
+   * network.
+   */
   constructor(directory: string, bundle: { readonly config: unknown; readonly directory: string }) {
     if (!isConfig(bundle.config))
       throw new Error(`${bundle.directory} has no config.json of the OCI runtime`);
@@ -54,7 +60,10 @@ export class BareSubject {
     return ["runc", `--root=${join(this.#directory, "state")}`];
   }
 
-  /** `runc run --detach`; the bundle is made before the clock starts. */
+  /**
+   * Returns a function that calls `runc run --detach`. The bundle is created beforehand, so that it is not
+   * timed.
+   */
   prepared(id: string, command: readonly string[]): () => Promise<void> {
     const bundle = this.#bundle(id, command);
     return async () => {
@@ -65,7 +74,7 @@ export class BareSubject {
     };
   }
 
-  /** What conmon and runc take to create and start, as the agent calls them. */
+  /** Returns a function that creates and starts a container with conmon and runc, as the agent does. */
   preparedMonitored(id: string, command: readonly string[]): () => Promise<void> {
     const bundle = this.#bundle(id, command);
     const exits = join(this.#directory, "exits");
@@ -101,7 +110,7 @@ export class BareSubject {
     this.#ids.delete(id);
   }
 
-  /** Takes away what a failed round has left. */
+  /** Removes the containers that a failed round left behind. */
   async close(): Promise<void> {
     for (const id of this.#ids) await this.remove(id).catch(() => this.#ids.delete(id));
   }

@@ -1,4 +1,4 @@
-/** A Docker daemon of its own under measurement: other sockets and directories than the machine's. */
+/** A private Docker daemon to measure, with its own sockets and directories. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { processesNaming, run, until, volumeOf } from "./measure.ts";
@@ -15,12 +15,12 @@ export class DockerSubject {
   }
 
   /**
-   * Milliseconds from exec until the API answers.
-   * Its containerd is started by itself; the network is the bridge that it makes in this network namespace.
+   * Starts dockerd, and returns the milliseconds from exec until its API responds. dockerd starts its own
+   * containerd, and creates its bridge in the current network namespace.
    */
   async start(): Promise<number> {
     mkdirSync(this.#directory, { recursive: true });
-    // Its own, empty: the machine's settings are not those of the one measured.
+    // An empty config file keeps the host's Docker settings out of the measurement.
     const config = join(this.#directory, "daemon.json");
     writeFileSync(config, "{}");
     const startedAt = performance.now();
@@ -65,13 +65,13 @@ export class DockerSubject {
     await this.cli("rm", "-f", name);
   }
 
-  /** dockerd and its containerd. */
+  /** Returns the process IDs of dockerd and its containerd. */
   daemons(): readonly number[] {
     const monitors = new Set(this.monitors());
     return processesNaming(this.#directory).filter((pid) => !monitors.has(pid));
   }
 
-  /** One shim for each container. */
+  /** Returns the process IDs of the shims, one for each container. */
   monitors(): readonly number[] {
     const address = join(this.#directory, "exec", "containerd", "containerd.sock");
     return processesNaming(address).filter((pid) => processesNaming("containerd-shim").includes(pid));

@@ -1,11 +1,11 @@
-/** A lab with many deployments that have nothing to do. Replicas are programs of the machine that sleep. */
+/** Fills a lab with many idle deployments, whose replicas are host processes that sleep. */
 import { readFileSync } from "node:fs";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import type { Lab } from "../../src/lab/lab.ts";
 import { singleContainer } from "../../src/model/template.ts";
 import { processesNaming, until } from "./measure.ts";
 
-/** Requests under way at a time. */
+/** Number of concurrent requests. */
 const lanes = 8;
 const template = singleContainer({ image: "none", command: ["sleep", "infinity"] }, { runtime: "process" });
 
@@ -26,7 +26,7 @@ export async function declareAll(lab: Lab, deployments: number, replicas: number
   });
 }
 
-/** Its process id. */
+/** Returns the process ID of a machine's agent. */
 export function agentOf(lab: Lab, name: string): number {
   const agents = processesNaming(lab.socketOf(name).replace(/\/muster\.sock$/, "")).filter((pid) =>
     readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("muster"),
@@ -36,7 +36,7 @@ export function agentOf(lab: Lab, name: string): number {
   return agent;
 }
 
-/** Asks for all deployments each second, until the signal aborts. */
+/** Lists all deployments once a second, until the signal aborts. */
 export async function poll(unix: string, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     const second = Bun.sleep(1_000);

@@ -1,4 +1,4 @@
-/** What the kernel says of processes: when one began, what several weigh and use. */
+/** Process measurements for benchmarks: start time, memory and CPU usage. */
 import { readdirSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ function read(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
-    // The process has ended.
+    // The process has exited.
     return "";
   }
 }
@@ -24,20 +24,23 @@ function allPids(): readonly number[] {
   return readdirSync("/proc").map(Number).filter(Number.isInteger);
 }
 
-/** Processes with `text` somewhere in their command lines, this one and its parents' shells not counted. */
+/** Returns the processes whose command line contains `text`, except this process and its parent. */
 export function processesNaming(text: string): readonly number[] {
   const own = new Set([process.pid, process.ppid]);
   return allPids().filter((pid) => !own.has(pid) && argumentsOf(pid).some((word) => word.includes(text)));
 }
 
-/** Processes whose last word is `word`. */
+/** Returns the processes whose last argument is `word`. */
 export function processesEndingWith(word: string): readonly number[] {
   return allPids().filter((pid) => argumentsOf(pid).at(-1) === word);
 }
 
-/** A program in a container says that it has begun: whoever waits for it costs the machine nothing meanwhile. */
+/**
+ * Times container starts. The container opens a FIFO when it starts, so the benchmark uses no CPU for
+ * polling.
+ */
 export class Beginnings {
-  /** A directory that the containers have at `target`. */
+  /** The host directory that is mounted at `target` in the containers. */
   readonly directory: string;
   readonly target = "/begun";
 
@@ -45,7 +48,10 @@ export class Beginnings {
     this.directory = directory;
   }
 
-  /** Milliseconds from the call of `begin` to the first instruction of the program that it leads to. */
+  /**
+   * Returns the milliseconds from the call of `begin` to the first instruction of the container that it
+   * starts.
+   */
   async timed(mark: string, begin: () => Promise<unknown>): Promise<number> {
     const fifo = join(this.directory, mark);
     await run(["mkfifo", fifo]);
@@ -55,7 +61,10 @@ export class Beginnings {
     return at - startedAt;
   }
 
-  /** Ends at once when it is told to; the mark is the last word of the process that sleeps. */
+  /**
+   * Returns a command that signals its start, and exits immediately on SIGTERM. `mark` is the last argument
+   * of its `sleep` process.
+   */
   program(mark: string): readonly string[] {
     return ["/bin/sh", "-c", `: > ${this.target}/${mark}; trap 'exit 0' TERM; sleep ${mark} & wait`];
   }
@@ -77,7 +86,7 @@ export async function programsRun(mark: string, count: number, timeoutMs = 180_0
 
 export interface Weight {
   readonly rssMiB: number;
-  /** Shared pages shared out. */
+  /** Proportional set size: each shared page is divided among the processes that map it. */
   readonly pssMiB: number;
 }
 
@@ -92,26 +101,29 @@ export function weightOf(pids: readonly number[]): Weight {
   return { rssMiB: rss / 1024, pssMiB: pss / 1024 };
 }
 
-/** What the machine could still give to programs (proc_meminfo(5)): also what the kernel itself holds counts against it. */
+/** Returns `MemAvailable` (proc_meminfo(5)), which also reflects memory that the kernel uses. */
 export function availableMiB(): number {
   return Number(/^MemAvailable:\s+(\d+)/m.exec(read("/proc/meminfo"))?.[1] ?? 0) / 1024;
 }
 
-/** The kernel counts for programs in hundredths of a second (proc_pid_stat(5)). */
+/** The kernel reports process CPU time in hundredths of a second (proc_pid_stat(5)). */
 const tickMs = 10;
 
-/** CPU milliseconds so far, also of threads that have ended: those of a garbage collector come and go. */
+/**
+ * Returns the CPU milliseconds used so far. Includes exited threads, because garbage collector threads are
+ * short-lived.
+ */
 function cpuMsOf(pids: readonly number[]): number {
   let total = 0;
   for (const pid of pids) {
-    // The program's name is in parentheses and may hold anything. The state, which is field 3, follows.
+    // The process name is in parentheses and may contain any character. The state, field 3, follows it.
     const fields = read(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
     total += (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) * tickMs;
   }
   return total;
 }
 
-/** Percent of one core. */
+/** Measures the processes for `seconds`, and returns their CPU usage as a percentage of one core. */
 export async function cpuShare(pids: readonly number[], seconds: number): Promise<number> {
   const before = cpuMsOf(pids);
   await Bun.sleep(seconds * 1_000);

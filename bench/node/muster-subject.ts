@@ -1,4 +1,4 @@
-/** An agent under measurement, alone on its machine. */
+/** An agent to measure, which runs directly on the host. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { MusterClient } from "../../src/client/muster-client.ts";
@@ -14,14 +14,14 @@ export class MusterSubject {
 
   readonly #flags: readonly string[];
 
-  /** `flags` are further ones of `muster up`; they win. */
+  /** `flags` are extra flags for `muster up`, and override the defaults. */
   constructor(binary: string, directory: string, flags: readonly string[] = []) {
     this.#binary = binary;
     this.directory = directory;
     this.#flags = flags;
   }
 
-  /** Milliseconds from exec until the API answers. */
+  /** Starts the agent, and returns the milliseconds from exec until its API responds. */
   async start(): Promise<number> {
     const startedAt = performance.now();
     this.#child = Bun.spawn(
@@ -40,7 +40,7 @@ export class MusterSubject {
     return performance.now() - startedAt;
   }
 
-  /** As a power cut of the agent alone. */
+  /** Kills the agent with SIGKILL. Its containers keep running. */
   async killAgent(): Promise<void> {
     this.#child?.kill("SIGKILL");
     await this.#child?.exited;
@@ -59,7 +59,7 @@ export class MusterSubject {
     await this.cli("run", image, "--name", name, ...volumeOf(volume), "--", ...command);
   }
 
-  /** The same by a request to the agent, as other programs make it: no command line has to start. */
+  /** Like `runOne`, but calls the API directly, so that the CLI's startup time is excluded. */
   async requestOne(
     image: string,
     name: string,
@@ -94,18 +94,18 @@ export class MusterSubject {
     }
   }
 
-  /** The agent. */
+  /** Returns the agent's process ID. */
   daemons(): readonly number[] {
     return this.#child === undefined ? [] : [this.#child.pid];
   }
 
-  /** One conmon for each container. */
+  /** Returns the process IDs of conmon, one for each container. */
   monitors(): readonly number[] {
     const agent = new Set(this.daemons());
     return processesNaming(this.directory).filter((pid) => !agent.has(pid));
   }
 
-  /** The bundle of any container that runs: what is compared with bare runc. */
+  /** Returns the bundle of any running container, for the comparison with bare runc. */
   bundle(): { readonly config: unknown; readonly directory: string } {
     const containers = join(this.directory, "containers", "containers");
     const id = readdirSync(containers)[0];
