@@ -53,8 +53,8 @@ class Tally {
 
   line(name: string): string {
     const share = this.whole === 0 ? "-" : `${Math.round((100 * this.applied) / this.whole)} %`;
-    const demanding = this.demanding === 0 ? "" : `, ${this.demanding} with what they demand`;
-    const apart = this.files === this.whole ? "" : `; ${this.files - this.whole} are not whole`;
+    const demanding = this.demanding === 0 ? "" : `, ${this.demanding} with inputs supplied`;
+    const apart = this.files === this.whole ? "" : `; ${this.files - this.whole} are not self-contained`;
     return `${name.padEnd(24)}${share.padStart(6)}  ${this.applied} of ${this.whole}${demanding}${apart}`;
   }
 }
@@ -90,7 +90,7 @@ if (values.reasons)
   for (const [key, { files, example }] of [...reasons].toSorted(
     ([, a], [, b]) => b.files.size - a.files.size,
   ))
-    console.log(`${files.size} with ${key === "" ? "the whole" : key}, such as ${example}`);
+    console.log(`${files.size} with ${key === "" ? "the file itself" : key}, such as ${example}`);
 
 function note(path: string, faults: readonly Fault[]): void {
   for (const { message, path: field = "", line } of faults) {

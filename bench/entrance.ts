@@ -152,9 +152,7 @@ async function compare(workload: Workload): Promise<void> {
     if (name === "entrance") continue;
     const shares = rounds[name].map(({ perSecond }, at) => (rounds.entrance[at]?.perSecond ?? 0) / perSecond);
     const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(2));
-    console.log(
-      `    the entrance has ${share} of that throughput; the middle half of the rounds: ${low} to ${high}`,
-    );
+    console.log(`    the ingress has ${share} of that throughput; interquartile range: ${low} to ${high}`);
     if (workload.name === "get" && name === "hand" && Number(share) < leastShare) process.exitCode = 1;
   }
 }
@@ -167,7 +165,7 @@ try {
     lab.point(host),
     lab.point(uploadHost),
   ]);
-  await lab.fleet.text("n1", "add", "entrance", "mail=ann@example.org", ...lab.authorityParameters);
+  await lab.fleet.text("n1", "add", "ingress", "mail=ann@example.org", ...lab.authorityParameters);
   await lab.apply({ name: "web", hosts: [host], ports: [8080], ...proxyByHand(tag, backend, pem) });
   await lab.apply({ name: "sink", hosts: [uploadHost], ports: [8080], ...proxyByHand(tag, sink, pem) });
   await Promise.all(

@@ -42,7 +42,7 @@ try {
   for (const place of places)
     labs.push(await Lab.up(place, { machines: 3, binary: [binary], plainHttpRegistries: [] }));
   const [none, many] = labs;
-  if (none === undefined || many === undefined) throw new Error("two labs were made");
+  if (none === undefined || many === undefined) throw new Error("both labs are running");
   await declareAll(many, deployments, replicas);
   await Bun.sleep(Number(values.settle) * 1_000);
   const [without, withAll] = await Promise.all([usesOf(none), usesOf(many)]);
@@ -78,7 +78,7 @@ async function usesOf(lab: Lab): Promise<readonly Use[]> {
 /** Returns the byte counters of the machine's `eth0` (proc_pid_net(5)). */
 function trafficOf(pid: number): { readonly sent: number; readonly received: number } {
   const line = /^\s*eth0:\s*(.*)$/m.exec(readFileSync(`/proc/${pid}/net/dev`, "utf8"))?.[1];
-  if (line === undefined) throw new Error("the machine has a link");
+  if (line === undefined) throw new Error("the machine has no eth0");
   const figures = line.split(/\s+/).map(Number);
   return { received: figures[0] ?? 0, sent: figures[8] ?? 0 };
 }

@@ -33,7 +33,7 @@ try {
     const allowedMs = restartMs + (passes[0] ?? 0) / 3;
     const { integrity, missing } = await database.check("n3");
     console.log(
-      `${from} to ${to}: away ${seconds(awayMs)}, allowed ${seconds(allowedMs)}; stop and start ${seconds(restartMs)};`,
+      `${from} to ${to}: downtime ${seconds(awayMs)}, allowed ${seconds(allowedMs)}; stop and start ${seconds(restartMs)};`,
       `passes ${passes.map(seconds).join(", ")}; integrity ${integrity}, ${missing.length} rows missing`,
     );
     const isRight = integrity === "ok" && missing.length === 0 && database.machines.join() === to;

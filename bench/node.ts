@@ -140,7 +140,7 @@ async function weight(image: string): Promise<void> {
   print(`muster: ${count} monitors, PSS`, monitors.pssMiB, "MiB");
   print("muster: each container adds, RSS", (agent.rssMiB + monitors.rssMiB - empty.rssMiB) / count, "MiB");
   print("muster: each container adds, PSS", (agent.pssMiB + monitors.pssMiB - empty.pssMiB) / count, "MiB");
-  const machine = "each container takes from the machine, its program and the kernel's part included";
+  const machine = "each container adds, with its process and kernel memory";
   print(`muster: ${machine}`, (emptyMachine - fullMachine) / count, "MiB");
   const all = [...muster.daemons(), ...muster.monitors()];
   print(
@@ -210,13 +210,13 @@ async function runOne(image: string, bare: BareSubject): Promise<void> {
     await muster.removeOne(`${name}-request`);
     await docker?.removeOne(name);
   }
-  print("runc run --detach: command to program begun, median", median(samples.bare), "ms");
-  print("muster run: command to program begun, median", median(samples.muster), "ms");
+  print("runc run --detach: command to process start, median", median(samples.bare), "ms");
+  print("muster run: command to process start, median", median(samples.muster), "ms");
   print("muster run, over runc run", median(samples.muster) - median(samples.bare), "ms");
-  print("request to the agent: to program begun, median", median(samples.request), "ms");
+  print("request to the agent: to process start, median", median(samples.request), "ms");
   print("request to the agent, over runc run", median(samples.request) - median(samples.bare), "ms");
   if (docker !== undefined)
-    print("docker run -d: command to program begun, median", median(samples.docker), "ms");
+    print("docker run -d: command to process start, median", median(samples.docker), "ms");
 }
 
 function podManifest(image: string, mark: string): string {
@@ -346,7 +346,11 @@ async function restart(image: string): Promise<void> {
     median(samples.map(({ ready }) => ready)),
     "ms",
   );
-  print("  and until all are said to run, median", median(samples.map(({ adopted }) => adopted)), "ms");
+  print(
+    "  and until all are reported as running, median",
+    median(samples.map(({ adopted }) => adopted)),
+    "ms",
+  );
   print("  containers restarted", restarts, "");
   await muster.removeOne("rest");
 }

@@ -69,7 +69,7 @@ try {
     ["none", "watched", "serving", "polled"] as const
   ).map((what) => median(rounds.map((one) => one[what])));
   const [pagesAdd, programAdds] = [watched - none + serving, polled - none];
-  console.log(`nobody looks: the agent takes ${none.toFixed(2)} % of a core`);
+  console.log(`no clients: the agent uses ${none.toFixed(2)} % of a core`);
   console.log(
     `${values.pages} pages add ${pagesAdd.toFixed(2)} %, of which the server takes ${serving.toFixed(2)}`,
   );
@@ -100,7 +100,7 @@ async function open(link: URL, token: string): Promise<{ close(): void }> {
     close() {
       socket.close();
       if (told.losses > 0 || told.usages < Number(values.seconds) / 3)
-        throw new Error(`a page was told ${JSON.stringify(told)}`);
+        throw new Error(`a page received ${JSON.stringify(told)}`);
     },
   };
 }

@@ -68,13 +68,13 @@ class Fleet {
 
   #offers(nodes: readonly string[], request: PlacementRequest): readonly Offer[] {
     return nodes.flatMap((node) => {
-      const answer = quote(defined(this.#books.get(node), "a book"), request, true);
+      const answer = quote(defined(this.#books.get(node), "a promise table"), request, true);
       return answer.kind === "offer" ? [answer.offer] : [];
     });
   }
 
   #promise(node: string, deployment: string, resources: Resources): void {
-    const book = defined(this.#books.get(node), "a book");
+    const book = defined(this.#books.get(node), "a promise table");
     const promise = `${deployment}/${book.lines.length}`;
     book.lines.push({ promise, deployment, holder: `shop/${deployment}`, epoch: 1, resources, ports: [] });
     defined(this.#hints.get(node), "a hint").free = freeOf(book);
@@ -142,9 +142,11 @@ if (values.nodes !== undefined && values.pods !== undefined) {
   for (const [index, task] of tasks.entries()) placed += fleet.place(`d${index}`, 1, task);
   const central = bestFit(machines, tasks);
   console.log(`${tasks.length} tasks on ${machines.length} machines, ${load * 100} % load`);
-  console.log(`best fit by one who sees all: ${tasks.length - central} without a place`);
-  console.log(`calls: ${tasks.length - placed} without a place`);
-  console.log(`${((100 * (central - placed)) / central).toFixed(2)} % of what best fit places have none`);
+  console.log(`central best fit: ${tasks.length - central} not scheduled`);
+  console.log(`offers: ${tasks.length - placed} not scheduled`);
+  console.log(
+    `offers schedule ${((100 * (central - placed)) / central).toFixed(2)} % fewer tasks than best fit`,
+  );
 } else {
   const [machines, replicas, each] = [values.machines, values.replicas, values.each].map(Number);
   const capacity = { cpuMillis: 32_000, memoryBytes: 64 * 1024 * mebibyte };
@@ -162,6 +164,6 @@ if (values.nodes !== undefined && values.pods !== undefined) {
   const at = (share: number): string => `${(times[Math.floor(times.length * share)] ?? 0).toFixed(2)} ms`;
   console.log(`${placed} replicas on ${machines} machines in ${seconds.toFixed(1)} s`);
   console.log(
-    `${Math.round(placed / seconds)} placements a second; a call for ${each}: ${at(0.5)} at the median, ${at(0.99)} at the 99th percentile`,
+    `${Math.round(placed / seconds)} placements a second; a request for offers for ${each} replicas: ${at(0.5)} at the median, ${at(0.99)} at the 99th percentile`,
   );
 }

@@ -79,15 +79,15 @@ try {
   await rig.in(rig.fabric, "nft", "flush", "ruleset");
   const repaired = await processorMs(() => balancer.reconcile());
   console.log(
-    `990 services of 3 replicas: ${loading.toFixed(0)} ms, ${(memory / 1024).toFixed(1)} MiB of the kernel`,
+    `990 services of 3 replicas: ${loading.toFixed(0)} ms, ${(memory / 1024).toFixed(1)} MiB of kernel memory`,
   );
   console.log(
     `one replica in or out: ${few.toFixed(3)} ms among 10 services, ${many.toFixed(3)} ms among 1,000`,
   );
   console.log(
-    `a look at the tables: ${unchanged.toFixed(1)} ms of it, ${median(looks).toFixed(1)} after others changed theirs`,
+    `checking the tables: ${unchanged.toFixed(1)} ms CPU, ${median(looks).toFixed(1)} ms after a change to an unrelated table`,
   );
-  console.log(`all of it back after somebody flushed the tables: ${repaired.toFixed(0)} ms of it`);
+  console.log(`restoring the tables after a flush: ${repaired.toFixed(0)} ms CPU`);
 } finally {
   await rig.dispose();
 }

@@ -81,11 +81,11 @@ try {
     await docker.close();
   }
   for (const { name, again, fresh, command } of builds) {
-    print(`${name} up, exec to an answer of the API`, again, "ms");
-    print(`${name} up that founds a fleet`, fresh, "ms");
+    print(`${name} up, exec to the first API response`, again, "ms");
+    print(`${name} up that creates a fleet`, fresh, "ms");
     print(`${name} ps`, command, "ms");
   }
-  if (docker !== undefined) print("dockerd, exec to an answer of its API", dockerStarts, "ms");
+  if (docker !== undefined) print("dockerd, exec to the first API response", dockerStarts, "ms");
 
   await docker?.start();
   const alone = [];

@@ -109,7 +109,7 @@ console.log(`probe, a new connection each      ${(probeUs / 1_000).toFixed(1)} m
 console.log(`stream, both ends one process     ${(heard.bytes / bulkSeconds / 1e6).toFixed(0)} MB/s`);
 console.log(`posts of 104 bytes                ${(postCount / postsSeconds / 1_000).toFixed(0)} k/s`);
 console.log(
-  `datagrams of 104 bytes            ${(datagramCount / datagramsSeconds / 1_000).toFixed(0)} k/s sent, ${((100 * heard.datagrams) / datagramCount).toFixed(1)} % heard`,
+  `datagrams of 104 bytes            ${(datagramCount / datagramsSeconds / 1_000).toFixed(0)} k/s sent, ${((100 * heard.datagrams) / datagramCount).toFixed(1)} % received`,
 );
 console.log(`resident memory                   ${(process.memoryUsage.rss() / 1e6).toFixed(0)} MB`);
 await client.close();

@@ -30,7 +30,7 @@ const deployments = Number(values.deployments);
 type Load = (unix: string, signal: AbortSignal) => Promise<unknown>;
 
 const loads: readonly (readonly [string, Load])[] = [
-  ["nobody watches", async () => {}],
+  ["no clients", async () => {}],
   [`${values.readers} readers`, watchAll],
   ["one program that polls", async (unix, signal) => void poll(unix, signal)],
 ];
@@ -58,7 +58,7 @@ try {
   }
   const [none = 0, watched = 0, polled = 0] = medians.map(([answering]) => answering);
   const ratio = (watched - none) / (polled - none);
-  console.log(`what the readers add, to what the program adds: ${ratio.toFixed(2)}`);
+  console.log(`added CPU, readers relative to polling: ${ratio.toFixed(2)}`);
   if (ratio > 0.5) process.exitCode = 1;
 } finally {
   await Lab.down(place);
@@ -84,11 +84,11 @@ async function watch(unix: string, signal: AbortSignal): Promise<number> {
       text += Buffer.from(piece).toString();
       if (!text.includes('{"synced":true,"unsure":[]}')) continue;
       const states = text.match(/^\{"deployment":/gm)?.length;
-      if (states !== deployments) throw new Error(`a reader was told ${states} deployments`);
+      if (states !== deployments) throw new Error(`a reader received ${states} deployments`);
       synced.resolve(text.length);
       text = "";
     }
-    throw new Error("a stream has ended");
+    throw new Error("a watch stream ended unexpectedly");
   };
   read().catch((error: unknown) => {
     if (signal.aborted) return;

@@ -195,7 +195,7 @@ export async function tellStory(host: ExampleHost, tell: (line: string) => void)
   second.feed({
     kind: "release",
     promises: [exampleTerms.id],
-    reason: "the story ends",
+    reason: "the example is finished",
     cohort: exampleCohort,
   });
   await until(({ phase }) => phase === "stopped");

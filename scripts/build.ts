@@ -83,7 +83,7 @@ try {
 
   said = await check(built, target);
   if (said !== undefined && said !== `${manifest.version} (${commit})`)
-    throw new Error(`${outfile} does not say its version: ${said}`);
+    throw new Error(`${outfile} reports the wrong version: ${said}`);
   await rename(built, outfile);
 } finally {
   await rm(aside, { recursive: true });
@@ -151,6 +151,6 @@ async function run(command: readonly string[]): Promise<string> {
     new Response(child.stderr).text(),
     child.exited,
   ]);
-  if (code !== 0) throw new Error(`${command[0]} ${command[1]} ended with ${code}:\n${out}${errors}`);
+  if (code !== 0) throw new Error(`${command[0]} ${command[1]} exited with ${code}:\n${out}${errors}`);
   return out;
 }

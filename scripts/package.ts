@@ -23,9 +23,7 @@ const missing = Object.entries(tools).flatMap(([program, name]) =>
   Bun.which(program) === null ? [name] : [],
 );
 if (missing.length > 0) {
-  console.error(
-    `packages are made by programs that are missing here\nnext: apt-get install ${missing.join(" ")}`,
-  );
+  console.error(`some packaging tools are not installed\nnext: apt-get install ${missing.join(" ")}`);
   process.exit(1);
 }
 
@@ -78,7 +76,7 @@ async function changelog(): Promise<string> {
   return [
     `muster (${version.replace("-", "~")}) unstable; urgency=medium`,
     "",
-    "  * What is new is in CHANGELOG.md of the sources.",
+    "  * See CHANGELOG.md in the source repository.",
     "",
     ` -- Muster maintainers <maintainers@muster.invalid>  ${await lastCommit("%cD")}`,
     "",
@@ -117,6 +115,6 @@ async function lastCommit(format: string): Promise<string> {
 async function run(command: readonly string[], place: Place = { cwd: root }): Promise<string> {
   const child = Bun.spawn([...command], { ...place, stdin: "ignore", stdout: "pipe", stderr: "pipe" });
   const [out, errors, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
-  if (code !== 0) throw new Error(`${command.join(" ")} ended with ${code}:\n${out}${errors}`);
+  if (code !== 0) throw new Error(`${command.join(" ")} exited with ${code}:\n${out}${errors}`);
   return out;
 }

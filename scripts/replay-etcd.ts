@@ -21,7 +21,7 @@ for (const { name, cases } of files) {
   const found = [states, sent, text].slice(0, level).find((difference) => difference !== undefined);
   if (found !== undefined) failed += 1;
   console.log(
-    `${found === undefined ? "pass" : "FAIL"} ${name}: ${directives} directives, ${looks} looks, ${messages} messages`,
+    `${found === undefined ? "pass" : "FAIL"} ${name}: ${directives} directives, ${looks} state checks, ${messages} messages`,
   );
   if (found !== undefined) console.log(wordsOf(found));
 }

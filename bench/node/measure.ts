@@ -148,7 +148,8 @@ export async function run(
 export async function until(what: string, timeoutMs: number, holds: () => Promise<boolean>): Promise<void> {
   const giveUpAt = performance.now() + timeoutMs;
   while (!(await holds())) {
-    if (performance.now() > giveUpAt) throw new Error(`still not so after ${timeoutMs} ms: ${what}`);
+    if (performance.now() > giveUpAt)
+      throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}`);
     await Bun.sleep(2);
   }
 }
