@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Installs what is missing, then everything a change must pass: types, format, lint, build, tests, simulation, end to end.
+# Installs missing tools, and then runs the checks that every change must pass: types, format, lint, build, tests, simulation, end-to-end.
 #
-#   ./check.sh [NAME...]      only the named checks, of those listed by ./check.sh --list
-#   ./check.sh long [NAME...] many rounds, production timers under load, and a new seed; docs/internals/testing.md has its parts
-#   FLEETS=5000 ./check.sh    how many further fleets are simulated
-#   CI=true ./check.sh        a test that would be left out because a tool is missing fails instead
+#   ./check.sh [NAME...]      only the named checks; ./check.sh --list prints the names
+#   ./check.sh long [NAME...] many rounds, production timers under load, and a random seed; see docs/internals/testing.md
+#   FLEETS=5000 ./check.sh    the number of additional simulated fleets
+#   CI=true ./check.sh        fail instead of skipping a test when a tool is missing
 #
 # The last line is "N passed, N failed"; the exit code is 0 when nothing failed and something passed.
 set -euo pipefail
 
 checks=(types format lint simulation fleets build cross house unit contract integration e2e)
-# The files of contract, integration and e2e by subject. A file belongs to the first part that matches its path.
+# Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
 parts=(upgrade ingress failover data network runtime commands)
 declare -A part_pattern=(
   [upgrade]='/(upgrade|outdated|stored-fleet|packages)\.'
@@ -34,7 +34,7 @@ for name in "$@"; do
   [[ " ${names[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${names[*]}" >&2; exit 2; }
 done
 
-# Whoever only builds needs neither three shells nor systemd.
+# Checks that run no tests do not need the test tools, such as extra shells and systemd.
 with_tests=no
 for name in "${@:-all}"; do
   case $name in types | format | lint | build) ;; *) with_tests=yes ;; esac
@@ -47,10 +47,10 @@ summary=()
 causes=()
 logs=$(mktemp -d)
 background=()
-# Each job is ended with its process group, if it has one.
+# On exit, kill each background job and its process group, if it has one.
 trap 'kill -- $(jobs -p | sed "p; s/^/-/") 2>/dev/null || true; rm -rf "$logs"' EXIT
 
-# What was counted, and how long it took, for the table at the end.
+# Records a check's counts and duration for the final summary.
 record() {
   local name=$1 pass=$2 fail=$3 skip=$4 seconds=$5
   passed=$((passed + pass))
@@ -61,7 +61,7 @@ record() {
   [ "$fail" = 0 ] || printf 'FAILED: %s\n' "$name"
 }
 
-# Runs a check's command. Its output goes to the log of that name; its exit code and seconds go beside the log.
+# Runs a check's command. Writes its output to the log NAME, and its exit code and duration to NAME.result.
 execute() {
   local name=$1 startedAt=$SECONDS code=0
   shift
@@ -70,10 +70,10 @@ execute() {
   echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
 }
 
-# Adds up the lines of the test runner's summary that end in the given word.
+# Sums the counts in the test runner's summary lines that end in the given word.
 counted() { sed -n "s/^ *\([0-9][0-9]*\) $1\$/\1/p" "$log" | awk '{ n += $1 } END { print n + 0 }'; }
 
-# The start of each error in the test runner's output, with its place, and the names of the failed tests.
+# Prints the start and location of each error in the test runner's output, and the names of the failed tests.
 errors() {
   awk '/^(error|[A-Za-z]*Error): / { left = 16 }
     /^ +at / && left { print; left = 0 }
@@ -81,7 +81,7 @@ errors() {
     /^\(fail\) / && !seen[$0]++ || /\^ .* timed out/' "$log" | cut -c 1-300
 }
 
-# A step is one pass or one failure.
+# Counts a step as one pass or one failure.
 count_step() {
   local name=$1 log=$logs/$1 code seconds
   read -r code seconds <"$log.result"
@@ -89,14 +89,14 @@ count_step() {
   record "$name" $((code == 0)) $((code != 0)) 0 "$seconds"
 }
 
-# A run of the test runner counts each of its tests. A run that ends early, tests nothing, or has an error outside a
-# test is at least one failure.
+# Counts each test of a suite. A suite that ends early, runs no tests, or has an error outside a
+# test counts as at least one failure.
 count_suite() {
   local name=$1 log=$logs/$1 code seconds pass fail
   read -r code seconds <"$log.result"
   pass=$(counted pass)
   fail=$(counted fail)
-  # A test that ends the process leaves no summary, and may leave exit code 0.
+  # A test that exits the process leaves no summary, and the exit code may be 0.
   grep -q '^Ran [0-9]* tests\{0,1\} across' "$log" || code=1
   [ "$pass" -gt 0 ] || code=1
   if [ "$code" != 0 ] && [ "$fail" = 0 ]; then fail=1; fi
@@ -107,7 +107,7 @@ count_suite() {
 step() { execute "$@" && count_step "$1"; }
 suite() { execute "$@" && count_suite "$1"; }
 
-# Starts a step or suite that runs in virtual time, so it can take the processor time that the other checks leave.
+# Starts a step or suite in the background at low priority. Use it for checks in virtual time, which tolerate slow scheduling.
 in_background() {
   local kind=$1 name=$2
   shift 2
@@ -125,7 +125,7 @@ in_background() {
 
 end_background() {
   local job pid kind name
-  # Only these checks are left. At their low priority, other programs on a busy machine would starve them.
+  # The other checks are done. Restore normal priority, so that other programs on a busy machine do not starve these.
   renice --priority "$(nice)" -g "${background[@]%% *}" >/dev/null 2>&1 || true
   for job in "${background[@]}"; do
     read -r pid kind name <<<"$job"
@@ -144,7 +144,7 @@ part_of() {
   done
 }
 
-# The timeout is that of test/preload.ts, which reaches only the first of the files that share a process.
+# Repeats the timeout of test/preload.ts, which applies only to the first test file in each process.
 bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
 
 run() {
@@ -153,11 +153,11 @@ run() {
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
     lint) step lint bun run --silent lint ;;
-    # The packages hold the program, and tests install them.
+    # Tests install the packages, so build those too. Packaging also builds the binary.
     build) step build bun run --silent "$([ "$with_tests" = yes ] && echo package || echo build)" ;;
-    # The program for the other kind of processor, run by an emulator.
+    # Builds the binary for the other CPU architecture, and runs it in an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
-    # With the dot it is a path; without, a pattern that files elsewhere match too.
+    # The leading ./ makes each argument a path. Without it, bun test uses a filter that also matches files elsewhere.
     unit) suite unit "${bun_test[@]}" --parallel --no-isolate ./src ./examples ;;
     house) suite house "${bun_test[@]}" ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
@@ -171,19 +171,19 @@ run() {
   esac
 }
 
-# Tests of real processes and kernels mostly wait, each in namespaces and directories of its own.
-# So their files are one queue for more lanes than there are processors, the longest first.
+# Tests with real processes mostly wait, and each has its own namespaces and directories.
+# Their files therefore share one queue, longest first, with more workers than CPUs.
 run_real() {
   [ "${#real[@]}" != 0 ] || return 0
-  # This one mounts all that the machine has, the namespaces of other tests too, which could not be removed then.
+  # This file runs alone: it bind-mounts all host mounts, which would keep other tests from removing their namespaces.
   local alone=test/integration/oci-mounts.test.ts lanes=5 load= shared_lab=() queue=$logs/queue
   printf './%s\n' "${real[@]}" | sort -u | grep -vF "$alone" >"$queue"
   if grep -q /e2e/ "$queue"; then
-    # The tests that need these programs report again if they cannot be made here.
+    # Ignore a build failure here. The tests that need these binaries report it themselves.
     bun scripts/e2e-programs.ts || true
     shared_lab=(bun scripts/with-shared-lab.ts)
   fi
-  # A long run keeps the production timers, and a busy loop loads the machine when a lane waits.
+  # A long run uses production timers, and a busy loop keeps the machine loaded while tests wait.
   if [ "${LONG:-0}" != 0 ]; then
     lanes=3
     while :; do :; done &
@@ -204,7 +204,7 @@ for name in "$@"; do run "$name"; done
 run_real
 end_background
 
-# Said again, because of a long log often only the end is kept.
+# Repeat the failures, because CI systems often keep only the end of a long log.
 [ "${#causes[@]}" = 0 ] || { say "what failed, and why" && printf '%s\n' "${causes[@]}"; }
 printf '\n'
 printf '%s\n' "${summary[@]}"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Shows Muster's main job on this one machine: three equal nodes, services that find each other by name, machines
-# that lose power, at last two of the three at once, and how long it takes until everything runs again.
-# Leaves nothing behind; with --stay the fleet goes on, to be looked at.
+# Demonstrates Muster on a single machine: three equal nodes, service discovery by name, and the time to recover
+# when machines lose power, ending with two of the three at once.
+# The demo cleans up after itself. With --stay, the fleet keeps running so that you can explore it.
 set -euo pipefail
 
 usage="usage: ./demo.sh [--stay]
@@ -18,7 +18,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
 registry=10.99.255.254:5000
 export MUSTER_LAB=demo
-# The registry's files are in the lab's directory, and its process in the lab's network: `lab down` takes both away.
+# The registry uses the lab's directory and network namespace, so `lab down` removes its files and its process.
 lab=/var/lib/muster-lab/$MUSTER_LAB
 work=$lab/work
 muster() { "$root/dist/muster" "$@"; }
@@ -29,12 +29,12 @@ cleanup() {
 trap cleanup EXIT
 trap 'exit 130' INT TERM
 
-# Shows a command as it would be typed, then runs it.
+# Prints a command, and then runs it.
 show() {
   printf '%s$ %s%s\n' "$cyan" "$*" "$plain"
   "$@"
 }
-# The same on one of the machines.
+# Prints a command, and then runs it on a lab machine.
 on() {
   local machine=$1
   shift
@@ -66,7 +66,7 @@ cat >"$work/rootfs/bin/page" <<'SH'
 mkdir -p /tmp/www
 echo "$(hostname) answers" >/tmp/www/index.html
 echo "serving as $(hostname)"
-# A first process gets no signal that it has no handler for, and would be waited for in vain.
+# PID 1 ignores signals that it has no handler for, so without this trap a stop would wait for its timeout.
 trap 'exit 0' TERM
 httpd -f -p 80 -h /tmp/www &
 wait $!
@@ -84,7 +84,7 @@ umoci init --layout "$work/image"
 umoci new --image "$work/image:1"
 umoci insert --image "$work/image:1" "$work/rootfs" /
 umoci config --image "$work/image:1" --config.cmd /bin/page --config.env PATH=/bin
-# The lab's network is one that only its machines and its switch can see.
+# The lab's network is reachable only from its machines and its switch.
 setsid --fork nsenter --net=/run/netns/muster-demo-sw docker-registry serve "$work/registry.yml" </dev/null >"$work/registry.log" 2>&1
 for _ in $(seq 100); do
   muster lab exec switch -- curl -s -o /dev/null "http://$registry/v2/" 2>/dev/null && break
@@ -122,7 +122,7 @@ say "the visitor meanwhile: who answered, and how often nobody did"
 muster lab exec n1 -- muster logs visitor | sort | uniq -c
 
 say "the best part: two of the three machines lose power at once, and no majority is left"
-# Shows a command for n1 and n2 as it would be typed, then runs it for both at once.
+# Prints a command for n1 and n2, and then runs it for both concurrently.
 both() {
   printf '%s$ muster lab %s n1 & muster lab %s n2%s\n' "$cyan" "$1" "$1" "$plain"
   muster lab "$1" n1 &
@@ -130,7 +130,7 @@ both() {
   wait $!
 }
 microseconds() { echo "${EPOCHREALTIME/[.,]/}"; }
-# Whether n3 has noticed, and runs all replicas of all three deployments. It may still tell of the replica that was killed before.
+# Succeeds if n3 sees both peers as dead and runs all replicas of all three deployments. The status may still mention the earlier restart.
 is_whole() {
   [ "$(muster lab exec n3 -- muster nodes | grep -c ' dead ')" = 2 ] &&
     [ "$(muster lab exec n3 -- muster ps | grep -cE ' ([0-9]+)/\1 +[^ ]+ +n3 .* (ok|restarted [^;]*)$')" = 3 ]
@@ -152,7 +152,7 @@ on n3 scale web 4 --wait
 say "the others are back, and know of it"
 both start
 for _ in $(seq 100); do
-  # What they ran before is not kept twice: six promises are left.
+  # Wait until the returning machines have dropped their old replicas, which leaves six promises.
   [ "$(muster lab exec n1 -- muster promises | tail -n +2 | wc -l)" != 6 ] || break
   sleep 0.1
 done
@@ -168,7 +168,7 @@ done
 echo "  $alone"
 if [ "$stay" = yes ]; then
   trap - EXIT INT TERM
-  # Whole paths and no variables: the lines are for any shell. The page's server runs out here, where a browser reaches it.
+  # Print absolute paths without variables, so that the lines work in any shell. The dashboard runs on the host, where a browser can reach it.
   program="${SUDO_USER:+sudo }$(printf %q "$root/dist/muster")"
   say "the machines go on; this cuts the power of one, and start in place of kill brings it back"
   echo "  $program lab kill n1 --name $MUSTER_LAB"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Two hosts of three lose their power at once: seconds until all nine replicas run on the third, for any driver of the harness.
+"""Measures the seconds until all nine replicas run on the third host after two of three lose power. Works with any harness driver.
 
-The harness's own suite `quorum` asks what an operator can do then; this asks what happens when nobody does anything.
+The harness's `quorum` suite measures recovery by an operator. This script measures recovery without intervention.
 """
 import argparse, json, os, sys, time
 
@@ -15,7 +15,7 @@ REPLICAS = 9
 
 def sample(b, patience):
     b.up(3)
-    # A bridge takes the lowest address of its ports, and another one when that host is gone. No real gateway does.
+    # Pin the bridge's MAC address. By default it is the lowest of its ports' addresses, and would change when that host fails.
     address = json.loads(L.sh(f'ip -n {L.SW} -j link show br0'))[0]['address']
     L.sh(f'ip -n {L.SW} link set br0 address {address}')
     name = b.name('mj')

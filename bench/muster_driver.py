@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""Driver for Muster: lets the side-by-side harness measure it with the very code that measures its peers.
+"""Driver for Muster: lets the comparison harness measure it with the same code as other orchestrators.
 
 Every verb prints one JSON object (watch: one per line) and exits 0, or prints {"error": ...} and exits 1.
 The harness is found by SWB_HOME (default: ../shared/bench beside the project). Each host runs one agent with
-its data directory on the host's disk; the API is spoken directly over its unix socket, so the start of this
-process is in no figure. Images come from a registry that runs in the switch's network namespace.
+its data directory on the host's disk; the driver calls the API over its unix socket, and no figure includes
+the driver's own startup. Images come from a registry that runs in the switch's network namespace.
 
 Every replica has a network namespace, a veth and computed addresses of its own, so `--net host`, `bridge` and
-`overlay` all mean the same here: more than the host network of a peer, the like of its bridge.
+`overlay` all mean the same here: the setup is comparable to another orchestrator's bridge network.
 """
 import argparse, http.client, json, os, random, shutil, socket, subprocess, sys, threading, time
 
@@ -203,12 +203,12 @@ def key(name):
 
 
 def ready(port):
-    """It takes connections once it listens, as a service that is updated under load says of itself."""
+    """A replica is ready once it accepts connections, as is usual for a service that is updated under load."""
     return dict(action=dict(kind='tcp', port=port), initialDelayMs=0, periodMs=1_000, timeoutMs=1_000, successThreshold=1, failureThreshold=3)
 
 
 def endpoints(a):
-    """A published port leads to the replicas from every machine."""
+    """Every machine forwards a published port to the replicas."""
     port = next(p['published'] for p in api(via(a), 'GET', key(a.name))['spec']['template']['containers'][0]['ports'])
     r = dict(endpoints=[f'{L.ip_of(i)}:{port}' for i in L.hosts()])
     while a.watch:
@@ -289,7 +289,7 @@ def rm(a):
 
 
 def leader(a):
-    """The steward's host of the newest deployment: whoever leads what is being measured."""
+    """Report the host that leads the newest deployment, which is the one being measured."""
     v = via(a)
     names = {n['id']: hostno(n['name']) for n in api(v, 'GET', '/v1/nodes')}
     stewards = [(d['replicas'][0]['sinceMs'] if d['replicas'] else 0, names.get(d.get('steward'))) for d in api(v, 'GET', '/v1/deployments')]
@@ -305,7 +305,7 @@ def watch(a):
     while True:
         t = L.now()
         r = dict(t=t)
-        try:                                             # the same count again: a committed entry that changes nothing that runs
+        try:                                             # scaling to the same count commits a log entry without changing any replica
             api(v, 'PUT', key(name) + '/scale', dict(replicas=n), timeout=4)
             r['write'] = True
         except Exception as e:

@@ -1,13 +1,13 @@
-# Prometheus' node exporter on each machine, also on machines that join later.
+# Runs the Prometheus node exporter on every machine, including machines that join later.
 name: collector
 image: prom/node-exporter:v1.9.1
 place: { everywhere: true }
-# The exporter measures the machine, so it gets the machine's network, processes and disks.
+# The exporter measures the host, so it needs the host's network, processes and file systems.
 network: host
 pid: host
 mounts: ["/:/host:ro,slave"]
 command: [--path.rootfs=/host]
-# The port is the machine's own, and asks for no password: a firewall's rules for input cover it.
+# This is a host port without authentication. Protect it with your firewall's input rules.
 ports: [9100]
 probes:
   readiness: { http: 9100/, period: 2s }

@@ -1,5 +1,5 @@
-# A Compose file with nothing of Muster's in it. Two web servers count visits in Redis: curl localhost:8000
-name: counter # The project's name becomes the namespace: muster ps -n counter
+# A standard Compose file, without Muster extensions. Two web servers count visits in Redis: curl localhost:8000
+name: counter # The project name becomes the namespace: muster ps -n counter
 services:
   web:
     image: busybox:1.37
@@ -14,7 +14,7 @@ services:
   redis:
     image: redis:7.4.5
     command: redis-server --appendonly yes
-    # The volume keeps the count, and keeps Redis on the machine that has it.
+    # The volume persists the count, and pins Redis to the machine that has the data.
     volumes: [data:/data]
     healthcheck: { test: [CMD, redis-cli, ping], interval: 1s }
 volumes:

@@ -1,10 +1,10 @@
 # Prometheus scrapes the fleet and the exporters of collector.yaml: curl localhost:9090/api/v1/alerts
-# The agents need --metrics-listen '[::]:9440'; docs/reference/metrics.md explains the rest.
+# Start the agents with --metrics-listen '[::]:9440'. See docs/reference/metrics.md for details.
 name: prometheus
 image: prom/prometheus:v3.5.0
-# The volume keeps the measurements through updates, and keeps Prometheus on one machine.
+# The volume preserves the metrics across updates, and pins Prometheus to one machine.
 mounts: [data:/prometheus]
-# Prometheus asks for no password, so each machine publishes the port on its loopback only.
+# Prometheus has no authentication, so the port is published only on each machine's loopback address.
 ports: [127.0.0.1:9090:9090]
 probes:
   readiness: { http: 9090/-/ready, period: 2s }
@@ -18,24 +18,24 @@ files:
       rule_files: [alerts.yml]
       scrape_configs:
         - job_name: machines
-          # "collector" leads to any one replica; "replicas.collector" has the address of each.
+          # "collector" routes to any one replica, while "replicas.collector" resolves to the addresses of all replicas.
           dns_sd_configs:
             - { names: [replicas.collector], type: A, port: 9100, refresh_interval: 5s }
         - job_name: muster
-          # The collectors have their machines' addresses, so this name leads to an agent that lives.
+          # The collectors use host networking, so this name resolves to live machines, where the agents listen.
           http_sd_configs: &fleet
             - { url: "http://replicas.collector:9440/targets", refresh_interval: 5s }
           relabel_configs:
             - { source_labels: [__meta_muster_kind], regex: node, action: keep }
-            # Not "node": muster_build_info has a label of that name.
+            # Use "instance", because muster_build_info already has a label named "node".
             - { source_labels: [__meta_muster_node], target_label: instance }
             - { source_labels: [__meta_muster_zone], target_label: zone }
-        # Deployments with a label such as metrics=9100. One of another namespace needs allow: [default/prometheus].
+        # Scrapes deployments with a label such as metrics=9100. A deployment in another namespace needs allow: [default/prometheus].
         - job_name: replicas
           http_sd_configs: *fleet
           relabel_configs:
             - { source_labels: [__meta_muster_kind], regex: replica, action: keep }
-            # "allow" lets in only a client that has looked the name up.
+            # Scrape by name, because "allow" admits only clients that have resolved the name through DNS.
             - { source_labels: [__meta_muster_address_by_name], target_label: __address__ }
             - { regex: __meta_muster_(namespace|deployment|replica|node), action: labelmap }
   # A copy of monitoring/alerts.yml.

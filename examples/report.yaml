@@ -1,5 +1,5 @@
-# A job: runs each night at 02:30 in Berlin, on whichever machine has room.
-# `muster runs begin report --wait` tries it now, `muster runs report` lists the results, and `muster logs report` shows the output.
+# A job that runs every night at 02:30 Berlin time, on any machine with free capacity.
+# `muster runs begin report --wait` runs it now, `muster runs report` lists the results, and `muster logs report` shows the output.
 name: report
 image: busybox:1.37
 command: [sh, -c, 'echo "report $MUSTER_RUN, due $MUSTER_DUE, try $MUSTER_TRY"']

@@ -1,20 +1,20 @@
-# Wiki.js and its PostgreSQL. The first visitor of port 3000 sets the wiki up.
-# "change-me" is a placeholder: README.md shows how to give a real password without writing it to a file.
+# Wiki.js with PostgreSQL. The first user to open port 3000 gets the setup page.
+# "change-me" is a placeholder. README.md shows how to set a real password without writing it to a file.
 name: wiki-db
 image: postgres:17.6
 env:
   POSTGRES_DB: wiki
   POSTGRES_USER: wiki
   POSTGRES_PASSWORD_FILE: /run/secrets/password
-# The fleet keeps a secret file sealed, while `muster inspect` shows every variable.
+# Use a secret file for the password: it is stored encrypted, while `muster inspect` shows all environment variables.
 files:
   - { path: /run/secrets/password, secret: true, content: change-me, owner: postgres }
-# A volume lies on one machine, so the database starts again on that machine only.
+# A volume is local to one machine, so the database always restarts on that machine.
 mounts: [data:/var/lib/postgresql/data]
 ports: [5432]
 probes:
   readiness: { tcp: 5432, period: 1s }
-# No deployment but the wiki reaches the database. With `-n`, name that namespace here too.
+# Only the wiki may connect to the database. If you apply with `-n`, use that namespace here too.
 private: true
 allow: [default/wiki]
 ---
@@ -23,7 +23,7 @@ image: requarks/wiki:2.5.303
 after: { wiki-db: ready }
 env:
   DB_TYPE: postgres
-  DB_HOST: wiki-db # The name leads to the database from every machine.
+  DB_HOST: wiki-db # This name reaches the database from every machine.
   DB_PORT: 5432
   DB_NAME: wiki
   DB_USER: wiki

@@ -1,12 +1,12 @@
-# Sourced by demo.sh and check.sh: installs what this machine lacks. Debian's packages and npm are the only sources.
-# Afterwards the pinned bun is first on PATH and node_modules is as the lock file says.
-# Apart from Debian's packages, everything lands in .tools and node_modules of this directory.
+# Installs missing tools, from Debian and npm only. Sourced by demo.sh and check.sh.
+# Afterwards, the pinned Bun version is first on PATH, and node_modules matches the lock file.
+# Everything except Debian packages is installed in the repository's .tools and node_modules.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
 tools="$root/.tools"
 
-# Colours for people only (no-color.org).
+# Use colours only on a terminal, and honour NO_COLOR (no-color.org).
 bold= cyan= plain=
 if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then bold=$'\033[1m' cyan=$'\033[36m' plain=$'\033[0m'; fi
 say() { printf '%s==> %s%s\n' "$bold" "$*" "$plain"; }
@@ -23,7 +23,7 @@ export PATH="$tools/bin:$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
-# A program of another C library cannot run inside a container that holds nothing else.
+# busybox must be statically linked, because the test images contain no C library.
 has_static_busybox() { has busybox && ! head -c 4096 "$(command -v busybox)" | grep -q ld-linux; }
 
 apt() { NEEDRESTART_SUSPEND=1 DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"; }
@@ -31,12 +31,12 @@ apt() { NEEDRESTART_SUSPEND=1 DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg
 apt_is_fresh=no
 refresh_apt() {
   [ "$apt_is_fresh" = no ] || return 0
-  # A broken source of somebody else's is no reason to stop: what matters is whether the packages come.
+  # Ignore errors from unrelated apt sources. The installation fails later if a package is unavailable.
   apt update || say "apt-get update complained; going on"
   apt_is_fresh=yes
 }
 
-# Installs packages in such a way that none of them starts a service.
+# Installs packages without starting their services.
 install_packages() {
   has apt-get || fail "there is no apt-get; install these yourself: $*"
   say "installing Debian packages: $*"
@@ -47,12 +47,12 @@ install_packages() {
       trap 'rm -f "$policy"' EXIT
       printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod 755 "$policy"
     fi
-    # Last in the subshell: its exit code is the answer.
+    # This command must be last, because it sets the subshell's exit code.
     apt install -y --no-install-recommends -o Dpkg::Options::=--force-confold "$@" >/dev/null
   ) || fail "apt-get could not install: $*"
 }
 
-# Only the program of a package, not the service that comes with it. Further arguments are files of the package, in place of usr/bin/PROGRAM.
+# Extracts a package's program without installing its service. Extra arguments name the files to extract instead of usr/bin/PROGRAM.
 unpack_program() {
   local package=$1 program=$2
   shift 2
@@ -63,7 +63,7 @@ unpack_program() {
   work=$(mktemp -d)
   (
     trap 'rm -rf "$work"' EXIT
-    # The user as whom apt downloads has to be able to write here.
+    # apt downloads as the user _apt, which needs write access here.
     chown _apt "$work" 2>/dev/null || true
     cd "$work" &&
       apt download "$package" &&
@@ -75,7 +75,7 @@ unpack_program() {
   ) || fail "$program could not be fetched from Debian"
 }
 
-# The program alone, from npm's package for this machine's processor, without running anything of npm's.
+# Installs the Bun binary from the npm package for this architecture, without running install scripts.
 install_bun() {
   local package
   case "$(uname -m)" in
@@ -86,7 +86,7 @@ install_bun() {
   say "installing Bun $bun_version from npm into .tools"
   has npm || install_packages npm
   mkdir -p "$tools/bin"
-  # A cache of our own: as root under sudo, the user's would be left with files that the user cannot change.
+  # Use a private cache. Under sudo, npm would leave root-owned files in the user's cache.
   npm install --prefix "$tools" --cache "$tools/npm-cache" --no-save --ignore-scripts --no-audit --no-fund \
     --loglevel=error "$package@$bun_version" >/dev/null || fail "npm could not install $package@$bun_version"
   rm -rf "$tools/npm-cache"
@@ -110,25 +110,25 @@ need umoci umoci
 need skopeo skopeo
 need curl curl
 has_static_busybox || missing+=(busybox-static)
-# What only tests run: other runtimes, and the shells and programs that judge what is made for them.
+# Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
 if [ "${with_tests:-no}" = yes ]; then
   need crun crun
   need openssl openssl
-  # Debian's own, for the image of the program in examples/.
+  # The image for examples/outages is built from Debian's Python.
   [ -x /usr/bin/python3 ] || missing+=(python3)
-  # A server that keeps data, for applications of several services; this package has it without the service.
+  # A stateful server for tests of multi-service applications. This package has the binary without the service.
   need redis-cli redis-tools
-  # A database for volumes that move.
+  # A database for the volume move tests.
   need sqlite3 sqlite3
-  # Another C library: it looks names up in another way.
+  # musl resolves DNS names differently from glibc.
   need musl-gcc musl-tools
   need zsh zsh
   need fish fish
   need systemd-analyze systemd
-  # The kernel of a machine for tests may have no WireGuard.
+  # The test machine's kernel may lack WireGuard.
   need wg wireguard-tools
   need wireguard-go wireguard-go
-  # What the packages are made by, and the Debian in which they are tried.
+  # Tools to build the packages, and the minimal Debian system in which they are tested.
   need dh debhelper
   need help2man help2man
   need mmdebstrap mmdebstrap
@@ -137,14 +137,14 @@ if [ "${with_tests:-no}" = yes ]; then
   need git git
   need ssh openssh-client
   need chromium chromium
-  # The entrance's proxy. Its package starts no service here (install_packages).
+  # The ingress proxy. install_packages keeps its service from starting.
   need haproxy haproxy
   # A certificate authority for tests, with a DNS server.
   need pebble pebble
-  # The load of bench/entrance.ts.
+  # The load generator for bench/entrance.ts.
   need wrk wrk
   [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
-  # An emulator of the other processor, and its C library.
+  # An emulator and a C library for the other CPU architecture.
   if [ "$(uname -m)" = x86_64 ]; then
     need qemu-aarch64 qemu-user
     [ -e /usr/aarch64-linux-gnu/lib ] || missing+=(libc6-arm64-cross)
@@ -152,7 +152,7 @@ if [ "${with_tests:-no}" = yes ]; then
     need qemu-x86_64 qemu-user
     [ -e /usr/x86_64-linux-gnu/lib ] || missing+=(libc6-amd64-cross)
   fi
-  # gVisor is not packaged for every processor, nor by every Debian; its tests say so where it is missing.
+  # gVisor is not packaged for every architecture or Debian release. Its tests report when it is missing.
   if ! has runsc && has apt-cache; then
     [ "${#missing[@]}" -eq 0 ] || refresh_apt
     if apt-cache show runsc >/dev/null 2>&1; then missing+=(runsc); fi
@@ -165,7 +165,7 @@ has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
 [ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
 [ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
-# The package would make an account, host keys and a service. Tests run it inside the lab's machines alone.
+# Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
 if [ "${with_tests:-no}" = yes ] && ! has sshd; then
   unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
   # shellcheck disable=SC2046
@@ -180,7 +180,7 @@ if [ "$(bun --version 2>/dev/null || true)" != "$bun_version" ]; then
 fi
 [ "$(bun --version)" = "$bun_version" ] || fail "Bun $bun_version could not be installed"
 
-# npm trusts whom the machine trusts, a company's proxy too; Bun does when it is told.
+# Make Bun trust the system's CA certificates, as npm does, so that it works behind a corporate proxy.
 export NODE_EXTRA_CA_CERTS="${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}"
 if [ ! -d node_modules ]; then say "installing the packages of bun.lock"; fi
 BUN_INSTALL_CACHE_DIR="${BUN_INSTALL_CACHE_DIR:-$tools/bun-cache}" bun install --frozen-lockfile --silent ||

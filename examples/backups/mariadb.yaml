@@ -16,7 +16,7 @@ place: { on: [runs!=store] }
 files:
   - { path: /run/secrets/restic, from: restic-password }
   - { path: /run/secrets/password, from: db-password }
-  # Each start sets the password from the secret.
+  # The password is set from the secret on every start.
   - path: /init.sql
     content: |
       CREATE DATABASE IF NOT EXISTS shop;
@@ -26,12 +26,12 @@ files:
     content: |
       set -euo pipefail
       server=(/usr/sbin/mariadbd --no-defaults --socket=/tmp/db.sock --init-file=/init.sql)
-      # Each readiness probe would log a warning about an aborted connection.
+      # Otherwise, every readiness probe would log a warning about an aborted connection.
       server+=(--character-set-server=utf8mb4 --max-allowed-packet=1G --skip-name-resolve --log-warnings=1)
       exec 9</data
 
       serve() {
-        # The server never creates a database: after a lost machine it would serve an empty one.
+        # The server never creates a database, because it would then serve an empty one after its machine is lost.
         trap exit INT TERM
         [ -d /data/current ] || echo "this volume has no database: waiting for /db create or /db restore"
         until [ -d /data/current ]; do sleep 1; done
@@ -39,7 +39,7 @@ files:
         exec "${server[@]}" --datadir=/data/current
       }
 
-      # Makes /data/new from the SQL that the arguments print.
+      # Creates /data/new from the SQL that the given command prints.
       build() {
         mariadb-install-db --no-defaults --datadir=/data/new --auth-root-socket-user=nobody --skip-test-db >/dev/null
         "${server[@]}" --datadir=/data/new --skip-networking &
@@ -83,17 +83,17 @@ files:
   - path: /backup
     content: |
       set -euo pipefail
-      # The dump goes to a file first, so that restic never stores half of one.
+      # Write the dump to a file first, so that restic never stores a partial dump.
       MYSQL_PWD=$(cat /run/secrets/password) mariadb-dump -h db -u shop \
         --single-transaction --routines --events --max-allowed-packet=1G shop >/tmp/shop.sql
       restic cat config >/dev/null 2>&1 || restic init
-      # A run that was killed has left its lock.
+      # Remove any stale lock that a killed run left behind.
       restic unlock
-      # Each run has another host name, and restic counts the snapshots to keep by host.
+      # Set --host, because every run has a different host name and restic applies its retention policy per host.
       restic backup --host shop /tmp/shop.sql
       restic forget --host shop --keep-daily 7 --keep-weekly 5 --prune
 ---
-# The restic repository, on another machine than the database.
+# The restic repository, which runs on a different machine from the database.
 name: store
 namespace: shop
 image: shop-mariadb:1
@@ -103,6 +103,6 @@ ports: [8080]
 probes:
   readiness: { tcp: 8080, period: 1s }
 place: { on: [runs!=db] }
-# The store asks for no password, so only these deployments may reach it.
+# The repository has no authentication, so only these deployments may connect to it.
 private: true
 allow: [shop/backup, shop/db]

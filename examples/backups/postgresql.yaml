@@ -11,7 +11,7 @@ mounts: [data:/data]
 ports: [5432]
 probes:
   readiness: { tcp: 5432, period: 1s }
-# PostgreSQL's fast shutdown. After SIGTERM it would wait for its clients.
+# This signal triggers PostgreSQL's fast shutdown. After SIGTERM, it would wait for its clients to disconnect.
 stopSignal: SIGINT
 stopTimeout: 1m
 place: { on: [runs!=store] }
@@ -25,20 +25,20 @@ files:
       exec 9</data
 
       serve() {
-        # The server never creates a database: after a lost machine it would serve an empty one.
+        # The server never creates a database, because it would then serve an empty one after its machine is lost.
         trap exit INT TERM
         [ -d /data/current ] || echo "this volume has no database: waiting for /db create or /db restore"
         until [ -d /data/current ]; do sleep 1; done
         flock 9
         rm -f /data/current/postmaster.pid
-        # Each start sets the password from the secret.
+        # The password is set from the secret on every start.
         postgres --single -D /data/current -c exit_on_error=on -c log_error_verbosity=terse postgres >/dev/null <<'SQL'
       DO $$ BEGIN EXECUTE format('ALTER ROLE shop PASSWORD %L', pg_read_file('/run/secrets/password')); END $$
       SQL
         exec postgres -D /data/current -h '*' -k /tmp
       }
 
-      # Makes /data/new from the SQL that the arguments print.
+      # Creates /data/new from the SQL that the given command prints.
       build() {
         initdb -D /data/new -U postgres --locale C.UTF-8 --auth-local trust --auth-host scram-sha-256 >/dev/null
         echo 'host shop shop all scram-sha-256' >>/data/new/pg_hba.conf
@@ -82,16 +82,16 @@ files:
   - path: /backup
     content: |
       set -euo pipefail
-      # The dump goes to a file first, so that restic never stores half of one.
+      # Write the dump to a file first, so that restic never stores a partial dump.
       PGPASSWORD=$(cat /run/secrets/password) pg_dump -h db -U shop -f /tmp/shop.sql shop
       restic cat config >/dev/null 2>&1 || restic init
-      # A run that was killed has left its lock.
+      # Remove any stale lock that a killed run left behind.
       restic unlock
-      # Each run has another host name, and restic counts the snapshots to keep by host.
+      # Set --host, because every run has a different host name and restic applies its retention policy per host.
       restic backup --host shop /tmp/shop.sql
       restic forget --host shop --keep-daily 7 --keep-weekly 5 --prune
 ---
-# The restic repository, on another machine than the database.
+# The restic repository, which runs on a different machine from the database.
 name: store
 namespace: shop
 image: shop-postgresql:1
@@ -101,6 +101,6 @@ ports: [8080]
 probes:
   readiness: { tcp: 8080, period: 1s }
 place: { on: [runs!=db] }
-# The store asks for no password, so only these deployments may reach it.
+# The repository has no authentication, so only these deployments may connect to it.
 private: true
 allow: [shop/backup, shop/db]

@@ -19,7 +19,7 @@ files:
       exec 9</data
 
       serve() {
-        # The application must not create the file: after a lost machine it would serve an empty database.
+        # The application must not create the file, because it would then serve an empty database after its machine is lost.
         trap exit TERM
         [ -s /data/shop.db ] || echo "this volume has no database: waiting for /db create or /db restore"
         until [ -s /data/shop.db ]; do sleep 1; done
@@ -33,7 +33,7 @@ files:
         rm -f /data/new.db
         "$@"
         [ "$(sqlite3 /data/new.db 'PRAGMA integrity_check')" = ok ]
-        # The journals belong to the database that is replaced.
+        # Remove the journals, which belong to the database that is being replaced.
         old=/data/replaced-$(date +%s)
         for file in /data/shop.db*; do [ ! -e "$file" ] || { mkdir -p "$old"; mv "$file" "$old"; }; done
         sync /data/new.db
@@ -67,18 +67,18 @@ files:
   - path: /backup
     content: |
       set -euo pipefail
-      # SQLite makes the copy, because its files alone are not consistent while it writes.
+      # Let SQLite create the copy, because copying its files during a write gives an inconsistent result.
       test -s /data/shop.db
       rm -f /tmp/shop.db
       sqlite3 -cmd ".timeout 60000" /data/shop.db "VACUUM INTO '/tmp/shop.db'"
       restic cat config >/dev/null 2>&1 || restic init
-      # A run that was killed has left its lock.
+      # Remove any stale lock that a killed run left behind.
       restic unlock
-      # Each run has another host name, and restic counts the snapshots to keep by host.
+      # Set --host, because every run has a different host name and restic applies its retention policy per host.
       restic backup --host shop /tmp/shop.db
       restic forget --host shop --keep-daily 7 --keep-weekly 5 --prune
 ---
-# The restic repository, on another machine than the database.
+# The restic repository, which runs on a different machine from the database.
 name: store
 namespace: shop
 image: shop-sqlite:1
@@ -88,6 +88,6 @@ ports: [8080]
 probes:
   readiness: { tcp: 8080, period: 1s }
 place: { on: [runs!=db] }
-# The store asks for no password, so only these deployments may reach it.
+# The repository has no authentication, so only these deployments may connect to it.
 private: true
 allow: [shop/backup, shop/db]

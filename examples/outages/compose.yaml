@@ -1,4 +1,4 @@
-# A Compose file, because its configs bring the script along without an image of its own.
+# This example uses Compose configs to mount the script, so it needs no custom image.
 services:
   outages:
     image: python:3.13-alpine

@@ -1,4 +1,4 @@
-"""Says when a deployment lacks replicas, and for how long it did."""
+"""Logs when a deployment has too few running replicas, and how long the outage lasted."""
 import http.client
 import json
 import os
@@ -15,7 +15,7 @@ class Agent(http.client.HTTPConnection):
 
 
 def ask(method, path, body=None):
-    """The answer, or None when there is no such thing. A watch beats each second, so 4 s of silence are a failure."""
+    """Returns the response, or None if a GET finds nothing. A watch sends a heartbeat each second, so a 4 s timeout is safe."""
     agent = Agent("muster", timeout=4)
     agent.request(method, path, body, {"Connection": "close"})
     answer = agent.getresponse()
@@ -36,7 +36,7 @@ def follow():
         before = dict(since)
         name, state = line.get("deployment"), line.get("is")
         if "synced" in line:
-            # The others were deleted while nobody watched.
+            # Drop deployments that were deleted while this program was not watching.
             since = {name: at for name, at in since.items() if name in told or name in line["unsure"]}
             print("watching", flush=True)
         elif name and name != own:
