@@ -1,4 +1,7 @@
-/** Cleanups that run while the next tests do. Removing a container mostly waits, above all under gVisor. */
+/**
+ * Background cleanup that overlaps with the next tests. Removing a container is mostly waiting, especially
+ * under gVisor.
+ */
 import { afterAll } from "bun:test";
 
 /**

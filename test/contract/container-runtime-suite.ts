@@ -1,6 +1,6 @@
 /**
- * What every container runtime keeps to, memory and real ones alike. An adapter's test file gives
- * `runContainerRuntimeSuite` a setup and nothing else.
+ * Contract tests for every container runtime, fake or real. An adapter's test file only passes a setup
+ * function to `runContainerRuntimeSuite`.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
@@ -16,47 +16,47 @@ import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
 
-/** What a container of the suite, or a process in it, is to do. Each harness turns it into arguments. */
+/** The behaviour of a test container or exec process. Each harness translates it into arguments. */
 export type SuiteProgram =
-  /** Runs until it is told to end; SIGTERM ends it at once with 143. */
+  /** Runs until signalled. On SIGTERM it exits immediately with code 143. */
   | { readonly kind: "wait" }
   /** Runs until SIGKILL. */
   | { readonly kind: "ignore-term" }
   | { readonly kind: "exit"; readonly code: number }
-  /** Prints the lines, to standard error those of `errors`, and runs on. */
+  /** Prints `lines` to stdout and `errors` to stderr, then keeps running. */
   | {
       readonly kind: "print";
       readonly lines: readonly string[];
       readonly errors: readonly string[];
     }
-  /** Prints the lines and ends with 0. */
+  /** Prints the lines and exits with code 0. */
   | { readonly kind: "print-and-exit"; readonly lines: readonly string[] }
-  /** The same, and leaves a child behind that keeps its output open. */
+  /** Prints the lines and exits, leaving a child process that keeps the output open. */
   | { readonly kind: "leave-child"; readonly lines: readonly string[] }
-  /** Copies standard input to standard output until it ends, then ends with 0. */
+  /** Copies stdin to stdout until EOF, then exits with code 0. */
   | { readonly kind: "cat" }
-  /** Not in the image. */
+  /** An executable that does not exist in the image. */
   | { readonly kind: "missing" };
 
 export interface RuntimeHarness {
   readonly runtime: ContainerRuntime;
   argsOf(program: SuiteProgram): readonly string[];
-  /** Resolves when the program ignores SIGTERM, for a runtime under which a signal could arrive before. */
+  /** Resolves once the program ignores SIGTERM. Needed for runtimes where a signal could arrive earlier. */
   ignoresTerm?(id: string): Promise<void>;
-  /** A declared file as the running program sees it. Absent where the runtime has no files. */
+  /** Reads a declared file as the running program sees it. Undefined for a runtime without files. */
   fileOf?(runtime: ContainerRuntime, id: string, path: string): Promise<string | undefined>;
-  /** Unpacked layers that hold what `argsOf` names. */
+  /** Unpacked layers that contain the executables used by `argsOf`. */
   readonly layers: readonly string[];
   /**
-   * What an agent that starts after a crash opens: another runtime over the same containers.
-   * The old one is not used again.
+   * Simulates an agent restart after a crash: opens a new runtime over the same containers. The old runtime
+   * must not be used afterwards.
    */
   reopen(): Promise<ContainerRuntime>;
-  /** Removes all that was made. */
+  /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
 
-/** Arguments for images that hold a busybox shell at /bin/sh. */
+/** Returns the arguments for an image with a busybox shell at /bin/sh. */
 export function shellArgs(program: SuiteProgram): readonly string[] {
   const quote = (line: string): string => `'${line.replaceAll("'", `'\\''`)}'`;
   const print = (lines: readonly string[], suffix: string): string =>
@@ -67,7 +67,8 @@ export function shellArgs(program: SuiteProgram): readonly string[] {
     case "wait":
       return sh(wait);
     case "ignore-term":
-      // An ignored signal stays ignored through exec; a child of the shell would outlive it and keep its output open.
+      // An ignored signal stays ignored across exec. Without exec, a child would outlive the shell and keep
+      // its output open.
       return sh("trap '' TERM; echo ignoring; exec sleep 1000");
     case "exit":
       return sh(`exit ${program.code}`);
@@ -131,11 +132,11 @@ export function runContainerRuntimeSuite(
         return status?.phase === wanted ? status : undefined;
       });
 
-    test("nothing is listed at first", async () => {
+    test("a new runtime lists no containers", async () => {
       expect(await runtime.list()).toEqual([]);
     });
 
-    test("created, started, ended by signal, removed", async () => {
+    test("a container can be created, started, stopped by a signal and removed", async () => {
       const program = { kind: "print", lines: ["here"], errors: [] } as const;
       await runtime.create(spec("a-0", program, { promise: "g/1" }));
       const created = defined(await statusOf("a-0"), "the new container");
@@ -144,7 +145,7 @@ export function runContainerRuntimeSuite(
       await runtime.start("a-0");
       const running = await phase("a-0", "running");
       expect(running.exitCode).toBeUndefined();
-      // A signal that arrives before the program itself is there ends runc, with an exit code of its own.
+      // A signal that arrives before the program has started kills runc instead, with a different exit code.
       await waitFor("the program's own words", async () => {
         for await (const { text } of runtime.logs("a-0", {
           follow: false,
@@ -153,7 +154,7 @@ export function runContainerRuntimeSuite(
           return text;
         return undefined;
       });
-      // A signal that arrives before the program has its handler is lost on a real machine.
+      // On a real machine, a signal is lost if it arrives before the program installs its handler.
       const ended = await waitFor("a-0 exited", async () => {
         await runtime.signal("a-0", terminateSignal);
         const status = await statusOf("a-0");
@@ -165,7 +166,7 @@ export function runContainerRuntimeSuite(
     });
 
     if (hasFiles)
-      test("a file is rewritten under the running program, also by a later agent, and no other file", async () => {
+      test("rewrite updates only the given file in a running container, also after an agent restart", async () => {
         const plain = { path: "/plain", content: "a long first text", mode: 0o444 };
         const secret = { path: "/secret", content: "short", mode: 0o400, secret: true } as const;
         const seen = async () => [
@@ -184,7 +185,7 @@ export function runContainerRuntimeSuite(
         expect(await rejection(runtime.rewrite("never-was", 0, plain))).toBeInstanceOf(RuntimeError);
       });
 
-    test("every call may be repeated", async () => {
+    test("every call is idempotent", async () => {
       const twice = spec("b-0", { kind: "wait" });
       await runtime.create(twice);
       await runtime.create(twice);
@@ -202,7 +203,7 @@ export function runContainerRuntimeSuite(
       expect(await runtime.list()).toEqual([]);
     });
 
-    test("an exit code is told to watchers and kept for the list", async () => {
+    test("an exit code is reported to watchers and appears in the list", async () => {
       const seen: ContainerStatus[] = [];
       const stop = runtime.watch((status) => seen.push(status));
       await run("c-0", { kind: "exit", code: 7 });
@@ -218,7 +219,7 @@ export function runContainerRuntimeSuite(
       expect(seen.length).toBe(before);
     });
 
-    test("a program may ignore SIGTERM, none ignores SIGKILL", async () => {
+    test("a program can ignore SIGTERM but not SIGKILL", async () => {
       await run("d-0", { kind: "ignore-term" });
       await harness.ignoresTerm?.("d-0");
       await runtime.signal("d-0", terminateSignal);
@@ -227,7 +228,7 @@ export function runContainerRuntimeSuite(
       expect((await phase("d-0", "exited")).exitCode).toBe(137);
     });
 
-    test("removing what runs kills it", async () => {
+    test("removing a running container kills it", async () => {
       await run("e-0", { kind: "ignore-term" });
       await runtime.remove("e-0");
       expect(await runtime.list()).toEqual([]);
@@ -239,12 +240,12 @@ export function runContainerRuntimeSuite(
       expect(await runtime.list()).toEqual([]);
     });
 
-    test("starting what is not there is refused", async () => {
+    test("starting an unknown container fails", async () => {
       const error = await rejection(runtime.start("g-0"));
       expect(error.info.code).toBe("no-such-container");
     });
 
-    test("a program that is not in the image is a bad command, and nothing runs", async () => {
+    test("an executable missing from the image fails with bad-command, and nothing runs", async () => {
       const error = await rejection(run("h-0", { kind: "missing" }));
       expect(error.info.code).toBe("bad-command");
       expect((await statusOf("h-0"))?.phase).not.toBe("running");
@@ -252,7 +253,7 @@ export function runContainerRuntimeSuite(
       expect(await runtime.list()).toEqual([]);
     });
 
-    test("an ended container is not run again by a repeated start", async () => {
+    test("a repeated start does not rerun an exited container", async () => {
       await run("i-0", { kind: "exit", code: 4 });
       await phase("i-0", "exited");
       await runtime.start("i-0").catch((error: unknown) => {
@@ -264,7 +265,7 @@ export function runContainerRuntimeSuite(
       });
     });
 
-    test("containers and their ends survive the agent", async () => {
+    test("containers and their exit codes survive an agent restart", async () => {
       await runtime.create(spec("j-0", { kind: "wait" }, { promise: "g/9" }));
       await runtime.start("j-0");
       await run("j-1", { kind: "exit", code: 3 });
@@ -280,7 +281,7 @@ export function runContainerRuntimeSuite(
       await phase("j-2", "running");
     });
 
-    test("a new agent is told when an adopted container ends", async () => {
+    test("a restarted agent is notified when an adopted container exits", async () => {
       await run("k-0", { kind: "wait" });
       runtime = await harness.reopen();
       const seen: ContainerStatus[] = [];
@@ -290,7 +291,7 @@ export function runContainerRuntimeSuite(
       expect(told).toMatchObject({ phase: "exited", exitCode: 137 });
     });
 
-    test("different containers are handled at the same time", async () => {
+    test("different containers can be handled concurrently", async () => {
       const ids = Array.from({ length: isLong ? 6 : 3 }, (_, i) => `l-${i}`);
       await Promise.all(ids.map((id) => run(id, { kind: "wait" })));
       await Promise.all(ids.map((id) => phase(id, "running")));
@@ -308,7 +309,7 @@ export function runContainerRuntimeSuite(
         return lines;
       };
 
-      test("both streams are kept, also after the end and for a new agent", async () => {
+      test("stdout and stderr are kept after the container exits and the agent restarts", async () => {
         await run("m-0", {
           kind: "print",
           lines: ["one", "two"],
@@ -325,7 +326,7 @@ export function runContainerRuntimeSuite(
         expect((await read("m-0")).length).toBe(3);
       });
 
-      test("the last lines only", async () => {
+      test("tail returns only the last lines", async () => {
         await run("n-0", {
           kind: "print-and-exit",
           lines: ["1", "2", "3", "4"],
@@ -335,7 +336,7 @@ export function runContainerRuntimeSuite(
         expect(await read("n-0", 2)).toEqual(["stdout: 3", "stdout: 4"]);
       });
 
-      test("one that takes an ended one's place goes on with its output, and the old one is gone", async () => {
+      test("a replacement container continues the log of the exited container, which is removed", async () => {
         await run("n-0", { kind: "print-and-exit", lines: ["why it ended"] });
         await phase("n-0", "exited");
         const next = spec("n-1", { kind: "print", lines: ["here again"], errors: [] });
@@ -347,7 +348,7 @@ export function runContainerRuntimeSuite(
         );
       });
 
-      test("one that cannot take an ended one's place leaves it as it is", async () => {
+      test("a failed replacement leaves the exited container unchanged", async () => {
         await run("n-0", { kind: "print-and-exit", lines: ["why it ended"] });
         await phase("n-0", "exited");
         const unfit = { ...spec("n-1", { kind: "wait" }), user: "nobody knows", replaces: "n-0" };
@@ -359,7 +360,7 @@ export function runContainerRuntimeSuite(
         else expect(await statusOf("n-0")).toBeUndefined();
       });
 
-      test("following ends with the signal", async () => {
+      test("following stops when the abort signal fires", async () => {
         await run("o-0", { kind: "print", lines: ["hello"], errors: [] });
         const abort = new AbortController();
         const lines: string[] = [];
@@ -374,7 +375,7 @@ export function runContainerRuntimeSuite(
         expect(lines).toEqual(["hello"]);
       });
 
-      test("following ends when the container is removed", async () => {
+      test("following stops when the container is removed", async () => {
         await run("p-0", { kind: "print", lines: ["bye"], errors: [] });
         const lines: string[] = [];
         for await (const line of runtime.logs("p-0", {
@@ -398,7 +399,7 @@ export function runContainerRuntimeSuite(
         return text;
       };
 
-      test("output and exit code", async () => {
+      test("returns the output and exit code", async () => {
         await run("q-0", { kind: "wait" });
         const printing = await exec("q-0", {
           kind: "print-and-exit",
@@ -412,7 +413,7 @@ export function runContainerRuntimeSuite(
         expect((await statusOf("q-0"))?.phase).toBe("running");
       });
 
-      test("a child that is left behind does not hold the session, and nothing said before is lost", async () => {
+      test("a leftover child process does not keep the session open, and no earlier output is lost", async () => {
         await run("v-0", { kind: "wait" });
         const lines = Array.from({ length: 5_000 }, (_, at) => `line ${at}`);
         const session = await exec("v-0", { kind: "leave-child", lines });
@@ -430,7 +431,7 @@ export function runContainerRuntimeSuite(
         expect(await session.exitCode).toBe(0);
       });
 
-      test("kill ends the process, not the container", async () => {
+      test("kill stops the process, not the container", async () => {
         await run("s-0", { kind: "wait" });
         const session = await exec("s-0", { kind: "ignore-term" });
         session.kill();
@@ -440,7 +441,7 @@ export function runContainerRuntimeSuite(
         expect((await statusOf("s-0"))?.phase).toBe("running");
       });
 
-      test("a program that is not there ends with 127, and says so", async () => {
+      test("a missing executable exits with 127 and prints an error", async () => {
         await run("u-0", { kind: "wait" });
         const session = await exec("u-0", { kind: "missing" });
         expect(await outputOf(session)).toMatch(/not found|no such|ENOENT/i);
@@ -449,7 +450,7 @@ export function runContainerRuntimeSuite(
         expect((await statusOf("u-0"))?.phase).toBe("running");
       });
 
-      test("only in what runs", async () => {
+      test("fails unless the container is running", async () => {
         const missing = await rejection(exec("t-0", { kind: "cat" }));
         expect(missing.info.code).toBe("no-such-container");
         await run("t-1", { kind: "exit", code: 0 });

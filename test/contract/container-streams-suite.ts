@@ -1,4 +1,4 @@
-/** What every runtime keeps to when somebody joins a container, copies in or out of it, or asks what it uses. */
+/** Contract tests for attach, copy and resource usage, for every container runtime. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";
@@ -13,7 +13,7 @@ const killSignal = 9;
 export function runContainerStreamsSuite(
   name: string,
   setup: () => Promise<RuntimeHarness>,
-  /** A runtime whose containers have no file tree of their own says so. */
+  /** `hasTree` is false for a runtime whose containers have no root filesystem of their own. */
   options: { readonly hasTree: boolean },
 ): void {
   describe(`container streams contract: ${name}`, () => {
@@ -46,7 +46,7 @@ export function runContainerStreamsSuite(
       );
     };
 
-    test("input reaches the program, its output comes back, and letting go leaves it running", async () => {
+    test("attach forwards input and output, and detaching leaves the program running", async () => {
       await run("a-0", { kind: "cat" }, { stdin: true });
       const first = await runtime.attach("a-0");
       await first.write(Buffer.from("over there\n"));
@@ -60,7 +60,7 @@ export function runContainerStreamsSuite(
       second.kill();
     });
 
-    test("an attached session ends with the program, and with its exit code", async () => {
+    test("an attached session ends when the program exits, and returns its exit code", async () => {
       await run("b-0", { kind: "wait" });
       const session = await runtime.attach("b-0");
       await runtime.signal("b-0", killSignal);
@@ -68,7 +68,7 @@ export function runContainerStreamsSuite(
       expect(await session.exitCode).toBe(137);
     });
 
-    test("only to what runs", async () => {
+    test("attach fails unless the container is running", async () => {
       expect((await rejection(runtime.attach("c-0"))).info.code).toBe("no-such-container");
       await run("c-1", { kind: "wait" });
       await runtime.signal("c-1", killSignal);
@@ -76,7 +76,7 @@ export function runContainerStreamsSuite(
       expect((await rejection(runtime.attach("c-1"))).info.code).toBe("not-running");
     });
 
-    test("usage is told of what runs, and of nothing else", async () => {
+    test("usage is reported only for running containers", async () => {
       await run("d-0", { kind: "wait" }, { memoryBytes: 64 * 1024 * 1024 });
       await run("d-1", { kind: "wait" });
       await runtime.signal("d-1", killSignal);
@@ -94,7 +94,7 @@ export function runContainerStreamsSuite(
         expect(await runtime.limitCounts(id)).toEqual({ oomKills: 0, refusedForks: 0 });
     });
 
-    test("lines since a time", async () => {
+    test("logs can be limited to lines since a given time", async () => {
       const linesSince = async (id: string, sinceMs: number): Promise<number> => {
         let count = 0;
         const signal = new AbortController().signal;
@@ -106,7 +106,7 @@ export function runContainerStreamsSuite(
       expect(await linesSince("e-0", Date.now() + 60_000)).toBe(0);
     });
 
-    test("who does not follow gets what was there, though the program goes on writing", async () => {
+    test("logs without follow return only the existing lines, even while the program keeps writing", async () => {
       await run("i-0", { kind: "cat" }, { stdin: true });
       const session = await runtime.attach("i-0");
       const say = async (text: string): Promise<void> => {
@@ -134,7 +134,7 @@ export function runContainerStreamsSuite(
     });
 
     if (!options.hasTree) {
-      test("there is no tree to copy from or to", async () => {
+      test("copying fails when containers have no root filesystem", async () => {
         await run("f-0", { kind: "wait" });
         expect((await rejection(runtime.copyOut("f-0", "/etc/passwd"))).info.code).toBe("bad-path");
         expect((await rejection(runtime.copyIn("f-0", "/tmp", nothing()))).info.code).toBe("bad-path");
@@ -143,7 +143,7 @@ export function runContainerStreamsSuite(
       return;
     }
 
-    test("what is copied in comes out again", async () => {
+    test("a file that is copied in can be copied out", async () => {
       await run("g-0", { kind: "wait" });
       const archive = await new Bun.Archive({ "note.txt": "what it says\n" }).bytes();
       await runtime.copyIn("g-0", "/note.txt", pieces(archive));
@@ -151,7 +151,7 @@ export function runContainerStreamsSuite(
       expect(await out.get("note.txt")?.text()).toBe("what it says\n");
     });
 
-    test("what is not there is refused by name", async () => {
+    test("copying a missing path fails with an error that names it", async () => {
       await run("h-0", { kind: "wait" });
       const error = await rejection(runtime.copyOut("h-0", "/no/such/file"));
       expect(error.info.code).toBe("bad-path");
@@ -178,7 +178,7 @@ export async function gather(source: AsyncIterable<Uint8Array>): Promise<Uint8Ar
   return new Uint8Array(Buffer.concat(chunks));
 }
 
-/** In pieces that fit no block. */
+/** Yields the bytes in chunks that are not aligned to tar blocks. */
 export async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let start = 0; start < bytes.length; start += 700) yield bytes.subarray(start, start + 700);
 }

@@ -1,4 +1,6 @@
-/** What every fabric keeps to. An adapter's test file gives `runFabricSuite` a setup and nothing else. */
+/**
+ * Contract tests for every fabric. An adapter's test file only passes a setup function to `runFabricSuite`.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { anyPort } from "../../src/model/spec.ts";
 import { FabricError, type EndpointSpec, type Fabric } from "../../src/ports/fabric.ts";
@@ -6,13 +8,13 @@ import { FabricError, type EndpointSpec, type Fabric } from "../../src/ports/fab
 export interface FabricHarness {
   readonly fabric: Fabric;
   /**
-   * What an agent that starts after a crash opens: another fabric over the same endpoints.
-   * The old one is not used again.
+   * Simulates an agent restart after a crash: opens a new fabric over the same endpoints. The old fabric must
+   * not be used afterwards.
    */
   reopen(): Promise<Fabric>;
-  /** Somebody else listens on a port of the machine, until the returned function is called. */
+  /** Binds a host port as another program would, until the returned function is called. */
   occupy(port: number, protocol: "tcp" | "udp"): Promise<() => Promise<void>>;
-  /** Removes all that was made. */
+  /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
 
@@ -41,11 +43,11 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
     const ids = async (): Promise<string[]> =>
       (await fabric.list()).map((endpoint) => endpoint.id).toSorted();
 
-    test("nothing is listed at first", async () => {
+    test("a new fabric lists no endpoints", async () => {
       expect(await fabric.list()).toEqual([]);
     });
 
-    test("attached, listed, detached", async () => {
+    test("an endpoint can be attached, listed and detached", async () => {
       const endpoint = await fabric.attach(spec("web-0", 1));
       expect(endpoint.id).toBe("web-0");
       expect(endpoint.ipv6).toBe(spec("web-0", 1).ipv6);
@@ -56,7 +58,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await fabric.list()).toEqual([]);
     });
 
-    test("every call may be repeated", async () => {
+    test("every call is idempotent", async () => {
       const first = await fabric.attach(spec("web-0", 1, 18080));
       expect(await fabric.attach(spec("web-0", 1, 18080))).toEqual(first);
       expect(await ids()).toEqual(["web-0"]);
@@ -66,7 +68,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await fabric.list()).toEqual([]);
     });
 
-    test("endpoints are apart from each other", async () => {
+    test("each endpoint has its own address and network namespace", async () => {
       const specs = Array.from({ length: 5 }, (_, i) => spec(`web-${i}`, i + 1));
       const endpoints = await Promise.all(specs.map((s) => fabric.attach(s)));
       expect(new Set(endpoints.map((e) => e.ipv4)).size).toBe(5);
@@ -75,7 +77,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await fabric.list()).toEqual([]);
     });
 
-    test("a published port has one holder, named in the refusal", async () => {
+    test("a port cannot be published twice, and the error names its owner", async () => {
       await fabric.attach(spec("web-0", 1, 18080));
       const error = await rejection(fabric.attach(spec("web-1", 2, 18080)));
       expect(error.info).toMatchObject({
@@ -93,7 +95,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await ids()).toEqual(["web-1"]);
     });
 
-    test("a port left to the fabric is one that is free, and told", async () => {
+    test("the fabric picks and reports a free port when none is specified", async () => {
       const [first, second] = await Promise.all([
         fabric.attach(spec("web-0", 1, anyPort)),
         fabric.attach(spec("web-1", 2, anyPort)),
@@ -111,7 +113,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect((await next.attach(spec("web-9", 9, 18080))).chosenPorts).toEqual([]);
     });
 
-    test("tcp and udp ports of one number are two ports", async () => {
+    test("TCP and UDP ports with the same number do not conflict", async () => {
       await fabric.attach(spec("web-0", 1, 18080));
       expect(await fabric.portHolder({ port: 18080, protocol: "udp" })).toBeUndefined();
       await fabric.attach({
@@ -127,7 +129,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await ids()).toEqual(["web-0", "web-1"]);
     });
 
-    test("a port that another program has is refused", async () => {
+    test("a port in use by another program is rejected", async () => {
       const leave = await harness.occupy(18081, "tcp");
       const error = await rejection(fabric.attach(spec("web-0", 1, 18081)));
       expect(error.info).toMatchObject({ code: "port-taken", port: 18081 });
@@ -138,7 +140,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       await fabric.attach(spec("web-0", 1, 18081));
     });
 
-    test("an address has one holder", async () => {
+    test("an address cannot be assigned twice", async () => {
       await fabric.attach(spec("web-0", 1));
       const error = await rejection(fabric.attach(spec("web-1", 1)));
       expect(error.info).toMatchObject({ code: "address-taken" });
@@ -146,7 +148,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await ids()).toEqual(["web-0"]);
     });
 
-    test("of several published ports none is left when one is taken", async () => {
+    test("no port stays published when one of an endpoint's ports is in use", async () => {
       await fabric.attach(spec("web-0", 1, 18080));
       const both: EndpointSpec = {
         ...spec("web-1", 2),
@@ -160,7 +162,7 @@ export function runFabricSuite(name: string, setup: () => Promise<FabricHarness>
       expect(await ids()).toEqual(["web-0"]);
     });
 
-    test("endpoints survive the agent", async () => {
+    test("endpoints survive an agent restart", async () => {
       const before = await fabric.attach(spec("web-0", 1, 18080));
       fabric = await harness.reopen();
       expect(await fabric.list()).toEqual([before]);

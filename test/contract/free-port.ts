@@ -1,12 +1,18 @@
-/** Ports for what cannot choose its own, or for where nobody is to listen. */
+/** Free ports for programs that cannot pick their own, and for tests that need a closed port. */
 import { randomInt } from "node:crypto";
 
-/** Below those that the kernel gives away: any connection of another test could take one of these before it is used. */
+/**
+ * This range is below the kernel's ephemeral ports, which another test's connection could take before they
+ * are used.
+ */
 const range = [11_000, 18_000] as const;
 const attemptsMax = 100;
 
 const socket = { data() {} };
-/** An abstract socket for each port keeps other test processes from it, and goes with this one. */
+/**
+ * One abstract socket per port reserves it against other test processes, and is released when this process
+ * exits.
+ */
 const claims: unknown[] = [];
 
 export function freePort(hostname = "127.0.0.1"): number {

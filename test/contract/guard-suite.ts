@@ -1,4 +1,7 @@
-/** What every guard keeps to: what runs by a lease is gone when that is over, whoever is there to see to it. */
+/**
+ * Contract tests for every guard: leased containers are killed when the lease expires, with or without an
+ * agent.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import type { Guard } from "../../src/ports/guard.ts";
@@ -7,15 +10,15 @@ import { waitFor } from "../wait-for.ts";
 export interface GuardHarness {
   readonly guard: Guard;
   readonly runtime: ContainerRuntime;
-  /** Arguments of a program that only SIGKILL ends. */
+  /** Arguments of a program that only SIGKILL can stop. */
   readonly args: readonly string[];
   readonly layers: readonly string[];
-  /** The agent is gone; another one opens this. */
+  /** Opens the guard as a restarted agent would. */
   reopen(): Promise<Guard>;
   dispose(): Promise<void>;
 }
 
-/** Outlasts every wait, so a container ends only if the guard has seen the shorter lease. */
+/** Longer than any wait, so a container is killed only if the guard has seen the shorter lease. */
 const longMs = 3_600_000;
 const shortMs = 500;
 
@@ -42,7 +45,7 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
     const ended = async (id: string): Promise<true> =>
       waitFor(`${id} has ended`, async () => ((await phaseOf(id)) === "running" ? undefined : true));
 
-    test("ends all containers of an instance when its lease is over, and no others", async () => {
+    test("kills all containers of an instance when its lease expires, and no others", async () => {
       const { guard } = harness;
       await guard.hold("web-0-a", guard.now() + longMs);
       for (const id of ["web-0-a-0-0", "web-0-a-1-0", "web-0-ab-0-0"]) await begin(id);
@@ -54,28 +57,28 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
       expect(await phaseOf("web-0-ab-0-0")).toBe("running");
     });
 
-    test("leaves alone what is renewed, and what was let go", async () => {
+    test("does not kill containers whose lease was renewed or released", async () => {
       const { guard } = harness;
       await guard.hold("web-0-a", guard.now() + longMs);
       const until = guard.now() + shortMs;
       for (const instance of ["web-1-b", "web-2-c"]) await guard.hold(instance, until);
       await guard.hold("web-1-b", guard.now() + longMs);
       guard.letGo("web-2-c");
-      // The containers start only now, because on a busy machine the short lease may end before it is renewed.
+      // The containers start last, because on a busy machine the short lease may expire before it is renewed.
       for (const id of ["web-0-a-0-0", "web-1-b-0-0", "web-2-c-0-0"]) await begin(id);
       await guard.hold("web-0-a", until);
       await ended("web-0-a-0-0");
       expect([await phaseOf("web-1-b-0-0"), await phaseOf("web-2-c-0-0")]).toEqual(["running", "running"]);
     });
 
-    test("ends what is made after the end of its lease", async () => {
+    test("kills a container that is created after its lease expired", async () => {
       const { guard } = harness;
       await guard.hold("web-0-a", guard.now());
       await begin("web-0-a-0-0").catch(() => undefined);
       await ended("web-0-a-0-0");
     });
 
-    test("does so without an agent, and when another one has come", async () => {
+    test("enforces leases across an agent restart", async () => {
       const { guard } = harness;
       for (const instance of ["web-0-a", "web-1-b"]) await guard.hold(instance, guard.now() + longMs);
       for (const id of ["web-0-a-0-0", "web-1-b-0-0"]) await begin(id);

@@ -28,7 +28,7 @@ async function setup() {
   const runtime = rig.open();
   return {
     ...{ guard: open(), runtime, args: shellArgs({ kind: "ignore-term" }), layers: [] },
-    /** Of the process that guards. */
+    /** Returns the PID of the guard process. */
     pid: () => Number(readFileSync(join(directory, "guard"), "utf8")),
     reopen: async () => {
       await closeAll();
@@ -37,7 +37,7 @@ async function setup() {
     dispose: async () => {
       await closeAll();
       await runtime.close();
-      // With the file the guard goes.
+      // The guard exits when its file is removed.
       await rig.dispose();
     },
   };
@@ -46,7 +46,7 @@ async function setup() {
 if (canRun("guard contract: process", processPrograms)) {
   runGuardSuite("process", setup);
 
-  test("the guard goes when nothing is left that could begin, also where nobody has let go of it", async () => {
+  test("the guard exits once all leases have long expired, even if they were not released", async () => {
     const { guard, pid, dispose } = await setup();
     try {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
@@ -61,7 +61,7 @@ if (canRun("guard contract: process", processPrograms)) {
     }
   });
 
-  test("another guard begins when somebody kills the one there is", async () => {
+  test("a new guard starts when the current one is killed", async () => {
     const { guard, pid, dispose } = await setup();
     try {
       await guard.hold("web-0-a", guard.now() + 3_600_000);

@@ -37,12 +37,12 @@ afterEach(async () => {
 });
 
 const nowMs = Date.now();
-/** Invites count from the start of this file, and members check them by the real clock. */
+/** Invite lifetimes count from when this file loads, and members check them against the real clock. */
 const ttlMs = 86_400_000;
 const found = async (name: string, at = name): Promise<Identity> =>
   saveIdentity(join(directory, at), await createFleet({ name, nowMs }));
 
-/** By member. */
+/** Invite books by member ID. */
 const books = new Map<string, InviteBook>();
 
 async function startMember(identity: Identity): Promise<TlsTransport> {
@@ -76,7 +76,7 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
   }
 }
 
-test("founding makes an identity that loads again, private and whole", async () => {
+test("creating a fleet saves a complete, private identity that can be loaded", async () => {
   const identity = await found("home");
   expect(await loadIdentity(join(directory, "home"))).toEqual(identity);
   expect(identity.fleetName).toBe("home");
@@ -90,7 +90,7 @@ test("founding makes an identity that loads again, private and whole", async () 
   expect(await codeOf(found("home"))).toBe("exists");
 });
 
-test("an identity whose parts do not fit, or that others may read, does not load", async () => {
+test("an identity with mismatched files or loose permissions does not load", async () => {
   const home = await found("home");
   const other = await found("other");
   expect(await loadIdentity(join(directory, "nothing"))).toBeUndefined();
@@ -112,7 +112,7 @@ test("an identity whose parts do not fit, or that others may read, does not load
   expect(await codeOf(loadIdentity(join(directory, "home")))).toBe("corrupt");
 });
 
-test("a machine of the first release is told to upgrade, and the invite stays good", async () => {
+test("a machine running the first release is asked to upgrade, and the invite stays valid", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
   const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
@@ -127,7 +127,7 @@ test("a machine of the first release is told to upgrade, and the invite stays go
   expect(await codeOf(joinFleet({ dial: askToJoin }, options))).toBe("ok");
 });
 
-test("an invite for one machine lets one in, at the member that made it", async () => {
+test("a single-use invite admits one machine, and only at the member that created it", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
   const join1 = async (at: string, token: string, asked = addresses): Promise<Identity> =>
@@ -143,7 +143,7 @@ test("an invite for one machine lets one in, at the member that made it", async 
   expect((await join1("third", single(), [...others, ...addresses])).fingerprint).toBe(first.fingerprint);
 });
 
-test("a book lists what still lets machines in, and who was taken back is let in no more", async () => {
+test("the invite book lists valid invites, and a revoked invite is rejected", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
   const book = defined(books.get(first.id), "the member's book");
@@ -166,7 +166,7 @@ test("a book lists what still lets machines in, and who was taken back is let in
   await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
 });
 
-test("any member admits; the new member is equal and admits the next", async () => {
+test("any member can admit a machine, and the new member can admit the next", async () => {
   const first = await found("home");
   const firstTransport = await startMember(first);
   const invite = createInvite(first, { ttlMs, addresses: firstTransport.addresses(), nowMs });
@@ -203,7 +203,7 @@ test("any member admits; the new member is equal and admits the next", async () 
   expect(new Set([first.id, second.identity.id, third.identity.id]).size).toBe(3);
 });
 
-test("refusals say what is wrong and leave nothing behind", async () => {
+test("a failed join reports the cause and saves no identity", async () => {
   const home = await found("home");
   const other = await found("other");
   const addresses = (await startMember(home)).addresses();
@@ -233,7 +233,7 @@ test("refusals say what is wrong and leave nothing behind", async () => {
   expect(await attempt(good)).toBe("exists");
 });
 
-test("a stranger at the join address never sees the token", async () => {
+test("an impostor at the join address never sees the token", async () => {
   const home = await found("home");
   const other = await found("other");
   const seen: string[] = [];
@@ -245,7 +245,7 @@ test("a stranger at the join address never sees the token", async () => {
         return new Uint8Array();
       },
     },
-    // It knows the real root certificate, which is no secret, but has no certificate by it.
+    // The impostor has the real root certificate, which is public, but no certificate signed by it.
     { identity: { ...other, rootPem: home.rootPem }, listen: ["127.0.0.1:0"], advertise: [] },
   );
   await impostor.start(handlers);
@@ -259,7 +259,7 @@ test("a stranger at the join address never sees the token", async () => {
   expect(seen).toEqual([]);
 });
 
-test("requests to join are bounded in size and number, and each must own its key", async () => {
+test("join requests are limited in size and rate, and must prove possession of their key", async () => {
   const home = await found("home");
   const transport = await startMember(home);
   const address = transport.addresses()[0] ?? "";
@@ -292,7 +292,7 @@ test("requests to join are bounded in size and number, and each must own its key
   expect(performance.now() - startedAt).toBeGreaterThan(1_000);
 });
 
-test("a silent address does not keep a machine from the next one", async () => {
+test("an unresponsive address does not stop a machine from trying the next", async () => {
   const home = await found("home");
   const transport = await startMember(home);
   const { token } = createInvite(home, { ttlMs, addresses: transport.addresses(), nowMs });
@@ -304,7 +304,7 @@ test("a silent address does not keep a machine from the next one", async () => {
   expect(identity.fingerprint).toBe(home.fingerprint);
 });
 
-test("a member says whether its refusal is an objection, whatever its words are", async () => {
+test("a rejection carries an explicit objection flag, independent of its message", async () => {
   const identity = await found("home");
   const refusals = [
     new IdentityError("refused", "no", { isObjection: true }),
@@ -325,7 +325,7 @@ test("a member says whether its refusal is an objection, whatever its words are"
   ]);
 });
 
-test("an invite carries its addresses and lives 30 days at most", async () => {
+test("an invite carries its addresses and is valid for at most 30 days", async () => {
   const home = await found("home");
   const { token, expiresAtMs } = createInvite(home, {
     ttlMs: Infinity,
@@ -340,7 +340,7 @@ test("an invite carries its addresses and lives 30 days at most", async () => {
   });
 });
 
-test("a member that is too busy to answer is asked again; one that is not there ends it at once", async () => {
+test("a join retries a member that times out, and fails immediately if it is unreachable", async () => {
   const home = await found("home");
   const ports = {
     wallMs: () => nowMs,
@@ -364,7 +364,7 @@ test("a member that is too busy to answer is asked again; one that is not there 
   expect((await joinWith(failing("silent", 3))).identity.fingerprint).toBe(home.fingerprint);
 });
 
-test("a member whose clock is years behind says so when it starts", async () => {
+test("a member whose clock is years behind logs an error at startup", async () => {
   const said: unknown[] = [];
   const listening: Logger = { ...logger, error: (message, fields) => void said.push([message, fields]) };
   const later = await createFleet({ name: "later", nowMs: nowMs + 3 * 365 * 24 * 3_600_000 });

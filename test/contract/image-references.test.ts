@@ -1,4 +1,4 @@
-/** What the edge lets through as an image, nodes take, and the other way round. */
+/** Checks that the API and the nodes accept exactly the same image references. */
 import { expect, test } from "bun:test";
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
 import { parseImage } from "../../src/manifest/fields.ts";
@@ -26,7 +26,7 @@ function isTaken(text: string): boolean {
   }
 }
 
-test("one grammar at both ends", () => {
+test("the API and the nodes use the same image reference grammar", () => {
   let taken = 0;
   for (const host of hosts)
     for (const name of names)

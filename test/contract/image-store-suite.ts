@@ -1,4 +1,7 @@
-/** What every image store keeps to. An adapter's test file gives `runImageStoreSuite` a setup and nothing else. */
+/**
+ * Contract tests for every image store. An adapter's test file only passes a setup function to
+ * `runImageStoreSuite`.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -10,17 +13,20 @@ import { ImageError, type ImageExchange, type ImageStore } from "../../src/ports
 export interface ImageStoreHarness {
   readonly store: ImageStore & ImageExchange;
   /**
-   * Puts an image of at least one layer where the store pulls from; the answer is its reference by tag.
-   * Again: the tag moves.
+   * Publishes an image with at least one layer to the store's registry, and returns its tagged reference.
+   * Publishing the same name again moves the tag.
    */
   publish(name: string, config: ImageConfig & { readonly exposedPorts?: readonly string[] }): Promise<string>;
-  /** Well formed, and nothing is there. */
+  /** Returns a valid reference to an image that does not exist. */
   missingReference(): string;
-  /** Nothing can be pulled any more. */
+  /** Makes the registry unavailable, so that all pulls fail. */
   cutSource(): Promise<void>;
-  /** What an agent that starts after a crash opens: another store over the same place. The old one is not used again. */
+  /**
+   * Simulates an agent restart after a crash: opens a new store over the same data. The old store must not be
+   * used afterwards.
+   */
   reopen(): Promise<ImageStore & ImageExchange>;
-  /** Removes all that was made. */
+  /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
 
@@ -53,13 +59,13 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
     const ensureBy = (reference: string, pull: PullPolicy): Promise<Image> =>
       store.ensure(reference, { signal: new AbortController().signal, pull });
 
-    test("nothing is here at first", async () => {
+    test("a new store is empty", async () => {
       const reference = await harness.publish("suite/first", config);
       expect(await store.list()).toEqual([]);
       expect(await store.find(reference)).toBeUndefined();
     });
 
-    test("an image is pulled once and found from then on", async () => {
+    test("an image is pulled once and then found locally", async () => {
       const reference = await harness.publish("suite/app", config);
       const image = await ensure(reference);
       expect(image.reference).toBe(reference);
@@ -74,7 +80,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensure(reference)).toEqual(image);
     });
 
-    test("several images, several pulls at a time", async () => {
+    test("several images can be pulled concurrently", async () => {
       const references = await Promise.all(
         ["suite/a", "suite/b", "suite/c"].map((n) => harness.publish(n, config)),
       );
@@ -86,7 +92,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await store.list()).length).toBe(3);
     });
 
-    test("what is not there is not found, and leaves nothing", async () => {
+    test("pulling a missing image fails with not-found and stores nothing", async () => {
       const reference = harness.missingReference();
       const error = await rejection(ensure(reference));
       expect(error.info).toMatchObject({ code: "not-found", reference });
@@ -94,7 +100,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await store.list()).toEqual([]);
     });
 
-    test("a reference that cannot be one is refused", async () => {
+    test("a malformed reference is rejected", async () => {
       for (const reference of ["", "UPPER CASE", "name:", "a@sha256:beef"]) {
         const error = await rejection(ensure(reference));
         expect(error.info).toMatchObject({ code: "bad-reference", reference });
@@ -109,7 +115,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await ensure(reference)).reference).toBe(reference);
     });
 
-    test("who gives up does not spoil it for others", async () => {
+    test("aborting a shared pull does not affect other callers", async () => {
       const reference = await harness.publish("suite/shared", config);
       const abort = new AbortController();
       const impatient = ensure(reference, abort.signal).catch((error: unknown) => error);
@@ -119,7 +125,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       await impatient;
     });
 
-    test("progress never goes back and never past the total", async () => {
+    test("progress never decreases or exceeds the total", async () => {
       const reference = await harness.publish("suite/progress", config);
       const seen: PullProgress[] = [];
       await store.ensure(reference, {
@@ -135,7 +141,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       }
     });
 
-    test("never: what is here is found, and nobody is asked for the rest", async () => {
+    test("pull policy never: local images are found, and nothing is pulled", async () => {
       const reference = await harness.publish("suite/never", config);
       const error = await rejection(ensureBy(reference, "never"));
       expect(error.info).toEqual({ code: "not-here", reference });
@@ -143,7 +149,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensureBy(reference, "never")).toEqual(image);
     });
 
-    test("an image that is here under a tag is found by its digest, and stays for who names that", async () => {
+    test("a tagged image is found by its digest, and is kept while that digest is in use", async () => {
       const reference = await harness.publish("suite/pinned", config);
       const { digest } = await ensure(reference);
       await harness.cutSource();
@@ -160,7 +166,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await store.find(pinned.replace(/.{8}$/, "00000000"))).toBeUndefined();
     });
 
-    test("always: a name that has moved on is followed, and the old image stays under its digest", async () => {
+    test("pull policy always: a moved tag is pulled again, and the old image stays under its digest", async () => {
       const reference = await harness.publish("suite/moving", config);
       const first = await ensure(reference);
       expect(await ensureBy(reference, "always")).toEqual(first);
@@ -178,7 +184,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensure(reference)).toEqual(second);
     });
 
-    test("a pin finds its image wherever the tag has gone, and takes the name from no other", async () => {
+    test("a pinned digest finds its image after the tag moves, and does not take the tag from another image", async () => {
       const reference = await harness.publish("suite/pin", config);
       const digest = await store.digestOf(reference, signal);
       expect(await store.list()).toEqual([]);
@@ -204,7 +210,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await store.prune({ all: false })).images).toHaveLength(1);
     });
 
-    test("exposed ports come from the registry without a pull, and from the image once it is here", async () => {
+    test("exposed ports are read from the registry without a pull, or from the local image", async () => {
       const { signal } = new AbortController();
       const reference = await harness.publish("suite/ports", { ...config, exposedPorts: ["8080/tcp"] });
       expect(await store.exposedPortsOf(reference, signal)).toEqual(["8080/tcp"]);
@@ -216,7 +222,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await store.exposedPortsOf(reference, signal)).toEqual(["8080/tcp"]);
     });
 
-    test("an image says all that is known of it", async () => {
+    test("inspect returns the details of an image", async () => {
       const reference = await harness.publish("suite/details", config);
       const image = await ensure(reference);
       const details = await store.inspect(reference);
@@ -238,7 +244,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensure(reference)).toEqual(image);
     });
 
-    test("what is in use by name stays", async () => {
+    test("an image in use by name is not removed", async () => {
       const [used, unused] = [
         await harness.publish("suite/used", config),
         await harness.publish("suite/unused", { ...config, user: "other" }),
@@ -253,7 +259,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await store.list()).map(({ reference }) => reference)).toEqual([used]);
     });
 
-    test("what is in use by digest stays when its name moves on", async () => {
+    test("an image in use by digest is kept when its tag moves", async () => {
       const reference = await harness.publish("suite/running", config);
       const running = await ensure(reference);
       await harness.publish("suite/running", { ...config, user: "next" });
@@ -268,7 +274,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
 
     const { signal } = new AbortController();
 
-    /** Saves to a file, takes the image away, and gives the file to `use`. */
+    /** Saves the image to a file, removes it from the store, and passes the file to `use`. */
     async function archived(reference: string, use: (path: string) => Promise<void>): Promise<void> {
       const directory = await mkdtemp(join(tmpdir(), "muster-saved-"));
       try {
@@ -282,7 +288,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       }
     }
 
-    test("what was saved can be loaded without the registry", async () => {
+    test("a saved image can be loaded without the registry", async () => {
       const reference = await harness.publish("suite/saved", config);
       const image = await ensure(reference);
       await harness.cutSource();
@@ -294,7 +300,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       });
     });
 
-    test("what is loaded can be given another name", async () => {
+    test("an image can be loaded under another name", async () => {
       const reference = await harness.publish("suite/named", config);
       const { digest } = await ensure(reference);
       await archived(reference, async (path) => {
@@ -304,7 +310,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       });
     });
 
-    test("what is no archive, or not here, is refused", async () => {
+    test("loading an invalid archive fails, as does saving or pushing a missing image", async () => {
       const noArchive = await rejection(store.load(import.meta.path, { signal }));
       expect(noArchive.info.code).toBe("bad-archive");
       const nothing = await rejection(store.load("/nowhere/at/all", { signal }));
@@ -315,7 +321,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect((await rejection(store.push(missing, missing, { signal }))).info.code).toBe("not-here");
     });
 
-    test("what was pushed under another name can be pulled under it", async () => {
+    test("an image pushed under another name can be pulled by that name", async () => {
       const reference = await harness.publish("suite/pushed", config);
       const image = await ensure(reference);
       const destination = reference.replace("suite/pushed", "elsewhere/copy");
@@ -327,7 +333,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensure(destination)).toEqual({ ...image, reference: destination });
     });
 
-    test("images survive the agent", async () => {
+    test("images survive an agent restart", async () => {
       const reference = await harness.publish("suite/kept", config);
       const image = await ensure(reference);
       store = await harness.reopen();

@@ -1,4 +1,7 @@
-/** A machine's volumes in a temporary directory, with the real children. They change their root, so this needs root. */
+/**
+ * A machine's volumes in a temporary directory, with real copier child processes. These call chroot, which
+ * requires root.
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,7 +10,7 @@ import type { OwnedVolume } from "../../src/ports/volume-copier.ts";
 import { helperCommand } from "../integration/muster-command.ts";
 import type { CopierMachine } from "./volume-copier-suite.ts";
 
-/** Without the rest of the program, a child starts in a tenth of the time. */
+/** A separate entry point starts ten times faster than the whole program. */
 const child = join(import.meta.dir, "move-child-main.ts");
 
 export interface LocalMachine extends CopierMachine {

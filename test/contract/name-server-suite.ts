@@ -1,4 +1,4 @@
-/** What every name server promises. */
+/** Contract tests for every name server. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { decode, encode } from "dns-packet";
 import type { NameQuestion, NameReply, NameServer } from "../../src/ports/name-server.ts";
@@ -6,11 +6,11 @@ import { patienceMs } from "./patience.ts";
 
 export interface NameServerBench {
   readonly server: NameServer;
-  /** That of the next agent. */
+  /** Opens the name server as a restarted agent would. */
   reopen(): NameServer;
-  /** As a replica does; undefined when nothing came in that time. */
+  /** Sends a query as a replica would. Returns undefined on timeout. */
   ask(packet: Uint8Array, isStream: boolean, patienceMs: number): Promise<Uint8Array | undefined>;
-  /** The replica's. */
+  /** The replica's address. */
   readonly address: string;
   dispose(): Promise<void>;
 }
@@ -19,7 +19,7 @@ export function questionFor(name: string): Uint8Array {
   return encode({ type: "query", id: 4_711, flags: 256, questions: [{ name, type: "A" }] });
 }
 
-/** The answer to a packet with a question, as all servers of these tests give it. */
+/** Builds the response that every server in these tests gives to a query. */
 export function answerWith(packet: Uint8Array, address: string, flags = 0): Uint8Array {
   const { id = 0, questions = [] } = decode(Buffer.from(packet));
   const name = questions[0]?.name ?? ".";
@@ -38,7 +38,7 @@ export function addressIn(answer: Uint8Array | undefined): unknown {
   return first !== undefined && "data" in first ? first.data : undefined;
 }
 
-/** What the bench's machine knows of any name. */
+/** The address that the harness's host resolver returns for any name. */
 export const machineAnswer = "192.0.2.7";
 
 /** The wait for a response that must not come. */
@@ -61,29 +61,29 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerB
       return { kind: "answer", packet: answerWith(question.packet, "10.223.0.7") };
     };
 
+    test.each([false, true])("a query carries the client's address (TCP: %p)", async (isStream) => {
+      await bench.server.start(reply);
+      expect(addressIn(await bench.ask(questionFor("web"), isStream, patienceMs))).toBe("10.223.0.7");
+      expect(asked.at(-1)).toMatchObject({ from: bench.address, isStream });
+    });
+
     test.each([false, true])(
-      "a question comes with the address of who asks (by TCP: %p)",
+      "an external name is forwarded to the host's resolver (TCP: %p)",
       async (isStream) => {
         await bench.server.start(reply);
-        expect(addressIn(await bench.ask(questionFor("web"), isStream, patienceMs))).toBe("10.223.0.7");
-        expect(asked.at(-1)).toMatchObject({ from: bench.address, isStream });
+        const answer = await bench.ask(questionFor("example.com"), isStream, patienceMs);
+        expect(addressIn(answer)).toBe(machineAnswer);
+        expect(decode(Buffer.from(answer ?? [])).id).toBe(4_711);
       },
     );
 
-    test.each([false, true])("what is outside is asked of the machine (by TCP: %p)", async (isStream) => {
-      await bench.server.start(reply);
-      const answer = await bench.ask(questionFor("example.com"), isStream, patienceMs);
-      expect(addressIn(answer)).toBe(machineAnswer);
-      expect(decode(Buffer.from(answer ?? [])).id).toBe(4_711);
-    });
-
-    test("silence is silence, and no more than that", async () => {
+    test("a dropped query gets no response and does not affect the next query", async () => {
       await bench.server.start(reply);
       expect(await bench.ask(questionFor("silence"), false, silenceMs)).toBeUndefined();
       expect(addressIn(await bench.ask(questionFor("web"), false, patienceMs))).toBe("10.223.0.7");
     });
 
-    test("what is asked while no agent is there is answered by the next one", async () => {
+    test("queries sent while the agent is down are answered after it restarts", async () => {
       await bench.server.start(reply);
       await bench.server.close();
       const answers = ["web", "example.com"].map((one) => bench.ask(questionFor(one), false, patienceMs));

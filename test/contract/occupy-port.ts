@@ -1,4 +1,4 @@
-/** A program of the machine that has a port, until the returned function is called. */
+/** Binds a host port as another program would, until the returned function is called. */
 export async function occupyPort(port: number, protocol: "tcp" | "udp"): Promise<() => Promise<void>> {
   if (protocol === "udp") {
     const socket = await Bun.udpSocket({ hostname: "127.0.0.1", port });

@@ -1,15 +1,17 @@
-/** What every overlay keeps to. An adapter's test file gives `runOverlaySuite` a setup and nothing else. */
+/**
+ * Contract tests for every overlay. An adapter's test file only passes a setup function to `runOverlaySuite`.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import type { Overlay, OverlayService } from "../../src/ports/overlay.ts";
 
 export interface OverlayHarness {
   readonly overlay: Overlay;
-  /** What an agent that starts after a crash opens. The old one is not used again. */
+  /** Opens the overlay as an agent would after a crash. The old overlay must not be used afterwards. */
   reopen(): Promise<Overlay>;
-  /** The IPv4 addresses of services that a replica's connections are led from, as of now. */
+  /** Returns the service IPv4 addresses that are currently routed for replicas. */
   led(): Promise<readonly string[]>;
-  /** Removes all that was made. */
+  /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
 
@@ -39,7 +41,7 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       await harness.dispose();
     });
 
-    test("each service has an address of its own, and keeps it", async () => {
+    test("each service gets a unique, stable address", async () => {
       const { overlay } = harness;
       const first = await overlay.setService(serviceOf("a"));
       const second = await overlay.setService(serviceOf("b"));
@@ -52,7 +54,7 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await overlay.setService(serviceOf("a"))).toEqual(first);
     });
 
-    test("what an agent set up goes on without it, until the next one has told all", async () => {
+    test("routes survive an agent restart, and stale routes are removed once the new agent has synced", async () => {
       const kept = await harness.overlay.setService(serviceOf("a"));
       const old = await harness.overlay.setService(serviceOf("b"));
       const next = await harness.reopen();
@@ -63,7 +65,7 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await harness.led()).toEqual([kept.ipv4]);
     });
 
-    test("a node that leaves has nothing of it, whoever set it up", async () => {
+    test("leaving removes all routes, including those of an earlier agent run", async () => {
       await harness.overlay.setService(serviceOf("a"));
       const next = await harness.reopen();
       await next.leave();
@@ -72,13 +74,13 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await harness.led()).toEqual([]);
     });
 
-    test("it says how it is", async () => {
+    test("view reports the MTU and no problem", async () => {
       const { problem, mtuBytes } = await harness.overlay.view();
       expect(problem).toBeUndefined();
       expect(mtuBytes).toBeGreaterThanOrEqual(1_280);
     });
 
-    test("a packet finds no way to a machine that it was not told of", async () => {
+    test("a trace to an unknown machine finds no route", async () => {
       const to = { node: "f".repeat(32), ipv6: "fd12:3456:9:9:9:9:0:1" };
       const steps = await harness.overlay.trace({ part: "leaving", from: undefined, to });
       expect(steps.at(-1)).toMatchObject({ at: "fabric", passes: false });

@@ -1,19 +1,21 @@
-/** What every prober promises. */
+/** Contract tests for every prober. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { NetworkAction, Prober } from "../../src/ports/prober.ts";
 
-/** Programs that listen, at ports of one address. */
+/** Test servers on different ports of one address. */
 export interface ProberBench {
   readonly prober: Prober;
   readonly address: string;
   readonly ports: {
     /** Answers `/fine` with 204, `/elsewhere` with 302, and anything else with 503. */
     readonly http: number;
-    /** Accepts connections and says nothing. */
+    /** Accepts connections and never responds. */
     readonly silent: number;
-    /** Nobody listens. */
+    /** A port with no listener. */
     readonly closed: number;
-    /** Health of gRPC: the empty service and `fine` serve, `ill` does not, others are unknown. */
+    /**
+     * gRPC health service: the empty name and `fine` are serving, `ill` is not, and other names are unknown.
+     */
     readonly grpc: number;
   };
   dispose(): Promise<void>;
@@ -37,19 +39,19 @@ export function runProberSuite(name: string, open: () => Promise<ProberBench>): 
       return answer.isWell;
     };
 
-    test("http: success and redirection are well, and are not followed", async () => {
+    test("http: 2xx and 3xx are healthy, and redirects are not followed", async () => {
       expect(await ask(http(bench.ports.http, "/fine"))).toBe(true);
       expect(await ask(http(bench.ports.http, "/elsewhere"))).toBe(true);
       expect(await ask(http(bench.ports.http, "/broken"))).toBe(false);
       expect(await ask(http(bench.ports.closed, "/fine"))).toBe(false);
     });
 
-    test("tcp: who accepts a connection is well", async () => {
+    test("tcp: a port that accepts connections is healthy", async () => {
       expect(await ask({ kind: "tcp", port: bench.ports.silent })).toBe(true);
       expect(await ask({ kind: "tcp", port: bench.ports.closed })).toBe(false);
     });
 
-    test("grpc: who serves is well", async () => {
+    test("grpc: a serving service is healthy", async () => {
       const { closed, grpc } = bench.ports;
       expect(await ask({ kind: "grpc", port: grpc, service: "" })).toBe(true);
       expect(await ask({ kind: "grpc", port: grpc, service: "fine" })).toBe(true);
@@ -58,14 +60,14 @@ export function runProberSuite(name: string, open: () => Promise<ProberBench>): 
       expect(await ask({ kind: "grpc", port: closed, service: "" })).toBe(false);
     });
 
-    test("the signal ends it", async () => {
+    test("the abort signal cancels a probe", async () => {
       const abort = new AbortController();
       const answer = bench.prober.probe(http(bench.ports.silent, "/"), [bench.address], abort.signal);
       abort.abort();
       expect((await answer).isWell).toBe(false);
     });
 
-    test("without an address nobody is well", async () => {
+    test("a probe without an address fails", async () => {
       const action: NetworkAction = { kind: "tcp", port: bench.ports.silent };
       expect((await bench.prober.probe(action, [], new AbortController().signal)).isWell).toBe(false);
     });

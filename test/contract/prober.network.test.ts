@@ -50,7 +50,7 @@ async function serveSilence(): Promise<{ port: number; sockets: Set<Socket> }> {
   return { port: portOf(server), sockets };
 }
 
-/** Speaks the health checking protocol, with messages as its own definition lays them out. */
+/** Serves the gRPC health checking protocol, with messages encoded as its specification defines. */
 async function serveGrpc(): Promise<number> {
   const server = createHttp2Server();
   server.on("stream", (stream: ServerHttp2Stream) => {
@@ -84,7 +84,7 @@ runProberSuite("network", async () => ({
   dispose: async () => {},
 }));
 
-test("another address is asked where nobody listens on the first", async () => {
+test("the next address is probed when the first refuses the connection", async () => {
   const port = serveHttp();
   const prober = new NetworkProber();
   const signal = new AbortController().signal;
@@ -93,7 +93,7 @@ test("another address is asked where nobody listens on the first", async () => {
   expect(answer.detail).toBe("HTTP 503");
 });
 
-test("no connection is left behind", async () => {
+test("an aborted probe closes its connection", async () => {
   const { port, sockets } = await serveSilence();
   const abort = new AbortController();
   const answer = new NetworkProber().probe(http(port, "/"), [address], abort.signal);
@@ -103,7 +103,7 @@ test("no connection is left behind", async () => {
   await waitFor("the connection is closed", () => sockets.size === 0);
 });
 
-test("the replica itself is asked, not the agent's proxy", async () => {
+test("probes bypass the agent's HTTP proxy", async () => {
   const port = serveHttp();
   const proxy = `http://${address}:${freePort()}`;
   const variables = { HTTP_PROXY: proxy, http_proxy: proxy, NO_PROXY: "", no_proxy: "" };
@@ -120,7 +120,10 @@ test("the replica itself is asked, not the agent's proxy", async () => {
   }
 });
 
-/** A server that writes bodies piece by piece; how many bytes it got rid of before the asker left, for each request. */
+/**
+ * Starts a server that writes the body in chunks. `sent` resolves to the bytes written before the client
+ * disconnected.
+ */
 async function serveSlowly(pieces: number): Promise<{ port: number; sent: Promise<number> }> {
   const { promise: sent, resolve } = Promise.withResolvers<number>();
   const piece = Buffer.alloc(1024, "x");
@@ -148,21 +151,21 @@ async function serveSlowly(pieces: number): Promise<{ port: number; sent: Promis
   return { port: portOf(server), sent };
 }
 
-test("an answer of ordinary size is read to its end, so that no program is cut off while it writes", async () => {
+test("a response of normal size is read completely, so that the server is not interrupted while writing", async () => {
   const { port, sent } = await serveSlowly(10);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
   expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
   expect(await sent).toBe(10 * 1024);
 });
 
-test("an answer without end is let go of", async () => {
+test("the prober stops reading an endless response", async () => {
   const { port, sent } = await serveSlowly(1_000_000);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
   expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
   expect(await sent).toBeLessThan(1_000_000 * 1024);
 });
 
-test("an answer whose body does not come in time is none", async () => {
+test("a probe fails if the response body times out", async () => {
   const server = createServer((socket) => {
     socket.on("error", () => {});
     socket.once("data", () => socket.write("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"));

@@ -1,4 +1,4 @@
-/** Copies and sessions with a replica of another node, whose end stops reading. */
+/** Tests of copies and sessions relayed to a replica on another node, when the remote end stops reading. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { ExecSession } from "../../src/model/container/exec.ts";
 import { waitFor } from "../wait-for.ts";
@@ -32,12 +32,12 @@ async function* endless(): AsyncGenerator<Uint8Array> {
   for (; ; sent += 1) yield megabyte;
 }
 
-test("a copy that is refused ends with the reason, however much is left to send", async () => {
+test("a rejected copy fails with the reason, however much data is left to send", async () => {
   const outcome = await node.agent.containers.copyIn(key, {}, { path: "/read-only", archive: endless() });
   expect(JSON.stringify(outcome)).toContain("read-only");
 });
 
-test("a copy whose source breaks off ends at both ends", async () => {
+test("a copy stops at both ends when its source fails", async () => {
   const archive = async function* (): AsyncGenerator<Uint8Array> {
     yield megabyte;
     await waitFor("the copy begins", async () => copying === 1 || undefined);
@@ -47,7 +47,7 @@ test("a copy whose source breaks off ends at both ends", async () => {
   await waitFor("the copy ends", async () => copying === 0 || undefined);
 });
 
-/** A program that says nothing, behind a stream. */
+/** Relays a session with a program that prints nothing over a stream. */
 async function relayed(write: ExecSession["write"]) {
   const clock = new SystemClock();
   const exit = Promise.withResolvers<number>();
@@ -74,7 +74,7 @@ async function relayed(write: ExecSession["write"]) {
   return { session: await openSession(clock, asker, "n2"), exitCode: exit.promise, open };
 }
 
-test("a program that has closed its input goes on, and its end leaves no stream open", async () => {
+test("a program that closes stdin keeps running, and its exit closes both stream ends", async () => {
   const { session, open } = await relayed(() => Promise.reject(new Error("EPIPE")));
   await session.write(megabyte);
   await session.closeInput();
@@ -83,7 +83,7 @@ test("a program that has closed its input goes on, and its end leaves no stream 
   await waitFor("both ends end", async () => open.size === 0 || undefined);
 });
 
-test("a program that does not read its input is ended all the same", async () => {
+test("a program that does not read stdin can still be killed", async () => {
   const { session, exitCode } = await relayed(() => new Promise(() => {}));
   await session.write(megabyte);
   session.kill();

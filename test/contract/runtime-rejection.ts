@@ -1,6 +1,6 @@
 import { RuntimeError } from "../../src/ports/container-runtime.ts";
 
-/** Why a runtime refused; throws where it did not. */
+/** Returns the RuntimeError that the attempt rejects with. Throws if it succeeds. */
 export async function rejection(attempt: Promise<unknown>): Promise<RuntimeError> {
   try {
     await attempt;

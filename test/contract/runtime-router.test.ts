@@ -35,7 +35,7 @@ const spec = (id: string, runtime?: string): ContainerSpec => ({
 });
 const ids = (machine: MemoryMachine): readonly string[] => machine.all().map((one) => one.spec.id);
 
-test("the spec names the runtime, and one list shows all", async () => {
+test("the spec selects the runtime, and list covers all runtimes", async () => {
   const router = open();
   await router.create(spec("a"));
   await router.create(spec("b", "process"));
@@ -46,7 +46,7 @@ test("the spec names the runtime, and one list shows all", async () => {
   expect((await router.list()).map(({ id }) => id).toSorted()).toEqual(["a", "b", "c", "d"]);
 });
 
-test("everything afterwards goes to the one that has it, for a new agent too", async () => {
+test("later calls go to the container's runtime, also after an agent restart", async () => {
   const first = open();
   for (const [id, runtime] of [["a"], ["b", "process"]] as const) await first.create(spec(id, runtime));
   await first.close();
@@ -72,7 +72,7 @@ test("everything afterwards goes to the one that has it, for a new agent too", a
   expect(await router.list()).toEqual([]);
 });
 
-test("what nobody has is told as the one runtime would tell it", async () => {
+test("an unknown container fails with no-such-container", async () => {
   await expect(open().start("none")).rejects.toMatchObject({ info: { code: "no-such-container" } });
 });
 

@@ -1,17 +1,17 @@
-/** What every store keeps to. An adapter's test file gives `runStoreSuite` a setup and nothing else. */
+/** Contract tests for every store. An adapter's test file only passes a setup function to `runStoreSuite`. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { StoreError, type Store } from "../../src/ports/store.ts";
 
 export interface StoreHarness {
   readonly store: Store;
-  /** Opens the same store again; the last one was closed. */
+  /** Reopens the same store. The previous instance must be closed. */
   open(): Promise<Store>;
   /**
-   * The disk has no room for `bigValueBytes` more, until the returned function is called.
-   * Undefined: this machine does not let us try.
+   * Fills the disk so that `bigValueBytes` do not fit, until the returned function is called. Undefined if
+   * this machine does not allow that.
    */
   readonly fill: (() => Promise<() => Promise<void>>) | undefined;
-  /** Removes all that was made. */
+  /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
 
@@ -53,7 +53,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect(await store.readLog("g")).toEqual([]);
     });
 
-    test("records are put, replaced, deleted", async () => {
+    test("records can be put, replaced and deleted", async () => {
       await store.commit([put("a", "1"), put("b", "2")]);
       await store.commit([put("a", "3"), { kind: "delete", table: "node", key: "b" }]);
       await store.commit([{ kind: "delete", table: "node", key: "never-was" }]);
@@ -76,7 +76,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect((await store.scan("members")).map((record) => record.key)).toEqual(["x"]);
     });
 
-    test("values are any bytes, none and many", async () => {
+    test("values can be arbitrary bytes, empty or large", async () => {
       const all = Uint8Array.from({ length: 256 }, (_, i) => i);
       const big = new Uint8Array(bigValueBytes).fill(7);
       await store.commit([
@@ -90,7 +90,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect((await store.get("snapshots", "big"))?.length).toBe(bigValueBytes);
     });
 
-    test("what was read, and what was written, may be changed by its owner", async () => {
+    test("mutating a buffer after a write or read does not change the stored value", async () => {
       const value = bytes("abc");
       await store.commit([{ kind: "put", table: "node", key: "a", value }]);
       value.fill(0);
@@ -98,7 +98,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect(await get("a")).toBe("abc");
     });
 
-    test("a log grows, is overwritten from an index on, compacted and dropped", async () => {
+    test("a log can be appended to, overwritten from an index, compacted and dropped", async () => {
       await store.commit([append("g", 1, "a", "b", "c")]);
       await store.commit([append("g", 4, "d"), append("h", 1, "x")]);
       expect(await log("g")).toEqual(["1:a", "2:b", "3:c", "4:d"]);
@@ -117,7 +117,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect(await log("g")).toEqual(["100:after a snapshot"]);
     });
 
-    test("an append without entries only cuts", async () => {
+    test("an append without entries only truncates the log", async () => {
       await store.commit([append("g", 1, "a", "b")]);
       await store.commit([append("g", 2)]);
       expect(await log("g")).toEqual(["1:a"]);
@@ -138,7 +138,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect((await log("g")).length).toBe(50);
     });
 
-    test("closing keeps what was committed before", async () => {
+    test("close keeps earlier commits", async () => {
       const last = store.commit([put("a", "last")]);
       await store.close();
       await last;
@@ -146,14 +146,14 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect(await get("a")).toBe("last");
     });
 
-    test("one at a time", async () => {
+    test("a store cannot be opened twice", async () => {
       const error = await rejection(harness.open());
       expect(error.info.code).toBe("locked");
       await store.commit([put("a", "1")]);
       expect(await get("a")).toBe("1");
     });
 
-    test("a closed store refuses", async () => {
+    test("a closed store rejects all calls", async () => {
       await store.close();
       await store.close();
       expect((await rejection(store.commit([put("a", "1")]))).info.code).toBe("closed");
@@ -162,7 +162,7 @@ export function runStoreSuite(name: string, setup: () => Promise<StoreHarness>):
       expect((await rejection(store.readLog("g"))).info.code).toBe("closed");
     });
 
-    test("without room nothing is written, and the store stays usable", async () => {
+    test("a commit on a full disk writes nothing, and the store stays usable", async () => {
       if (harness.fill === undefined) {
         console.log("skipped: a small disk cannot be mounted here");
         return;

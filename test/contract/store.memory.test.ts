@@ -17,7 +17,7 @@ runStoreSuite("memory", async () => {
   };
 });
 
-test("a crash loses what is not durable, and nothing else", async () => {
+test("a crash loses only the commits that were not flushed", async () => {
   const disk = new MemoryDisk();
   const flushes: (() => void)[] = [];
   const store = new MemoryStore({ disk }, { schedule: (flush) => flushes.push(flush) });

@@ -1,4 +1,7 @@
-/** Counts up in a store and says each number once it is durable, until it is killed or its standard input ends. */
+/**
+ * A child process that increments a counter in a store and prints each value once it is durable. It runs
+ * until killed or until stdin closes.
+ */
 import { defined } from "../../src/model/assert.ts";
 import { SqliteStore } from "../../src/adapters/stores/sqlite-store.ts";
 

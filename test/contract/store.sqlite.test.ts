@@ -45,7 +45,7 @@ function newDirectory(): string {
   return join(disk, String(directories++));
 }
 
-/** Writes until the disk takes no more; the answer makes room again. */
+/** Fills the disk, and returns a function that frees the space. */
 async function fillDisk(): Promise<() => Promise<void>> {
   const path = join(disk, "filler");
   const descriptor = openSync(path, "w");
@@ -71,7 +71,7 @@ runStoreSuite("sqlite", async () => {
 });
 
 describe("sqlite store", () => {
-  test("its files are for their owner only, in whatever directory", async () => {
+  test("only the owner can read the files, whatever the directory's mode", async () => {
     const directory = newDirectory();
     mkdirSync(directory, { mode: 0o755 });
     const store = SqliteStore.open(directory);
@@ -91,7 +91,7 @@ describe("sqlite store", () => {
     throw new Error("expected a StoreError, and it opened");
   };
 
-  test("a second process is told who holds the store", async () => {
+  test("a second process gets an error that names the PID holding the store", async () => {
     const directory = newDirectory();
     const writer = Bun.spawn([process.execPath, writerPath, directory], {
       stdin: "pipe",
@@ -108,10 +108,10 @@ describe("sqlite store", () => {
     await SqliteStore.open(directory).close();
   });
 
-  test("with room set aside it takes commits while the disk is full, also after a restart", async () => {
+  test("reserved space allows commits on a full disk, also after a restart", async () => {
     const directory = newDirectory();
     let store = SqliteStore.open(directory);
-    // Of which all but the last ones go again, as a log is compacted.
+    // Appends many entries and compacts all but the latest, as Raft does.
     const commitAll = async (label: string): Promise<void> => {
       for (let index = 1; index <= 3_000; index++) {
         const entries = [new Uint8Array(1_000).fill(index)];
@@ -124,7 +124,7 @@ describe("sqlite store", () => {
     };
     await store.commit([{ kind: "put", table: "node", key: "a", value: new Uint8Array(1) }]);
     store.setAside();
-    // Later growth takes what was free in the database: it is set aside anew.
+    // Growth uses up the database's free pages, so the space is reserved again.
     await store.commit([{ kind: "put", table: "node", key: "b", value: new Uint8Array(1_000_000) }]);
     store.setAside();
     expect(store.hasRoom()).toBe(true);
@@ -143,7 +143,7 @@ describe("sqlite store", () => {
     }
   });
 
-  test("of a deployment that is gone no file keeps anything", async () => {
+  test("no data of a deleted deployment remains in any file", async () => {
     const directory = join(root, "gone");
     const store = SqliteStore.open(directory);
     const secret = "PASSWORD=hunter2";
@@ -167,7 +167,7 @@ describe("sqlite store", () => {
     await store.close();
   });
 
-  test("a record that was replaced is written over unasked, and the files are whole for the next agent at that moment", async () => {
+  test("a replaced record is scrubbed automatically, and the files stay consistent for the next agent", async () => {
     const [directory, copy] = [newDirectory(), newDirectory()];
     const store = SqliteStore.open(directory);
     const put = (text: string) =>
@@ -189,7 +189,7 @@ describe("sqlite store", () => {
     await next.close();
   });
 
-  test("a file that is no store is corrupt", () => {
+  test("a file that is not a database is reported as corrupt", () => {
     const directory = newDirectory();
     mkdirSync(directory);
     writeFileSync(
@@ -199,14 +199,14 @@ describe("sqlite store", () => {
     expect(refusal(directory).info.code).toBe("corrupt");
   });
 
-  test("a store that lost its tail is corrupt, not empty", async () => {
+  test("a truncated store is reported as corrupt, not empty", async () => {
     const directory = newDirectory();
     const store = SqliteStore.open(directory);
     const value = new Uint8Array(200_000).fill(1);
     await store.commit([{ kind: "put", table: "node", key: "a", value }]);
     await store.close();
     truncateSync(join(directory, storeFileName), 20_000);
-    // On a disk as small as this one it outlives the closing, has the pages, and would mend the store.
+    // On a disk this small, the WAL survives close. It contains the lost pages and would repair the store.
     rmSync(join(directory, `${storeFileName}-wal`));
     const codes: string[] = [];
     try {
@@ -221,7 +221,7 @@ describe("sqlite store", () => {
     expect(codes).toEqual(["corrupt"]);
   });
 
-  test("what was acknowledged before kill -9 is there", async () => {
+  test("acknowledged commits survive kill -9", async () => {
     const directory = join(root, "killed");
     let acknowledged = 0;
     for (let round = 0; round < rounds(7, 100); round++) {
@@ -237,7 +237,7 @@ describe("sqlite store", () => {
       const entries = await store.readLog("g");
       await store.close();
       expect(last).toBeGreaterThanOrEqual(acknowledged);
-      // The record and the entry were written in one commit, so they say the same.
+      // The record and the entry were written in one commit, so they must agree.
       expect(entries.at(-1)?.index).toBe(last);
       expect(entries.length).toBe(last);
     }
@@ -251,7 +251,7 @@ async function firstLine(stream: ReadableStream<Uint8Array>): Promise<string> {
   return "";
 }
 
-/** Kills the writer once it has acknowledged `least`; the answer is the last number it acknowledged. */
+/** Kills the writer once it has acknowledged `least`. Returns the last number that it acknowledged. */
 async function killAfter(writer: Bun.Subprocess<"pipe", "pipe", "inherit">, least: number): Promise<number> {
   let text = "";
   const decoder = new TextDecoder();

@@ -1,6 +1,6 @@
 import { StreamEnd, type StreamSignal } from "../../src/adapters/transports/stream-end.ts";
 
-/** The two ends of one stream, with the flow control of every transport. */
+/** Returns both ends of one stream, with the flow control that every transport uses. */
 export function streamPair(): readonly [StreamEnd, StreamEnd] {
   const towards = (other: () => StreamEnd): StreamEnd =>
     new StreamEnd({

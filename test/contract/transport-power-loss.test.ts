@@ -1,7 +1,6 @@
 /**
- * REAL: what happens when a machine goes silent and comes back, with the kernel's own TCP.
- * The tests run again inside a network namespace of their own, which ends with the process that has it;
- * a packet filter there plays the dead machine.
+ * Tests of a machine that loses power and returns, over real kernel TCP. The file reruns itself in a
+ * temporary network namespace, where a packet filter simulates the dead machine.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createRootCertificate, issueNodeCertificate } from "../../src/node/identity/certificates.ts";
@@ -22,7 +21,7 @@ const canEnter =
   Bun.which("ip") !== null;
 if (!isInside && !canEnter) console.log("skipped: power loss needs root, unshare, ip and nft");
 
-test.skipIf(isInside || !canEnter)("a silent machine, in a namespace", async () => {
+test.skipIf(isInside || !canEnter)("the power loss tests pass in their own network namespace", async () => {
   const test = [process.execPath, "test", import.meta.path];
   const child = Bun.spawn(["unshare", "--net", ...test], {
     env: { ...process.env, MUSTER_TEST_NAMESPACE: "1" },
@@ -65,7 +64,7 @@ function startPosting(from: TlsTransport, to: PeerAddress) {
   return { sent: () => sent, [Symbol.dispose]: () => clearInterval(timer) };
 }
 
-describe.skipIf(!isInside)("inside", () => {
+describe.skipIf(!isInside)("inside the namespace", () => {
   const open: TlsTransport[] = [];
   let identities: readonly TlsIdentity[] = [];
 
@@ -125,7 +124,7 @@ describe.skipIf(!isInside)("inside", () => {
     return { a, b, ...machine };
   }
 
-  test.concurrent("calls to it end at their time, streams break, a probe is silent", async () => {
+  test.concurrent("when a peer loses power, calls and probes time out and streams fail", async () => {
     const { a, b, powerOff } = await pair();
     const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), patient);
     await powerOff();
@@ -156,7 +155,7 @@ describe.skipIf(!isInside)("inside", () => {
     },
   );
 
-  test.concurrent("a cut that heals: what waited is answered, posts stay in order", async () => {
+  test.concurrent("after a partition heals, pending calls complete and posts stay in order", async () => {
     const arrivals: { readonly number: number; readonly sent: number }[] = [];
     const { a, b, powerOff, powerOn } = await pair((number) =>
       arrivals.push({ number, sent: posting.sent() }),
@@ -165,20 +164,20 @@ describe.skipIf(!isInside)("inside", () => {
     await waitFor("posts arrive", () => arrivals.length > 10);
     await powerOff();
     const waiting = codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient));
-    // The fault: the network stays cut for this long.
+    // The fault: the partition lasts this long.
     await Bun.sleep(2_500);
     await powerOn();
     const [arrived, sent] = [arrivals.length, posting.sent()];
     const eleventh = await waitFor("posts arrive again", () => arrivals[arrived + 10]);
     expect(eleventh.sent - sent).toBeLessThan(150);
-    // The connection is given up if a busy machine prolongs the cut.
+    // The connection is dropped if a busy machine prolongs the partition.
     expect(await waiting).toBeOneOf(["ok", "unreachable"]);
     const numbers = arrivals.map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((x, y) => x - y));
     expect(new Set(numbers).size).toBe(numbers.length);
   });
 
-  test.concurrent("no route and no neighbour are unreachable, not refusals", async () => {
+  test.concurrent("a missing route or neighbour is reported as unreachable, not refused", async () => {
     const { a } = await pair();
     await run("ip", "route", "add", "unreachable", "10.9.9.9/32");
     await run("ip", "link", "add", "va", "type", "veth", "peer", "name", "vb");

@@ -49,7 +49,7 @@ async function createFleet(fleetName: string) {
   };
 }
 
-/** Everything that reaches a handler. */
+/** Returns handlers that record everything they receive. */
 function counting() {
   const seen: string[] = [];
   const handlers: TransportHandlers = {
@@ -80,7 +80,7 @@ async function start(
 
 const portOf = (address: string | undefined): number => Number(address?.split(":").at(-1));
 
-/** Sends bytes over TLS with the given options and resolves, with what came back, when the other end closes. */
+/** Sends bytes over TLS with the given options. Resolves with the received bytes when the peer closes. */
 function attack(port: number, tls: Bun.TLSOptions, bytes: Uint8Array): Promise<Buffer> {
   return new Promise((resolve) => {
     const got: Buffer[] = [];
@@ -99,7 +99,7 @@ function attack(port: number, tls: Bun.TLSOptions, bytes: Uint8Array): Promise<B
   });
 }
 
-test("who has no certificate, or one of another fleet, a stale one or only the root's, can do nothing", async () => {
+test("a client without a valid, current certificate of this fleet reaches no handler", async () => {
   const ours = await createFleet("ours");
   const theirs = await createFleet("ours");
   const { seen, handlers } = counting();
@@ -140,7 +140,7 @@ test("who has no certificate, or one of another fleet, a stale one or only the r
   expect(seen).toEqual(["call"]);
 });
 
-test("TLS below 1.3 and malformed frames end the connection, and nothing else", async () => {
+test("TLS below 1.3 and malformed frames close only the offending connection", async () => {
   const ours = await createFleet("ours");
   const { seen, handlers } = counting();
   const { peer } = await start(await ours(), handlers);
@@ -166,7 +166,7 @@ test("TLS below 1.3 and malformed frames end the connection, and nothing else", 
   expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
 });
 
-test("connections that say nothing keep no member out", async () => {
+test("idle connections do not lock members out", async () => {
   const ours = await createFleet("ours");
   const { peer } = await start(await ours(), counting().handlers);
   const port = portOf(peer.addresses[0]);
@@ -180,7 +180,7 @@ test("connections that say nothing keep no member out", async () => {
   for (const socket of idle) socket.terminate();
 });
 
-test("datagrams of another fleet, forged or replayed, are not heard", async () => {
+test("foreign, forged and replayed datagrams are dropped", async () => {
   const ours = await createFleet("ours");
   const theirs = await createFleet("theirs");
   const { seen, handlers } = counting();
@@ -202,13 +202,13 @@ test("datagrams of another fleet, forged or replayed, are not heard", async () =
   send(ownSealer.seal("payload", new Uint8Array([2])));
   await waitFor("two datagrams arrive", () => seen.length >= 2);
   socket.close();
-  // A call goes the longer way, so that a third datagram would have been heard by its end.
+  // A call takes longer than a datagram, so a third datagram would have arrived by the time it returns.
   const friend = await start(await ours(), counting().handlers);
   await friend.transport.call(peer, "m", new Uint8Array(), patient);
   expect(seen).toEqual(["datagram", "datagram", "call"]);
 });
 
-test("a probe that was refused says so, also when its own process stood still until its time was up", async () => {
+test("a refused probe reports refused even if the process stalls past the timeout", async () => {
   const ours = await createFleet("ours");
   const [gone, asking] = [
     await start(await ours(), counting().handlers),
@@ -221,7 +221,7 @@ test("a probe that was refused says so, also when its own process stood still un
   expect(await outcome).toBe("refused");
 });
 
-test("a probe that was accepted says so, also when its own process stood still until its time was up", async () => {
+test("an accepted probe reports accepted even if the process stalls past the timeout", async () => {
   const ours = await createFleet("ours");
   const asking = await start(await ours(), counting().handlers);
   using mute = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
@@ -234,7 +234,7 @@ test("a probe that was accepted says so, also when its own process stood still u
   expect(await outcome).toBe("accepted");
 });
 
-test("a call is answered, also when its own process stood still until its time was up", async () => {
+test("a call returns its response even if the process stalls past the timeout", async () => {
   const ours = await createFleet("ours");
   const [asked, asking] = [
     await start(await ours(), counting().handlers),
@@ -249,7 +249,7 @@ test("a call is answered, also when its own process stood still until its time w
   expect([...(await answer)]).toEqual([7]);
 });
 
-test("several addresses at once, v4 and v6; a taken one fails the start and frees the rest", async () => {
+test("the transport listens on several IPv4 and IPv6 addresses, and fails to start if one is in use", async () => {
   const ours = await createFleet("ours");
   const both = await start(await ours(), counting().handlers, ["127.0.0.1:0", "[::1]:0"]);
   expect(both.peer.addresses).toHaveLength(2);
@@ -270,7 +270,7 @@ test("several addresses at once, v4 and v6; a taken one fails the start and free
   expect(code).toBe("EADDRINUSE");
 });
 
-test("the address of the machine stands in for a wildcard", async () => {
+test("a wildcard listen address is advertised as the machine's address", async () => {
   const ours = await createFleet("ours");
   const { peer } = await start(await ours(), counting().handlers, ["0.0.0.0:0"]);
   expect(peer.addresses.length).toBeGreaterThan(0);

@@ -1,4 +1,4 @@
-/** What every transport does. Runs over each adapter; the harness makes nodes, kills and restarts them. */
+/** Contract tests for every transport. Each adapter's harness creates, kills and restarts nodes. */
 import { afterEach, describe, expect, test } from "bun:test";
 import {
   TransportError,
@@ -16,16 +16,16 @@ import { patient } from "./patience.ts";
 export interface SuiteNode {
   readonly transport: Transport;
   readonly peer: PeerAddress;
-  /** The same node again at the same address; the one before must be closed. */
+  /** Restarts the node at the same address. The previous instance must be closed. */
   restart(handlers: TransportHandlers): Promise<SuiteNode>;
 }
 
 export interface TransportHarness {
-  /** A started node with an identity of its own; `fleet` names whose member it is. */
+  /** Starts a node with its own identity. `fleet` selects the fleet that it belongs to. */
   node(handlers: TransportHandlers, fleet?: "foreign"): Promise<SuiteNode>;
-  /** An address of a machine that answers, with no agent on it. */
+  /** Returns the address of a reachable machine without an agent. */
   refusingAddress(): Promise<string>;
-  /** An address from which nothing ever comes back. */
+  /** Returns an address that never responds. */
   silentAddress(): Promise<string>;
   close(): Promise<void>;
 }
@@ -57,7 +57,7 @@ export function probeStranger(transport: Transport, peer: PeerAddress): Promise<
   });
 }
 
-/** Echoes streams and calls, collects the rest. */
+/** Returns handlers that echo streams and calls, and record everything else. */
 export function recorder() {
   const datagrams: { from: string; payload: string }[] = [];
   const posts: { from: string; channel: string; payload: Uint8Array }[] = [];
@@ -138,7 +138,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       );
     });
 
-    test("calls are answered, many at once, and know who calls", async () => {
+    test("concurrent calls get their responses, and the handler sees the caller's ID", async () => {
       const { a, b } = await setUp();
       expect(text(await a.transport.call(b.peer, "who", new Uint8Array(), patient))).toBe(a.peer.id);
       const answers = await Promise.all(
@@ -149,7 +149,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(answers.map(text)).toEqual(Array.from({ length: 300 }, (_, i) => `call ${i}`));
     });
 
-    test("simultaneous dials both ways work", async () => {
+    test("two nodes can dial each other simultaneously", async () => {
       const { harness } = await setUp();
       const nodes = await Promise.all([harness.node(recorder().handlers), harness.node(recorder().handlers)]);
       const [x, y] = nodes;
@@ -160,7 +160,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(both.map(text)).toEqual([x.peer.id, y.peer.id]);
     });
 
-    test("an 8 MB payload goes there and back; one over the limit is refused", async () => {
+    test("an 8 MB payload round-trips, and a payload over the limit is rejected", async () => {
       const { a, b } = await setUp();
       const period = Uint8Array.from({ length: 251 }, (_, i) => i);
       const big = Buffer.alloc(8 * 1024 * 1024, period);
@@ -172,14 +172,14 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(() => a.transport.post(b.peer, "raft", over)).toThrow(TransportError);
     });
 
-    test("an error of the other end comes back with its message", async () => {
+    test("a remote error is returned with its message", async () => {
       const { a, b } = await setUp();
       const failing = a.transport.call(b.peer, "fail", new Uint8Array(), patient);
       expect(await codeOf(failing)).toBe("remote");
       await failing.catch((error: unknown) => expect(String(error)).toContain("no such thing"));
     });
 
-    test("a call without an answer ends at its time, and only that call", async () => {
+    test("a call without a response times out and does not affect other calls", async () => {
       const { a, b } = await setUp();
       const began = performance.now();
       const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), { timeoutMs: 150 }));
@@ -190,7 +190,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(performance.now() - began).toBeGreaterThan(145);
     });
 
-    test("refused at once, silent until the time is up", async () => {
+    test("a closed port fails immediately, and an unresponsive address times out", async () => {
       const { harness, a, b } = await setUp();
       const refusing = { id: b.peer.id, addresses: [await harness.refusingAddress()] };
       const silent = { id: b.peer.id, addresses: [await harness.silentAddress()] };
@@ -206,7 +206,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       ).toMatch(/timeout|unreachable/);
     });
 
-    test("dead addresses before a good one only cost time", async () => {
+    test("a call succeeds when dead addresses precede a working address", async () => {
       const { harness, a, b } = await setUp();
       const to = {
         id: b.peer.id,
@@ -215,7 +215,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(text(await a.transport.call(to, "echo", bytesOf("x"), patient))).toBe("x");
     });
 
-    test("nobody answers in another's place", async () => {
+    test("a node cannot receive messages addressed to another node", async () => {
       const { harness, a, b, posts } = await setUp();
       const c = await harness.node(deaf);
       const wrong = { id: c.peer.id, addresses: b.peer.addresses };
@@ -227,19 +227,19 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(posts.map(({ payload }) => text(payload))).toEqual(["for b"]);
     });
 
-    test("a probe tells an answer, a refusal and silence apart", async () => {
+    test("a probe distinguishes a response, a refused connection and a timeout", async () => {
       const { harness, a, b } = await setUp();
       const at = (address: string): PeerAddress => ({ id: b.peer.id, addresses: [address] });
       expect(await a.transport.probe(b.peer, patient)).toBe("answered");
       expect(await a.transport.probe(at(await harness.refusingAddress()), patient)).toBe("refused");
-      // A machine whose agent is stopped takes the connection; one without power does not.
+      // A machine whose agent is suspended accepts the connection. A machine without power does not.
       const silence = await a.transport.probe(at(await harness.silentAddress()), { timeoutMs: 200 });
       expect(["accepted", "timeout"]).toContain(silence);
       await b.transport.close();
       expect(await a.transport.probe(b.peer, patient)).toBe("refused");
     });
 
-    test("says which member is at an address", async () => {
+    test("whoIsAt identifies the member at an address", async () => {
       const { harness, a, b } = await setUp();
       const at = async (address = ""): Promise<string | undefined> => a.transport.whoIsAt(address, patient);
       expect(await at(b.peer.addresses[0])).toBe(b.peer.id);
@@ -248,7 +248,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(await a.transport.whoIsAt(silent, { timeoutMs: 200 })).toBeUndefined();
     });
 
-    test("a stream carries 50 MB both ways, chunk by chunk, and closes half by half", async () => {
+    test("a stream carries 50 MB in both directions, keeps chunk boundaries and supports half-close", async () => {
       const { a, b } = await setUp();
       const stream = await a.transport.open(b.peer, "echo", bytesOf("header"), patient);
       const chunks = 400;
@@ -276,7 +276,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect({ count, bytes, last }).toEqual({ count: chunks + 2, bytes: chunks * size, last: "end" });
     });
 
-    test("a reader that does not read stops the writer, and calls go on meanwhile", async () => {
+    test("a stalled reader applies backpressure to the writer without blocking calls", async () => {
       const { a, b } = await setUp();
       const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
       let written = 0;
@@ -331,7 +331,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(posts.map(({ payload }) => text(payload))).toEqual(["there"]);
     });
 
-    test("close ends everything that waits, and is harmless twice", async () => {
+    test("close fails all pending operations and is idempotent", async () => {
       const { a, b } = await setUp();
       const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
       const waiting = [

@@ -69,7 +69,7 @@ async function memoryHarness(): Promise<TransportHarness> {
 transportSuite("memory transport", memoryHarness);
 
 const fleets = new Map<string, Promise<Identity>>();
-/** Founding takes a moment, so both fleets are made once. */
+/** Creating a fleet is slow, so both fleets are cached. */
 function fleet(name: string): Promise<Identity> {
   const known = fleets.get(name);
   if (known !== undefined) return known;
@@ -103,7 +103,7 @@ async function memberOf(name: string): Promise<Identity> {
   }
 }
 
-/** Accepts TCP and says nothing: what a machine without power looks like above TCP. */
+/** Accepts TCP connections and never responds. Above TCP, this looks like a machine without power. */
 async function silentServer(host: string): Promise<{ server: Server; address: string }> {
   const server = createServer((socket) => socket.on("error", () => undefined));
   await new Promise<void>((resolve) => server.listen(0, host, resolve));

@@ -1,4 +1,4 @@
-/** What every volume copier promises. */
+/** Contract tests for every volume copier. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { MovingVolume, OwnedVolume, VolumeCopier } from "../../src/ports/volume-copier.ts";
 import { VolumeError, type VolumeStore } from "../../src/ports/volume-store.ts";
@@ -7,9 +7,9 @@ import { streamPair } from "./stream-pair.ts";
 export interface CopierMachine {
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
-  /** The copier of the machine's next agent. */
+  /** Returns the copier of a restarted agent. */
   restarted(): VolumeCopier;
-  /** Makes the volume if need be. A file without a text is removed. */
+  /** Writes files, creating the volume if needed. A file whose content is undefined is removed. */
   write(volume: OwnedVolume, files: Readonly<Record<string, string | undefined>>): Promise<void>;
   read(volume: OwnedVolume): Promise<Record<string, string>>;
   dispose(): Promise<void>;
@@ -19,7 +19,7 @@ const owner = { deployment: "1".repeat(32), namespace: "shop", name: "db" };
 const data = { move: "g/1,a", owner, volume: "data" };
 const user = { replica: 0, promise: "g/7", atMs: 70 };
 
-/** `received` says whether the copy became whole. */
+/** Connects two copiers. `received` resolves to whether the copy completed. */
 export function connect(from: VolumeCopier, to: VolumeCopier, copy: MovingVolume) {
   const [near, far] = streamPair();
   const received = to.receive(copy, far).then(
@@ -46,7 +46,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       expect(await received).toBe(true);
     };
 
-    test("passes bring what has changed, and the copy is a volume only once it is taken into use", async () => {
+    test("each pass sends only changes, and the copy becomes a volume only after takeIntoUse", async () => {
       const large = "x".repeat(100_000);
       await source.write(data, { large });
       expect(await source.copier.sizeOf(data)).toBeGreaterThan(large.length);
@@ -85,7 +85,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       expect(await target.copier.oldCopies()).toEqual([{ ...data, atMs: 9 }]);
     });
 
-    test("a copy ends with its stream, from either side, and leaves nothing", async () => {
+    test("a copy cancelled from either side leaves nothing behind", async () => {
       const closed = connect(source.copier, target.copier, data);
       await closed.sender.pass({ isLast: false });
       closed.sender.close();
@@ -101,7 +101,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       expect(await source.read(data)).toEqual({ a: "one", b: "two" });
     });
 
-    test("a whole copy stays until its own move drops it", async () => {
+    test("a complete copy is kept until its own move drops it", async () => {
       await copyWhole(data);
       const again = connect(source.copier, target.copier, data);
       await expect(again.sender.pass({ isLast: true })).rejects.toThrow("already has a copy");
@@ -111,7 +111,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       expect(await target.copier.incoming()).toEqual([]);
     });
 
-    test("a volume that is not there is not sent, and a name that leads elsewhere is not taken", async () => {
+    test("a missing volume is not sent, and a name with path traversal is rejected", async () => {
       const { sender, received } = connect(source.copier, target.copier, { ...data, volume: "none" });
       await expect(sender.pass({ isLast: true })).rejects.toThrow("no such volume");
       expect(await received).toBe(false);

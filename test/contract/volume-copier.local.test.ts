@@ -8,7 +8,7 @@ import { runVolumeCopierSuite } from "./volume-copier-suite.ts";
 
 if (canRun("the copier's children", [])) runVolumeCopierSuite("local", () => localMachine());
 
-test("an owner file that an earlier agent left half written is removed, and a current one stays", async () => {
+test("a partial owner file from an earlier agent run is removed, and a recent one is kept", async () => {
   const top = mkdtempSync(join(tmpdir(), "muster-copier-"));
   const machine = localMachine(top);
   try {

@@ -1,4 +1,4 @@
-/** The node's part of a copy, over the copier in memory. */
+/** Tests of the node's side of a volume copy, with the in-memory copier. */
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
@@ -12,7 +12,7 @@ const owner = { deployment: "1".repeat(32), namespace: "shop", name: "db" };
 const cargo = ["data", "logs"].map((volume) => ({ owner, volume }));
 const clock = new SystemClock();
 
-/** One node whose streams lead to itself, and which expects the move `agreed`. */
+/** Creates a node whose streams loop back to itself, and which expects the move `agreed`. */
 async function node() {
   const volumes = new MemoryVolumes();
   for (const { volume } of cargo) {
@@ -33,7 +33,7 @@ async function node() {
   return { copier, copies: new VolumeCopies({ peers, copier, clock, logger: silentLogger, expects }) };
 }
 
-test("a pass counts all volumes, and a node takes only what it expects", async () => {
+test("a pass covers all volumes, and a node accepts only the move that it expects", async () => {
   const { copier, copies } = await node();
   const refused = await copies.open("n2", "other", cargo);
   await expect(refused.pass({ isLast: true })).rejects.toThrow("cannot be copied");

@@ -1,4 +1,4 @@
-/** What every volume store promises. */
+/** Contract tests for every volume store. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { VolumeError, type VolumeStore } from "../../src/ports/volume-store.ts";
 
@@ -7,7 +7,7 @@ export interface VolumeStoreBench {
   dispose(): Promise<void>;
 }
 
-/** That no machine has. */
+/** A path that exists on no machine. */
 export const absentPath = "/there/is/none";
 
 const one = { deployment: "1".repeat(32), namespace: "shop", name: "db" };
@@ -22,13 +22,13 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
     });
     afterEach(() => bench.dispose());
 
-    test("one volume of one deployment is one directory, for as many as ask at a time", async () => {
+    test("concurrent requests for the same volume return the same directory", async () => {
       const paths = await Promise.all([1, 2, 3].map(() => bench.volumes.directory(one, "data", user)));
       expect(new Set(paths.map(({ path }) => path)).size).toBe(1);
       expect(paths[0]?.path).toStartWith("/");
     });
 
-    test("deployments and volumes are apart", async () => {
+    test("each deployment and volume has its own directory", async () => {
       const paths = await Promise.all([
         bench.volumes.directory(one, "data", user),
         bench.volumes.directory(one, "Data.2", user),
@@ -37,7 +37,7 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       expect(new Set(paths.map(({ path }) => path)).size).toBe(3);
     });
 
-    test("all are listed with whose they are, until they are removed", async () => {
+    test("volumes are listed with their owners until they are removed", async () => {
       expect(await bench.volumes.list()).toEqual([]);
       await bench.volumes.directory(one, "data", user);
       await bench.volumes.directory(one, "logs", user);
@@ -50,7 +50,7 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       expect(await listed()).toEqual(["shop/db logs", "shop/web data"]);
     });
 
-    test("whose data is here, and which replica came for it when", async () => {
+    test("owners reports which deployments have data here, and when each replica mounted it", async () => {
       expect(await bench.volumes.owners()).toEqual([]);
       const come = (replica: number, promise: string, atMs: number) =>
         bench.volumes.directory(one, "data", { replica, promise, atMs });
@@ -63,7 +63,7 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       expect(await bench.volumes.owners()).toEqual([]);
     });
 
-    test("a release is the last use of that volume alone, and makes its data no newer than another node's", async () => {
+    test("a release updates only that volume's last use, and does not make its data newer than another node's", async () => {
       await bench.volumes.release(one.deployment, "data", 3);
       expect(await bench.volumes.list()).toEqual([]);
       for (const volume of ["data", "logs"]) await bench.volumes.directory(one, volume, { ...user, atMs: 5 });
@@ -72,7 +72,7 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       expect(await bench.volumes.owners()).toMatchObject([{ owner: one, uses: [{ atMs: 5 }] }]);
     });
 
-    test("what a deployment had alone becomes the shared volume, under its old name as well", async () => {
+    test("a private volume can become a shared volume, and stays available under its old name", async () => {
       const shared = { deployment: "3".repeat(32), namespace: "shop" };
       expect(await bench.volumes.share(one.deployment, "data", shared)).toBe(false);
       await bench.volumes.directory(one, "data", user);
@@ -88,13 +88,13 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
       expect(await owners()).toEqual(expect.arrayContaining([one, another]));
     });
 
-    test("what the machine does not have is named", async () => {
+    test("lacks returns the host path that is missing", async () => {
       expect(await bench.volumes.lacks([])).toBeUndefined();
       expect(await bench.volumes.lacks(["/", "/tmp"])).toBeUndefined();
       expect(await bench.volumes.lacks(["/", absentPath, "/tmp"])).toBe(absentPath);
     });
 
-    test("what is no name of a directory is refused", async () => {
+    test("an invalid directory name is rejected", async () => {
       for (const volume of ["", ".", "..", "../data", "a/b", "/etc", "a\0b", ".hidden", "x".repeat(65)])
         await expect(bench.volumes.directory(one, volume, user)).rejects.toBeInstanceOf(VolumeError);
       await expect(bench.volumes.remove(one.deployment, "../data")).rejects.toBeInstanceOf(VolumeError);

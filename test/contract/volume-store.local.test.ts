@@ -26,7 +26,7 @@ function openLocal(): { root: string; volumes: LocalVolumes; dispose: () => Prom
 
 runVolumeStoreSuite("local", async () => openLocal());
 
-test("a volume is open to any user of a container, and closed to the machine's", async () => {
+test("a volume is accessible to any container user, but not to host users", async () => {
   const { volumes, dispose } = openLocal();
   const { path } = await volumes.directory(owner, "data", user);
   expect(statSync(path).mode & 0o777).toBe(0o777);
@@ -34,7 +34,7 @@ test("a volume is open to any user of a container, and closed to the machine's",
   await dispose();
 });
 
-test("what was written is there for the next replica and the next agent", async () => {
+test("data persists across replicas and agent restarts", async () => {
   const { root, volumes, dispose } = openLocal();
   writeFileSync(join((await volumes.directory(owner, "data", user)).path, "file"), "kept");
   const { path: again } = await new LocalVolumes({ root }).directory(owner, "data", user);
@@ -42,7 +42,7 @@ test("what was written is there for the next replica and the next agent", async 
   await dispose();
 });
 
-test("what it takes on the disk is counted, and removing follows no link", async () => {
+test("disk usage is reported, and removal does not follow symlinks", async () => {
   const { root, volumes, dispose } = openLocal();
   const precious = join(dirname(root), "precious");
   writeFileSync(precious, "untouched");
@@ -56,7 +56,7 @@ test("what it takes on the disk is counted, and removing follows no link", async
   await dispose();
 });
 
-test("data of a release that kept no account is found, with the time of its directory", async () => {
+test("data from a release without usage records is found, dated by its directory's mtime", async () => {
   const { root, volumes, dispose } = openLocal();
   const parent = dirname((await volumes.directory(owner, "data", user)).path);
   writeFileSync(join(parent, ".deployment"), JSON.stringify({ namespace: "shop", name: "db" }));
@@ -65,7 +65,7 @@ test("data of a release that kept no account is found, with the time of its dire
   await dispose();
 });
 
-test("a link in the place of a volume is not followed", async () => {
+test("a symlink in place of a volume is not followed", async () => {
   const { volumes, dispose } = openLocal();
   const { path } = await volumes.directory(owner, "data", user);
   symlinkSync("/etc", join(dirname(path), "sly"));
