@@ -146,7 +146,7 @@ export function runContainerRuntimeSuite(
       const running = await phase("a-0", "running");
       expect(running.exitCode).toBeUndefined();
       // A signal that arrives before the program has started kills runc instead, with a different exit code.
-      await waitFor("the program's own words", async () => {
+      await waitFor("the program's first output", async () => {
         for await (const { text } of runtime.logs("a-0", {
           follow: false,
           signal: new AbortController().signal,
@@ -208,7 +208,9 @@ export function runContainerRuntimeSuite(
       const stop = runtime.watch((status) => seen.push(status));
       await run("c-0", { kind: "exit", code: 7 });
       expect((await phase("c-0", "exited")).exitCode).toBe(7);
-      const told = await waitFor("the end told", async () => seen.find((status) => status.id === "c-0"));
+      const told = await waitFor("the exit is reported", async () =>
+        seen.find((status) => status.id === "c-0"),
+      );
       expect(told.phase).toBe("exited");
       expect(told.exitCode).toBe(7);
       stop();
@@ -287,7 +289,9 @@ export function runContainerRuntimeSuite(
       const seen: ContainerStatus[] = [];
       runtime.watch((status) => seen.push(status));
       await runtime.signal("k-0", killSignal);
-      const told = await waitFor("the end told", async () => seen.find((status) => status.id === "k-0"));
+      const told = await waitFor("the exit is reported", async () =>
+        seen.find((status) => status.id === "k-0"),
+      );
       expect(told).toMatchObject({ phase: "exited", exitCode: 137 });
     });
 

@@ -287,7 +287,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
         }
       })();
       const broken = codeOf(writing);
-      await waitFor("the stream has taken 512 KiB", () => written >= 512 * 1024);
+      await waitFor("the stream has accepted 512 KiB", () => written >= 512 * 1024);
       expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), patient))).toBe("x");
       const before = written;
       for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), patient);
