@@ -25,7 +25,7 @@ export function startAcmeFront(
       const { pathname: path, origin } = new URL(request.url);
       const body = request.method === "POST" ? await request.text() : undefined;
       const { payload = "" } = JSON.parse(body ?? "{}") as { payload?: string };
-      // Pebble makes its URLs from the header Host, so they lead to this server.
+      // Pebble builds its URLs from the Host header, so they point to this server.
       const forward = () =>
         fetch(new URL(path, pebble.values.authority), {
           method: request.method,

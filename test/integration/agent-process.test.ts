@@ -1,4 +1,4 @@
-/** The agent as a process: who holds its directory, what it logs and measures, how it starts again. */
+/** Tests of the agent process: the data directory lock, logs, metrics and restarts. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { Database } from "bun:sqlite";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -22,19 +22,19 @@ const environment = { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_PEOPLE_
 interface Running {
   readonly process: Bun.Subprocess<"ignore", "pipe", "pipe">;
   readonly client: MusterClient;
-  /** All that was said on standard error so far. */
+  /** Returns the stderr output so far. */
   readonly log: () => string;
   end(): Promise<void>;
 }
 
 const started: Running[] = [];
 
-/** Starts an agent on a port of the system's choice and resolves when it is ready. */
+/** Starts an agent on an ephemeral port and resolves when it is ready. */
 function start(name: string, ...flags: readonly string[]): Promise<Running> {
   return startBy([], name, ...flags);
 }
 
-/** The words of `starter` come first, and are a program that becomes the one behind them. */
+/** Starts an agent through `starter`, a wrapper command that execs its arguments. */
 async function startBy(
   starter: readonly string[],
   name: string,
@@ -106,7 +106,7 @@ beforeAll(async () => {
   first = await start("n1", "--listen", `127.0.0.1:${port}`, "--metrics-listen", `127.0.0.1:${metricsPort}`);
 });
 afterAll(async () => {
-  // What nothing runs on leaves nothing: the agents' own directories and groups go with `down`.
+  // `down` removes the directories and cgroups of an agent without replicas.
   for (const agent of started) {
     if (agent.process.exitCode === null) await agent.client.down(false).catch(() => {});
     agent.process.kill("SIGKILL");
@@ -115,27 +115,30 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test.skipIf(!isAble)("a second start says who holds the directory, by either way", async () => {
-  const dataDirectory = join(directory, "n1");
-  const since = /pid (\d+), since \d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/;
-  const same = await muster("up", "--data-dir", dataDirectory);
-  expect([same.code, since.exec(same.errors)?.[1]]).toEqual([1, `${first.process.pid}`]);
-  const other = await muster("up", "--data-dir", dataDirectory, "--socket", join(directory, "other.sock"));
-  expect(other.code).toBe(1);
-  expect(other.errors).toMatch(new RegExp(`in use by process ${first.process.pid}, since \\d{4}-`));
-});
+test.skipIf(!isAble)(
+  "a second agent names the process that holds the data directory, with the same socket or another",
+  async () => {
+    const dataDirectory = join(directory, "n1");
+    const since = /pid (\d+), since \d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/;
+    const same = await muster("up", "--data-dir", dataDirectory);
+    expect([same.code, since.exec(same.errors)?.[1]]).toEqual([1, `${first.process.pid}`]);
+    const other = await muster("up", "--data-dir", dataDirectory, "--socket", join(directory, "other.sock"));
+    expect(other.code).toBe(1);
+    expect(other.errors).toMatch(new RegExp(`in use by process ${first.process.pid}, since \\d{4}-`));
+  },
+);
 
-test.skipIf(!isAble)("the mask of who starts an agent does not close containers to their users", async () => {
+test.skipIf(!isAble)("the caller's umask does not lock container users out of their files", async () => {
   const before = process.umask(0o077);
   const starting = start("masked", "--listen", "127.0.0.1:0");
   process.umask(before);
   const agent = await starting;
-  // What OCI runtimes make in a container's root is made with the mask that they inherit.
+  // OCI runtimes create files in a container's root with the umask that they inherit.
   expect(readFileSync(`/proc/${agent.process.pid}/status`, "utf8")).toContain("Umask:\t0022\n");
   await agent.client.down(false);
 });
 
-test.skipIf(!isAble)("an agent finds the system's programs whatever PATH its caller has", async () => {
+test.skipIf(!isAble)("an agent finds system programs regardless of its caller's PATH", async () => {
   const dataDirectory = join(directory, "path");
   const words = ["up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0"];
   const up = Bun.spawn([...musterCommand, ...words], {
@@ -150,7 +153,7 @@ test.skipIf(!isAble)("an agent finds the system's programs whatever PATH its cal
   expect((await muster("down", "--data-dir", dataDirectory)).code).toBe(0);
 });
 
-test.skipIf(!isAble)("a first start that fails founds no fleet", async () => {
+test.skipIf(!isAble)("a failed first start does not create a fleet", async () => {
   const dataDirectory = join(directory, "late");
   const { code, errors } = await muster("up", "--data-dir", dataDirectory, "--listen", `127.0.0.1:${port}`);
   expect([code, errors]).toEqual([1, expect.stringContaining(`127.0.0.1:${port} is in use`)]);
@@ -162,28 +165,25 @@ test.skipIf(!isAble)("a first start that fails founds no fleet", async () => {
   expect(existsSync(join(dataDirectory, "identity"))).toBe(false);
 });
 
-test.skipIf(!isAble)(
-  "in the background every line of the log is JSON, from the start to the end",
-  async () => {
-    const dataDirectory = join(directory, "n3");
-    const up = await muster("up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0");
-    expect([up.errors, up.code]).toEqual(["", 0]);
-    expect((await muster("down", "--data-dir", dataDirectory)).code).toBe(0);
-    const log = join(dataDirectory, "agent.log");
-    const messages = await waitFor("the agent has ended", async () => {
-      const lines = readFileSync(log, "utf8").trimEnd().split("\n");
-      const said = lines.map((line): unknown => JSON.parse(line).message);
-      return said.at(-1) === "agent stopped" ? said : undefined;
-    });
-    expect(messages).toContain("agent started");
-  },
-);
+test.skipIf(!isAble)("a detached agent logs only JSON lines, from start to exit", async () => {
+  const dataDirectory = join(directory, "n3");
+  const up = await muster("up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0");
+  expect([up.errors, up.code]).toEqual(["", 0]);
+  expect((await muster("down", "--data-dir", dataDirectory)).code).toBe(0);
+  const log = join(dataDirectory, "agent.log");
+  const messages = await waitFor("the agent has ended", async () => {
+    const lines = readFileSync(log, "utf8").trimEnd().split("\n");
+    const said = lines.map((line): unknown => JSON.parse(line).message);
+    return said.at(-1) === "agent stopped" ? said : undefined;
+  });
+  expect(messages).toContain("agent started");
+});
 
 const hasPromtool = canRun("Prometheus' own check of the metrics", ["promtool"]);
-test.skipIf(!isAble || !hasPromtool)("promtool finds nothing to complain about in the metrics", async () => {
+test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async () => {
   await first.client.status();
   const url = `http://127.0.0.1:${metricsPort}/metrics`;
-  // The second answer also counts the first request.
+  // The second response also counts the first request.
   await (await fetch(url)).text();
   const text = await (await fetch(url)).text();
   for (const name of [
@@ -201,7 +201,7 @@ test.skipIf(!isAble || !hasPromtool)("promtool finds nothing to complain about i
   expect([said, await child.exited]).toEqual(["", 0]);
 });
 
-test.skipIf(!isAble)("a machine joins by a file, and no secret is in a log", async () => {
+test.skipIf(!isAble)("a machine joins with an invite file, and no secret is logged", async () => {
   const invite = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
   const token = invite.out.trim();
   expect(token).toStartWith("muster1.");
@@ -234,14 +234,14 @@ test.skipIf(!isAble)("a machine joins by a file, and no secret is in a log", asy
   }
   await second.end();
   rmSync(path);
-  // A member needs its invite no more, and says that what it is given does nothing.
+  // A member does not need its invite, and warns that the flag is ignored.
   const again = await start("n2", ...flags);
   await waitFor("the warning is in the log", () => again.log().includes("--invite-file is ignored"));
   await again.client.down(false);
   await again.process.exited;
 });
 
-test.skipIf(!isAble)("an agent in the background does not show its invite to everybody", async () => {
+test.skipIf(!isAble)("a detached agent does not expose its invite on its command line", async () => {
   const { out } = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
   const token = out.trim();
   const dataDirectory = join(directory, "hidden");
@@ -260,7 +260,7 @@ test.skipIf(!isAble)("an agent in the background does not show its invite to eve
   }
 });
 
-test.skipIf(!isAble)("what a real agent answers is as its document says", async () => {
+test.skipIf(!isAble)("a real agent's responses match its OpenAPI document", async () => {
   const { client } = first;
   const unix = (await client.way()).socketPath;
   const document: ApiDocument = JSON.parse(
@@ -305,23 +305,20 @@ test.skipIf(!isAble)("what a real agent answers is as its document says", async 
   expect(check.seen.size).toBeGreaterThan(10);
 });
 
-test.skipIf(!isAble)(
-  "a record of the directory that cannot be read is set aside, and the agent starts",
-  async () => {
-    await first.end();
-    const database = new Database(join(directory, "n1", "muster.db"));
-    database.run(
-      "INSERT OR REPLACE INTO records (kind, key, value) VALUES ('directory', 'charter:torn', x'c1ff00')",
-    );
-    database.close();
-    first = await start("n1", "--listen", `127.0.0.1:${port}`);
-    expect((await first.client.status()).name).toBe("n1");
-    expect(first.log()).toContain("a stored record cannot be read; it is set aside");
-    await first.end();
-    const left = new Database(join(directory, "n1", "muster.db"));
-    const rows = left.query("SELECT kind, key FROM records WHERE key LIKE '%torn'").all();
-    left.close();
-    expect(rows).toEqual([{ kind: "set-aside", key: "directory/charter:torn" }]);
-    first = await start("n1", "--listen", `127.0.0.1:${port}`);
-  },
-);
+test.skipIf(!isAble)("an unreadable directory record is set aside, and the agent starts", async () => {
+  await first.end();
+  const database = new Database(join(directory, "n1", "muster.db"));
+  database.run(
+    "INSERT OR REPLACE INTO records (kind, key, value) VALUES ('directory', 'charter:torn', x'c1ff00')",
+  );
+  database.close();
+  first = await start("n1", "--listen", `127.0.0.1:${port}`);
+  expect((await first.client.status()).name).toBe("n1");
+  expect(first.log()).toContain("a stored record cannot be read; it is set aside");
+  await first.end();
+  const left = new Database(join(directory, "n1", "muster.db"));
+  const rows = left.query("SELECT kind, key FROM records WHERE key LIKE '%torn'").all();
+  left.close();
+  expect(rows).toEqual([{ kind: "set-aside", key: "directory/charter:torn" }]);
+  first = await start("n1", "--listen", `127.0.0.1:${port}`);
+});

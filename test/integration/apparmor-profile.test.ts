@@ -6,7 +6,7 @@ import { canRun } from "./machine-needs.ts";
 import { makeOciRig, silentLogger } from "./oci-rig.ts";
 
 test.if(canRun("AppArmor's profile", ["apparmor_parser"]))(
-  "AppArmor's own program understands the profile of containers",
+  "apparmor_parser accepts the container profile",
   async () => {
     const complaints: unknown[] = [];
     const log = { ...silentLogger, warn: (_message: string, fields: unknown) => complaints.push(fields) };

@@ -1,4 +1,7 @@
-/** Prints the digest that a registry has for a reference: a process of its own, since proxies are read at the start. */
+/**
+ * Prints a registry's digest for a reference. It runs as a separate process because proxy variables are read
+ * at startup.
+ */
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
 import { openSpeaker } from "./registry-speaker.ts";
 

@@ -1,4 +1,4 @@
-/** Connections through a service while its replicas come and go, and when the kernel has forgotten them. */
+/** Tests of connections through a service while replicas change, and after conntrack entries are deleted. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
@@ -24,7 +24,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     await rig.dispose();
   });
 
-  test("datagrams to a replica that left go to another with the next one, from the same port as well", async () => {
+  test("UDP traffic moves to another replica when its replica is removed, even from the same source port", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const ports = publishedAt(8080);
@@ -37,7 +37,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
         await outside.ask(`${how}udp-from 4000 fd99::1 8080`),
         await inside.ask(`${how}udp-from 4000 ${ipv4} 80`),
         await inside.ask(`${how}udp-from 4000 ${service.ipv6} 80`),
-        // By its own address it is reached as long as it runs.
+        // The replica stays reachable at its own address while it runs.
         await inside.ask(`${how}udp-from 4001 ${a.ipv4} 80`),
       ];
       return answers.flatMap(namesOf).map((name) => name.split(" ")[0] ?? "");
@@ -53,7 +53,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(await heard()).toEqual(["a", "a", "a", "a", "a"]);
   });
 
-  test("datagrams come no more by an address that a published port has left, nor while their sender never pauses", async () => {
+  test("a UDP flow stops when a published port moves to another address, even if the sender never pauses", async () => {
     const a = await rig.addReplica("a", 0);
     const ports = publishedAt(8080);
     await balancer.setService({ ...service, replicas: [a], ports });
@@ -68,7 +68,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(await hear()).toEqual(["a"]);
   });
 
-  test("a connection goes on with a replica that left, and is reset when that answers no more", async () => {
+  test("a connection to a removed replica continues, and is reset once the replica stops responding", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const { ipv4 } = await balancer.setService({ ...service, replicas: [a] });
@@ -81,7 +81,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const answers = await Promise.all(callers.map((caller) => caller.ask("again")));
     expect(answers.flatMap(namesOf)).toEqual([`a ${b.ipv4}`, `a ${b.ipv6}`]);
     expect(namesOf(await direct.ask("again"))).toEqual([`a ${b.ipv4}`]);
-    // As a machine that lost its power: nobody says that the connection is over.
+    // Simulate a power loss: the peer sends no FIN or RST.
     await rig.ip(a.namespace, "link set eth0 down");
     const isReset = callers.map((caller) =>
       waitFor("it is reset", async () => {
@@ -92,14 +92,14 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     await Promise.all(isReset);
   });
 
-  test("who asks a replica that is leaving has its answer, also a late one, or asks another one again", async () => {
+  test("a connection attempt to a draining replica gets its late response, or is retried on another replica", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const clock = new VirtualClock();
     const looking = await rig.open(clock);
-    /** What the fabric sends to `a` waits there until `answer` tells where `a` is. */
+    /** Packets for `a` queue in the fabric until `answer` resolves its neighbour entry. */
     const link = "mstr-r0";
-    // By default the kernel gives up on a neighbour after three seconds, and refuses the packets that wait.
+    // By default the kernel gives up on a neighbour after three seconds, and rejects the queued packets.
     await rig.ip(rig.fabric, `ntable change name arp_cache dev ${link} mcast_probes 3600`);
     const keepWaiting = async (): Promise<void> => {
       await rig.ip(a.namespace, "link set eth0 arp off");
@@ -116,8 +116,9 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       await rig.ip(rig.fabric, `neigh replace ${a.ipv4} lladdr ${address} dev ${link} nud reachable`);
     };
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
-    // The balancer also forgets a connection whose timeout in the kernel shows that it has waited for a real second.
-    // Here only the virtual clock is to count. The chain would give connections the default timeout again.
+    // The balancer also deletes a conntrack entry whose timeout shows that it has waited for a real second.
+    // Only the virtual clock should count here. The chain is flushed because it would restore the default
+    // timeout.
     rig.set("netfilter/nf_conntrack_tcp_timeout_syn_sent", "3600");
     await rig.in(rig.fabric, "nft", "flush", "chain", "inet", table, "service_patience");
     const [late, never] = [rig.caller(b.namespace), rig.caller(b.namespace)];
@@ -139,7 +140,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(namesOf(await first)[0]).toStartWith("b ");
   });
 
-  test("who reads slowly has all that a leaving replica sends", async () => {
+  test("a slow reader receives everything that a draining replica sends", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const clock = new VirtualClock();
@@ -156,11 +157,11 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(namesOf(await caller.ask("read"))).toEqual(["50000000 bytes"]);
   });
 
-  test("a connection from the port of one that is being forgotten is left alone", async () => {
+  test("a new connection that reuses the port of an entry being deleted is not affected", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const clock = new VirtualClock();
-    // As on a busy machine: each step of a look takes so long that the look rests after it.
+    // Simulate a busy machine: each step of a conntrack scan takes so long that the scan pauses after it.
     let busyMs = 0;
     const looking = await rig.open({
       now: () => (busyMs += 10),
@@ -180,12 +181,12 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(namesOf(await caller.ask(`open ${ipv4} 80 4000`))[0]).toStartWith("b ");
     await pass(clock, 1_000);
     await givenUp;
-    // Else a forgotten connection would find its way to the same replica again.
+    // Otherwise a connection without its conntrack entry would be routed to the same replica again.
     await looking.setService({ ...service, replicas: [] });
     expect(namesOf(await caller.ask("again"))[0]).toStartWith("b ");
   });
 
-  test("replicas come and go while connections are made, and none is lost", async () => {
+  test("no connection is lost while replicas are added and removed", async () => {
     const replicas = [
       await rig.addReplica("a", 0),
       await rig.addReplica("b", 1),
@@ -224,7 +225,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     }
   });
 
-  test("an agent that starts cuts nobody off", async () => {
+  test("an agent restart interrupts no connection", async () => {
     const replicas = [
       await rig.addReplica("a", 0),
       await rig.addReplica("b", 1),
@@ -256,7 +257,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(await heard()).toEqual(before);
   });
 
-  test("an idle connection works on or is reset, also long after the kernel forgot it", async () => {
+  test("an idle connection keeps working or is reset after its conntrack entry is deleted", async () => {
     const replicas = [await rig.addReplica("a", 0), await rig.addReplica("b", 1)];
     const { ipv4 } = await balancer.setService({ ...service, replicas, ports: publishedAt(8080) });
     const callers = Array.from({ length: 6 }, () => rig.caller(rig.neighbour));
@@ -268,7 +269,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     for (const answer of answers.flatMap(namesOf)) expect(answer).toMatch(/^[ab] |^ECONNRESET$/);
   });
 
-  test("an answer comes also long after the question was complete", async () => {
+  test("a response arrives long after the client has half-closed the connection", async () => {
     for (const state of ["close_wait", "fin_wait"])
       rig.set(`netfilter/nf_conntrack_tcp_timeout_${state}`, "1");
     const a = await rig.addReplica("a", 0);

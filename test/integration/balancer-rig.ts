@@ -1,6 +1,7 @@
 /**
- * A machine, its fabric, replicas and a neighbour, each a network namespace, and the balancer between them. Replicas are all linked
- * to this fabric, also those that are said to be on other nodes: how packets get there is not the balancer's concern.
+ * A test rig for the balancer. A machine, its fabric, replicas and a neighbour each have a network namespace.
+ * All replicas are linked to this fabric, even those nominally on other nodes, because transport between
+ * nodes is not the balancer's concern.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,7 +30,7 @@ export const ownNode = "1".repeat(32);
 export const otherNode = "2".repeat(32);
 export const fleetPrefix = "fd123456";
 const machine = { ipv4: "10.208.2.2", ipv6: nodeAddress(fleetPrefix, ownNode, "machine") };
-/** Of the fabric: what replicas see when they ask themselves. */
+/** The fabric's addresses. A replica sees them as the source when it connects to itself through a service. */
 export const fabricAddresses = ["169.254.1.1", canonicalIpv6(nodeAddress(fleetPrefix, ownNode, "fabric"))];
 /** The machine, as replicas see it. */
 export const machineInside = [machine.ipv4, canonicalIpv6(machine.ipv6)];
@@ -45,11 +46,11 @@ export interface Replica extends OverlayReplica {
 }
 
 export interface Caller {
-  /** What a line to `service-caller.ts` comes to: each answer with its number. */
+  /** Sends a command line to `service-caller.ts`. Returns each distinct response with its count. */
   ask(line: string): Promise<Readonly<Record<string, number>>>;
 }
 
-/** Who answered, without how often. */
+/** Returns the distinct responses, sorted and without counts. */
 export const namesOf = (answers: Readonly<Record<string, number>>): readonly string[] =>
   Object.keys(answers).toSorted();
 
@@ -74,7 +75,7 @@ export class BalancerRig {
     return rig;
   }
 
-  /** As an agent has it that starts on what the one before left. */
+  /** Opens a balancer as a restarted agent would, over the existing kernel state. */
   async open(clock: Clock = new SystemClock()): Promise<Balancer> {
     const filter = new PacketFilter(this.#libc);
     const node = new NetlinkSocket(this.#libc);
@@ -101,7 +102,7 @@ export class BalancerRig {
     return balancer;
   }
 
-  /** Serves on port 80. */
+  /** Adds a replica that serves on port 80. */
   async addReplica(name: string, replica: number, node = ownNode): Promise<Replica> {
     const namespace = this.#path(name);
     const ipv4 = `10.208.${node === ownNode ? 2 : 4}.${10 + replica}`;
@@ -129,7 +130,7 @@ export class BalancerRig {
     return { name, namespace, replica, node, ipv4, ipv6 };
   }
 
-  /** The answer stops the program. */
+  /** Starts a server, and returns a function that stops it. */
   async serve(namespace: string | undefined, port: number, name: string): Promise<() => Promise<void>> {
     const script = join(import.meta.dir, "service-replica.ts");
     const child = this.#spawn(namespace, process.execPath, script, String(port), name);
@@ -164,13 +165,13 @@ export class BalancerRig {
     if ((await child.exited) !== 0) throw new Error(`ip: ${said}`);
   }
 
-  /** A setting of the machine's network and of the fabric's. */
+  /** Sets a network sysctl on both the machine and the fabric. */
   set(name: string, value: string): void {
     writeSetting(name, value);
     this.#namespaces.within(this.fabric, () => writeSetting(name, value));
   }
 
-  /** As time does, and as a table of connections that is full. */
+  /** Flushes conntrack, to simulate expired entries or a full table. */
   forgetConnections(): void {
     const open = (): NetlinkSocket => new NetlinkSocket(this.#libc, netlinkFamily.netfilter);
     for (const socket of [open(), this.#namespaces.within(this.fabric, open)]) {
@@ -281,7 +282,7 @@ export const service = {
   ports: [],
 } satisfies OverlayService;
 
-/** The machine's port leads to port 80. */
+/** Returns TCP and UDP specs that forward a host port to port 80. */
 export const publishedAt = (published: number, local = false): readonly PortSpec[] =>
   (["tcp", "udp"] as const).map((protocol) => ({
     protocol,

@@ -1,4 +1,4 @@
-/** Services of a node in the real kernel: who reaches whom by a service's address and by its published ports. */
+/** Tests of service addresses and published ports against the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import { canonicalIpv6 } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
@@ -34,7 +34,7 @@ describe.if(runsHere)("balancer", () => {
     await rig.dispose();
   });
 
-  test("a replica reaches all replicas of a service by its address, itself among them", async () => {
+  test("a service address reaches all replicas, including the calling replica", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const c = await rig.addReplica("c", 2, otherNode);
@@ -54,7 +54,7 @@ describe.if(runsHere)("balancer", () => {
         });
   });
 
-  test("a service without replicas refuses at once", async () => {
+  test("a service without replicas refuses connections immediately", async () => {
     const a = await rig.addReplica("a", 0);
     const { ipv4 } = await balancer.setService({ ...service, ports: publishedAt(8080) });
     const inside = rig.caller(a.namespace);
@@ -65,14 +65,14 @@ describe.if(runsHere)("balancer", () => {
       for (const host of machineAddresses)
         expect(await outside.ask(`${protocol} ${host} 8080 3`)).toEqual({ ECONNREFUSED: 3 });
     }
-    // A connection that is not refused by its first packet sends that again, a second later.
+    // If the first SYN is not refused, the client retransmits it a second later.
     for (const namespace of [a.namespace, rig.neighbour]) {
       const counters = await run("nsenter", `--net=${namespace}`, "nstat", "-asz", "TcpExtTCPSynRetrans");
       expect(counters).toMatch(/TcpExtTCPSynRetrans +0 /);
     }
   });
 
-  test("a published port is there on every address of the machine, and callers keep their addresses", async () => {
+  test("a published port works on every host address and preserves the client's address", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     await balancer.setService({ ...service, replicas: [b], ports: publishedAt(8080) });
@@ -100,7 +100,7 @@ describe.if(runsHere)("balancer", () => {
       }
   });
 
-  test("a port that prefers the own replica leads to others only without one, and the name leads to all", async () => {
+  test("a port that prefers local replicas uses remote ones only as a fallback, while the service address uses all", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1, otherNode);
     const outside = rig.caller(rig.neighbour);
@@ -123,7 +123,7 @@ describe.if(runsHere)("balancer", () => {
     await leadsTo("a", "b");
   });
 
-  test("a port goes from one service to another, in whichever order they are told", async () => {
+  test("a port moves between services regardless of the order of updates", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const other = {
@@ -142,7 +142,7 @@ describe.if(runsHere)("balancer", () => {
     expect(await outside.ask("tcp fd99::1 8080 1")).toEqual({ [`b ${neighbour.ipv6}`]: 1 });
   });
 
-  test("a port for the machine alone is not there for others", async () => {
+  test("a local port is unreachable from other machines", async () => {
     const a = await rig.addReplica("a", 0);
     await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080, true) });
     const outside = rig.caller(rig.neighbour);
@@ -155,7 +155,7 @@ describe.if(runsHere)("balancer", () => {
     }
   });
 
-  test("a port of one address is there on that address alone, beside another service's on the next", async () => {
+  test("a port bound to one address works only there, and another service can use it on another address", async () => {
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     await run("ip", "address", "add", "10.99.0.7/32", "dev", "lo");
@@ -179,7 +179,7 @@ describe.if(runsHere)("balancer", () => {
     for (const host of machineAddresses) expect(await ask(host)).toEqual(["a"]);
     expect(await ask("10.99.0.7")).toEqual(["b"]);
     expect(await rig.caller(undefined).ask("tcp 127.0.0.1 8080 1")).toEqual({ ECONNREFUSED: 1 });
-    // With the same number for the machine alone, all others go on.
+    // Also publishing the same port locally does not affect the other addresses.
     await balancer.setService({ ...service, replicas: [a], ports: [...ports, ...publishedAt(8080, true)] });
     for (const host of machineAddresses) expect(await ask(host)).toEqual(["a"]);
     expect(await ask("10.99.0.7")).toEqual(["b"]);
@@ -188,7 +188,7 @@ describe.if(runsHere)("balancer", () => {
     expect(await rig.caller(a.namespace).ask("tcp 10.99.0.7 8080 1")).toEqual({ ECONNREFUSED: 1 });
   });
 
-  test("a program of the machine that listens on a published port keeps it for as long as it listens", async () => {
+  test("a host program that listens on a published port keeps it until it stops listening", async () => {
     const a = await rig.addReplica("a", 0);
     const stop = await rig.serve(undefined, 8080, "program");
     await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });
@@ -211,7 +211,7 @@ describe.if(runsHere)("balancer", () => {
     expect(await heard()).toEqual(["program"]);
   });
 
-  test("what somebody else removed or changed comes back, and is told", async () => {
+  test("rules that another program removed or changed are repaired and reported", async () => {
     const a = await rig.addReplica("a", 0);
     const { ipv4 } = await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });
     expect(await balancer.reconcile()).toEqual([]);
@@ -228,7 +228,7 @@ describe.if(runsHere)("balancer", () => {
     expect(await outside.ask(datagram)).toEqual({ ECONNREFUSED: 1 });
     expect(await balancer.reconcile()).toEqual([`rules of table ${table}`, `4 elements of table ${table}`]);
     expect(await outside.ask(datagram)).toEqual({ [`a ${neighbour.ipv4}`]: 1 });
-    // Of what went while there was nothing, nothing comes back.
+    // A service that was removed while the rules were missing is not restored.
     const other = {
       ...service,
       deployment: "b".repeat(32),
@@ -241,7 +241,7 @@ describe.if(runsHere)("balancer", () => {
     await balancer.reconcile();
     expect(await outside.ask("tcp 10.99.0.1 8081 1")).toEqual({ ECONNREFUSED: 1 });
     expect(namesOf(await outside.ask("tcp 10.99.0.1 8080 1"))[0]).toStartWith("a ");
-    // A change that comes before the next look repairs as well.
+    // An update before the next periodic check also repairs the rules.
     await nft("flush", "ruleset");
     await balancer.setService({ ...service, replicas: [], ports: publishedAt(8080) });
     await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });
@@ -250,7 +250,7 @@ describe.if(runsHere)("balancer", () => {
     expect(await balancer.reconcile()).toEqual([]);
   });
 
-  test("an agent that starts leaves services alone until it was told of all", async () => {
+  test("a restarted agent keeps existing services until it has received all of them", async () => {
     const a = await rig.addReplica("a", 0);
     const other = {
       ...service,

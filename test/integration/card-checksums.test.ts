@@ -1,4 +1,6 @@
-/** A card that damages what it should complete, as a rule on the way that changes the sums of such packets. */
+/**
+ * Tests of broken NIC checksum offload. An nftables rule on the path simulates it by corrupting checksums.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { CardChecksums } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -15,12 +17,12 @@ const tunnel = (own: number, peer: number): readonly string[] => [
   "link set vx0 up",
 ];
 
-describe.if(runsHere)("checksums that a card completes", () => {
+describe.if(runsHere)("NIC checksum offload", () => {
   let leave: () => void;
   let parties: NetworkParties;
   let outside: string;
   let checksums: CardChecksums;
-  /** What happens before the pauses after datagrams end, by their number. */
+  /** Actions to run before the pause after a datagram ends, by pause number. */
   let atPause: ReadonlyMap<number, () => Promise<unknown>>;
 
   beforeEach(async () => {
@@ -41,7 +43,7 @@ describe.if(runsHere)("checksums that a card completes", () => {
       },
     };
     checksums = new CardChecksums({ clock, within: (open) => open() });
-    // On a pair of virtual links sums are neither computed nor looked at, unless the sender's end has to.
+    // A veth pair neither computes nor verifies checksums unless offload is disabled on the sender's end.
     checksums.computeFor("up0");
   });
   afterEach(async () => {
@@ -50,7 +52,7 @@ describe.if(runsHere)("checksums that a card completes", () => {
     leave();
   });
 
-  /** Of datagrams inside the tunnel that have this length. */
+  /** Corrupts the checksum of tunnelled datagrams of this length. */
   const damage = async (bytes: number): Promise<void> => {
     const [length, sum] = [74, 76].map((offset) => `@th,${offset * 8},16`);
     const rule = `udp dport 4789 ${length} ${8 + bytes} ${sum} set 0x1234`;
@@ -58,13 +60,13 @@ describe.if(runsHere)("checksums that a card completes", () => {
     await run("nsenter", `--net=${outside}`, "nft", `table netdev card { ${chain}; }`);
   };
 
-  test("a way that opens while it is asked for is no damage", async () => {
+  test("a path that starts working during the check is not reported as corruption", async () => {
     await damage("card".length);
     atPause = new Map([[3, () => run("nsenter", `--net=${outside}`, "nft", "delete table netdev card")]]);
     expect(await checksums.areDamaged("fd12:3456::2")).toBe(false);
   });
 
-  test("damage is told from a way that is closed, and the cure is one setting", async () => {
+  test("corruption is distinguished from a blocked path, and one setting disables offload", async () => {
     expect(await checksums.areDamaged("fd12:3456::2")).toBe(false);
     await damage("card".length);
     expect(await checksums.areDamaged("fd12:3456::2")).toBe(true);

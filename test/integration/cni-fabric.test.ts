@@ -1,4 +1,4 @@
-/** CNI plugins beside the node's own network: what a replica sees, and what plugins keep of it. */
+/** Tests of CNI plugins alongside the node's own network: the replica's interfaces and the plugins' state. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     return existsSync(path) ? readdirSync(path).filter((name) => name.startsWith("10.88.")) : [];
   };
 
-  test("a replica has their interface beside its own, and reaches the others by it", async () => {
+  test("a replica gets an additional CNI interface and reaches other replicas through it", async () => {
     const fabric = makeCniFabric(rig.fabric, directory);
     const [a, b] = await Promise.all([fabric.attach(spec("a", 1)), fabric.attach(spec("b", 2))]);
     const show = (namespace: string) =>
@@ -58,7 +58,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     expect(leases()).toEqual([]);
   });
 
-  test("what they keep of an endpoint that went with the power is released by the next agent", async () => {
+  test("the next agent releases the addresses of an endpoint lost in a power failure", async () => {
     await makeCniFabric(rig.fabric, directory).attach(spec("a", 1));
     expect(leases()).toHaveLength(1);
     await rig.losePower();
@@ -66,7 +66,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     await waitFor("the address is released", async () => (leases().length === 0 ? true : undefined));
   });
 
-  test("a plugin that refuses is told of, and nothing is left", async () => {
+  test("a plugin failure is reported and leaves nothing behind", async () => {
     const fabric = makeCniFabric(rig.fabric, directory);
     writeFileSync(join(directory, "leases"), "in the way");
     const error = await fabric.attach(spec("a", 1)).catch((failure: unknown) => failure);
@@ -77,7 +77,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     expect(await fabric.list()).toEqual([]);
   });
 
-  test("of several versions of the standard the newest that is known here is spoken", () => {
+  test("the newest supported CNI version is selected", () => {
     const path = join(directory, "versions.conflist");
     const list = { cniVersion: "0.4.0", cniVersions: ["1.0.0", "0.3.1", "7.0.0"], name: "lan" };
     writeFileSync(path, JSON.stringify({ ...list, plugins: [{ type: "ptp" }] }));
@@ -88,7 +88,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     });
   });
 
-  test("no version is spoken that a plugin does not know, be it one that hands out addresses", () => {
+  test("the selected version is supported by every plugin, including IPAM plugins", () => {
     const path = join(directory, "versions.conflist");
     const answer = JSON.stringify({ cniVersion: "0.4.0", supportedVersions: ["0.3.1", "0.4.0"] });
     writeFileSync(join(directory, "old"), `#!/bin/sh\necho '${answer}'\n`, { mode: 0o755 });
@@ -103,7 +103,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     expect(spoken({ type: "mute" })).toBe("1.1.0");
   });
 
-  test("a list that cannot be used is refused by what is wrong in it", () => {
+  test("an invalid configuration list is rejected with the reason", () => {
     const path = join(directory, "bad.conflist");
     const reasonOf = (text: string): string => {
       writeFileSync(path, text);

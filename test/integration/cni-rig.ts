@@ -1,4 +1,4 @@
-/** The host fabric with a network of CNI plugins over it, as an agent with --cni-network has them. */
+/** The host fabric with a CNI network on top, as in an agent started with --cni-network. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { CniFabric } from "../../src/adapters/fabrics/cni/cni-fabric.ts";
@@ -7,11 +7,11 @@ import { CniPlugins } from "../../src/adapters/fabrics/cni/cni-plugins.ts";
 import type { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { quiet } from "./fabric-rig.ts";
 
-/** Where Debian's package has them. */
+/** The plugin directory of Debian's package. */
 export const cniDirectory = "/usr/lib/cni";
 export const cniPrograms = [join(cniDirectory, "ptp"), join(cniDirectory, "host-local")];
 
-/** Addresses are from 10.88.0.0/24; those in use have files below `leases` of `directory`. */
+/** Addresses come from 10.88.0.0/24. Each allocated address has a file in `directory`/leases. */
 export function makeCniFabric(fabric: HostFabric, directory: string): CniFabric {
   const path = join(directory, "lan.conflist");
   const ipam = {

@@ -1,4 +1,4 @@
-/** Copying into and out of real containers, friendly and hostile ones, and joining one that has a terminal. */
+/** Tests of copying to and from real containers, including hostile ones, and of attaching to a terminal. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   chownSync,
@@ -68,7 +68,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       throw new Error("expected a RuntimeError, and it succeeded");
     };
 
-    test("owners, modes, times, links and odd names survive both ways", async () => {
+    test("owners, modes, times, links and unusual names are preserved in both directions", async () => {
       await run("both");
       const script = [
         "mkdir -p /data/deep/er && cd /data && echo one > plain && chown 12:34 plain && chmod 4750 plain",
@@ -79,7 +79,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       await sh("both", script);
       const to = await unpacked(await gather(await runtime.copyOut("both", "/data")));
       const listing =
-        // The size of a directory is the file system's affair.
+        // The size of a directory depends on the filesystem.
         'busybox find . | busybox sort | while read -r f; do s=%s; [ ! -d "$f" ] || s=-; busybox stat -c "%n %a %u %g $s %Y %F" "$f"; done';
       const outside = await Bun.$`sh -c ${listing}`.cwd(join(to, "data")).quiet();
       const inside = await sh("both", `cd /data && ${listing}`);
@@ -97,7 +97,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       );
     });
 
-    test("into a directory, under a new name, over a file, and into what is mounted", async () => {
+    test("a file can be copied into a directory, under a new name, over a file, and into a mount", async () => {
       writeFileSync(join(here, "note"), "first\n");
       await run("target");
       await runtime.copyIn("target", "/tmp", pieces(await packed("note")));
@@ -110,7 +110,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(
         (await rejection(runtime.copyIn("target", "/no/such/place", pieces(await packed("note"))))).message,
       ).toContain("there is no directory /no/such");
-      // Long enough that the refusal comes while there is still something to send.
+      // The file is large enough that the error arrives while data is still being sent.
       writeFileSync(join(here, "long"), Buffer.alloc(8_000_000));
       expect(
         (await rejection(runtime.copyIn("target", "/no/such/place", pieces(await packed("long"))))).message,
@@ -120,7 +120,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       ).toBe("bad-path");
     });
 
-    test("owners are the program's own in a user namespace, while it runs and after", async () => {
+    test("owners are mapped for a user namespace, both while the container runs and after it exits", async () => {
       writeFileSync(join(here, "mine"), "m");
       chownSync(join(here, "mine"), 7, 8);
       await run("shifted", ["/bin/sh", "-c", "read end"], { userNamespace: true, stdin: true });
@@ -138,7 +138,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await ownerOf()).toBe("7 8");
     });
 
-    test("what is mounted in a user namespace takes files and directories, while it runs and after", async () => {
+    test("files and directories can be copied into mounts in a user namespace, before and after exit", async () => {
       const volume = join(here, "volume");
       mkdirSync(volume, { mode: 0o700 });
       mkdirSync(join(here, "tree"));
@@ -162,7 +162,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect([uid, gid]).toEqual([7, 8]);
     });
 
-    test("what ended can be looked at", async () => {
+    test("files can be copied from an exited container", async () => {
       await run("over", ["/bin/sh", "-c", "echo left > /left"]);
       await waitFor("over ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
       const to = await unpacked(await gather(await runtime.copyOut("over", "/left")));
@@ -171,7 +171,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
 
     for (const runtimeName of ["runc", "runsc"])
       test.if(canRun(`mounts that no process shows, by ${runtimeName}`, [runtimeName]))(
-        `mounts that no process shows are reached all the same: ${runtimeName}`,
+        `mounts can be reached even if no host process has them mounted: ${runtimeName}`,
         async () => {
           const volume = join(here, "volume");
           mkdirSync(volume);
@@ -202,7 +202,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
         },
       );
 
-    test("no link of the container leads to the machine", async () => {
+    test("a symlink in the container cannot escape to the host", async () => {
       writeFileSync(join(here, "secret"), "the machine's\n");
       writeFileSync(join(here, "gift"), "from outside\n");
       await run("hostile");
@@ -221,7 +221,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await sh("hostile", "cat /bait")).toBe("from outside\n");
     });
 
-    test("a named pipe is one on the other side, and what comes after it is copied too", async () => {
+    test("a named pipe is copied as a pipe, and later entries are copied too", async () => {
       await run("piped");
       await Bun.$`mkfifo --mode=640 ${join(here, "a-pipe")}`.quiet();
       writeFileSync(join(here, "b-file"), "after it\n");
@@ -229,7 +229,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await sh("piped", "stat -c '%F %a' /tmp/a-pipe; cat /tmp/b-file")).toBe("fifo 640\nafter it\n");
     });
 
-    test("no archive leads out of the container, and none brings a device", async () => {
+    test("an archive cannot escape the container or create a device", async () => {
       await run("guarded");
       const evil = join(here, "evil");
       mkdirSync(evil);
@@ -255,7 +255,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       );
     });
 
-    test("what cannot get a new name leaves the place as it was", async () => {
+    test("a failed copy to a new name leaves the destination unchanged", async () => {
       writeFileSync(join(here, "one"), "1");
       writeFileSync(join(here, "two"), "2");
       mkdirSync(join(here, "tree"));
@@ -288,7 +288,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await sh("kept", "ls -A /place; cat /place/new/*")).toBe("new\nold\n3");
     });
 
-    test("an archive that ends in its middle fails, and leaves the file that it would replace", async () => {
+    test("a truncated archive fails and keeps the file that it would replace", async () => {
       writeFileSync(join(here, "note"), "x".repeat(5_000));
       await run("cut");
       const half = (await packed("note")).subarray(0, 2_000);
@@ -297,7 +297,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await sh("cut", "ls -A /place; cat /place/note")).toBe("note\nprecious\n");
     });
 
-    test("a program with a terminal: its size, its keys, and the next one who joins", async () => {
+    test("a terminal session forwards size and keys, and can be attached again", async () => {
       await run("tty", ["/bin/sh"], { terminal: true, stdin: true });
       const session = await runtime.attach("tty", { terminal: { columns: 91, rows: 33 } });
       const output = session.output[Symbol.asyncIterator]();
@@ -324,7 +324,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(await second.exitCode).toBe(5);
     });
 
-    test("who does not read is let go of, and told so; the program goes on", async () => {
+    test("a client that does not read is detached with an error, and the program keeps running", async () => {
       await run("flood", ["/bin/sh", "-c", "read go; yes flood | head -n 8000000; read end"], {
         stdin: true,
       });
@@ -334,7 +334,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect((await runtime.list())[0]?.phase).toBe("running");
     });
 
-    test("a burst of output arrives whole and in order", async () => {
+    test("a burst of output arrives complete and in order", async () => {
       await run("burst", ["/bin/sh", "-c", "read go; seq 1 20000; echo done"], { stdin: true });
       const session = await runtime.attach("burst");
       await session.write(Buffer.from("go\n"));

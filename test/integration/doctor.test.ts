@@ -1,4 +1,4 @@
-/** `muster doctor` on this very machine, in a network of the test. */
+/** Tests of `muster doctor` on this machine, in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +32,7 @@ describe.if(runsHere)("doctor", () => {
     const said: unknown = JSON.parse(await new Response(child.stdout).text());
     return { code: await child.exited, said };
   };
-  test("this machine can run an agent, and is as it was afterwards", async () => {
+  test("the checks pass on this machine and leave nothing behind", async () => {
     const { code, said } = await doctor();
     expect(said).toMatchObject({ ok: true });
     expect(JSON.stringify(said)).toContain("test mount under");
@@ -42,7 +42,7 @@ describe.if(runsHere)("doctor", () => {
     expect((await run("ip", "-br", "link")).trim().split("\n").length).toBe(1);
   });
 
-  test("a program on the agent's port fails it, by name and pid; a firewall is told of", async () => {
+  test("a program on the agent's port fails the check and is named with its PID, and a firewall is reported", async () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 7499, socket: { data: () => {} } });
     await run(
       "nft",
@@ -81,7 +81,7 @@ describe.if(runsHere)("doctor", () => {
       }; }'`,
   };
   for (const [name, command] of Object.entries(firewalls))
-    test(`${name} that stops what is forwarded is found, and the advice mends it`, async () => {
+    test(`${name} that blocks forwarding is detected, and the suggested command fixes it`, async () => {
       await run("sh", "-c", command);
       const advice = (await adviceOn("firewall")) ?? "no advice";
       await run("sh", "-ec", advice.replace(/^allow [^:]*: /, ""));
@@ -100,7 +100,7 @@ describe.if(runsHere)("doctor", () => {
       }; }'`,
   };
   for (const [name, command] of Object.entries(closed))
-    test(`${name} that lets no other machine in is found, and the advice mends it`, async () => {
+    test(`${name} that blocks other machines is detected, and the suggested command fixes it`, async () => {
       await run("sh", "-c", command);
       const advice = (await adviceOn("arrivals")) ?? "no advice";
       expect(advice).toContain(`${tunnelDefaults.port}`);
@@ -108,7 +108,7 @@ describe.if(runsHere)("doctor", () => {
       expect(await adviceOn("arrivals")).toBeUndefined();
     });
 
-  test("a program that has the port of the network between machines is named", async () => {
+  test("a program that uses the tunnel port is named", async () => {
     const socket = await Bun.udpSocket({ port: tunnelDefaults.port });
     const { code, said } = await doctor();
     socket.close();

@@ -23,7 +23,7 @@ export class DrivenHaproxy extends RealHaproxy {
     this.start();
   }
 
-  /** Gives the deployment `shop/web` these sites. `parameters` are those of `muster add entrance`. */
+  /** Configures these sites for the deployment `shop/web`. `parameters` are those of `muster add ingress`. */
   async serve(sites: Json, replicas: readonly number[] = [1], parameters: Values = {}): Promise<Wanted> {
     const listening = listeningOf({
       "http-port": `${this.http}`,

@@ -1,4 +1,4 @@
-/** What a socket for echo messages hears, on the loopback of a network of the test. */
+/** Tests of ICMP echo sockets, on loopback in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/tunnel/echo-socket.ts";
 import { waitFor } from "../wait-for.ts";
@@ -11,14 +11,14 @@ function request(data: string): Buffer {
   return Buffer.concat([Buffer.from([echoTypes.request, 0, 0, 0, 0, 0, 0, 0]), Buffer.from(data)]);
 }
 
-describe.if(canRun("sockets for echo messages", networkPrograms))("a socket for echo messages", () => {
+describe.if(canRun("sockets for echo messages", networkPrograms))("an ICMP echo socket", () => {
   let leave: () => void;
   beforeEach(async () => {
     leave = await enterFreshNetwork();
   });
   afterEach(() => leave());
 
-  test("hears answers alone, and of these only its own", async () => {
+  test("receives only echo replies, and can filter for its own", async () => {
     const [own, all] = [new EchoSocket("reply"), new EchoSocket("reply")];
     const heard = Buffer.alloc(12);
     const next = (socket: EchoSocket) => async (): Promise<string | undefined> =>

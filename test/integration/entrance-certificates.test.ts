@@ -1,4 +1,7 @@
-/** The keeper of certificates against Pebble, over a real store. A small server answers challenges as the proxies do. */
+/**
+ * Tests of the certificate manager against Pebble, with a real store. A small server responds to challenges
+ * in place of the proxies.
+ */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -36,9 +39,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       async fetch({ url, headers }) {
         const isAuthority = headers.get("user-agent") !== "muster";
         if (isAuthority) await onProof?.();
-        // This name leads here only from inside.
+        // This name reaches the server only from inside the network.
         if (isAuthority && url.includes("split.")) return new Response("a stranger's words");
-        // This name leads here only from outside.
+        // This name reaches the server only from outside the network.
         if (!isAuthority && url.includes("router.")) return new Response("the router's own page");
         return new Response(`${url.split("/").at(-1)}.${served.thumbprint}`);
       },
@@ -61,7 +64,10 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     await Promise.all([pebble.close(), node.close(), proxy.stop(true)]);
   });
 
-  /** A killed feeder writes nothing more. `diesAt` kills it in place of a write. */
+  /**
+   * Starts an ingress controller, which writes nothing once killed. `diesAt` selects a write at which it is
+   * killed instead.
+   */
   function feeder(
     hosts: readonly string[],
     values: Values = {},
@@ -106,7 +112,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     return () => [pebble.counts().orders - before.orders, pebble.counts().certificates - before.certificates];
   }
 
-  test("two feeders order once; wrong names say why, cost no order, and are ordered when mended", async () => {
+  test("two controllers place one order, and misconfigured names report why and are ordered only once fixed", async () => {
     const cost = costs();
     const stranger = Bun.serve({
       hostname: "127.0.0.2",
@@ -140,7 +146,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     ["written", 1],
     ["answered", 1],
     ["made", 1],
-  ])("a feeder that dies when the order is %s costs %d order and one certificate", async (step, orders) => {
+  ])("a controller killed when the order is %s uses %d order and one certificate", async (step, orders) => {
     const [host, cost] = [`${step}.test`, costs()];
     await point(host);
     const first = feeder([host], {}, (key, text) => {
@@ -155,7 +161,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     expect(cost()).toEqual([orders, 1]);
   });
 
-  test("a proof that takes its time is asked for once", async () => {
+  test("a slow validation is requested only once", async () => {
     const [host, before] = ["distant.test", pebble.counts()];
     await point(host);
     onProof = () => waitFor("the feeder looks again", () => pebble.counts().looks >= before.looks + 3);
@@ -164,7 +170,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     expect(pebble.counts().proofs - before.proofs).toBe(1);
   });
 
-  test("the old pair is served until its renewal is whole", async () => {
+  test("the old certificate is served until renewal completes", async () => {
     const [host, cost] = ["renewed.test", costs()];
     await point(host);
     const first = feeder([host]);
@@ -187,7 +193,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     );
   });
 
-  test("a failed proof repeats nothing of the stranger, and its pause binds a successor", async () => {
+  test("a failed validation does not echo the foreign server's response, and its backoff survives a restart", async () => {
     const cost = costs();
     await Promise.all([point("split.test"), point("next.test")]);
     const first = feeder(["split.test"]);
@@ -199,7 +205,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     expect(said.join()).not.toContain("stranger");
   });
 
-  test("a wildcard is proved by the hook's record, where the CNAME leads, and the record goes", async () => {
+  test("a wildcard is validated by the hook's record at the CNAME target, and the record is removed", async () => {
     const asked: string[] = [];
     const hook = Bun.serve({
       hostname: "127.0.0.1",
@@ -221,7 +227,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     ]);
   });
 
-  /** Starts a hook that refuses the names with `foreign` in them. */
+  /** Starts a DNS hook that rejects names containing `foreign`. */
   function startHook() {
     const asked: string[] = [];
     const hook = Bun.serve({
@@ -309,7 +315,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     expect([lagging.size, ...cost()]).toEqual([0, 1, 1]);
   });
 
-  test("the authority's window and --renew each replace a certificate, which is served until then", async () => {
+  test("the CA's renewal window and --renew each replace a certificate, which is served until then", async () => {
     const host = "revoked.test";
     const [polled, replaced]: [string[], unknown[]] = [[], []];
     const values = frontOfPebble(({ path, payload }) => {
@@ -319,7 +325,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
         return Response.json({ suggestedWindow: { start, end } }, { headers: { "retry-after": "7200" } });
       }
       if (path !== "/order-plz") return undefined;
-      // Pebble refuses some nonces, and the request then comes again.
+      // Pebble rejects some nonces, and the request is then repeated.
       if (replaced.length === 0 || replaced.at(-1) !== payload["replaces"])
         replaced.push(payload["replaces"]);
       return polled.length === 2 && "replaces" in payload ? acmeProblem(409, "alreadyReplaced") : undefined;
@@ -352,7 +358,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     expect(served.notes.get("contact.test")?.next).toContain("muster add ingress mail=");
   });
 
-  test("another authority is asked for new certificates, and its Retry-After is stored for a successor", async () => {
+  test("changing the CA requests new certificates, and its Retry-After survives a restart", async () => {
     let requests = 0;
     const busy = Bun.serve({
       hostname: "127.0.0.1",

@@ -49,13 +49,13 @@ describe.skipIf(!hasHaproxy)("the proxy's health checks", () => {
 
   test("a replica with a failed check is skipped, unless the checks of all replicas fail", async () => {
     await proxy.serve([]);
-    // The first site gets its servers at run time, and the second from the file.
+    // The first site gets its servers through the runtime API, and the second from the configuration file.
     for (const site of [
       { host: "first.test", port },
       { host: "second.test", port, timeout: "55s" },
     ]) {
       await proxy.serve([site], [1, 2]);
-      // A check that is under way may still succeed.
+      // A check that is in flight may still succeed.
       await waitFor("the first replica is skipped", async () => {
         await failCheck(1);
         return (await responders(site.host)).join() === "2";
@@ -86,7 +86,7 @@ describe.skipIf(!hasHaproxy)("the proxy's health checks", () => {
     ]);
   });
 
-  test("the check of an HTTPS replica sends the name that requests have", async () => {
+  test("the check of an HTTPS replica sends the same server name as requests do", async () => {
     const connections: Received[] = [];
     const server = createServer((socket) =>
       connections.push(new Received(socket, () => socket.destroy())),

@@ -20,7 +20,10 @@ describe.skipIf(!hasHaproxy)("connections to replicas", () => {
   let proxy: DrivenHaproxy;
   let failures = 0;
 
-  /** Responds to every request line at once, also to one inside a body. `/wait` gets no response, `/events` an endless one, and `/flaky` every second time. */
+  /**
+   * Responds to every request line immediately, even to one inside a body. `/wait` gets no response,
+   * `/events` an endless response, and `/flaky` a response every second time.
+   */
   function replica(socket: Socket): void {
     const respond = (_: Received, added: string): void => {
       const path = /[A-Z]+ \S*?(\/\w+)\S* HTTP\/1\.1\r\n/.exec(added)?.[1];

@@ -1,4 +1,4 @@
-/** The counters of a real HAProxy, and the port at which a feeder tells them. */
+/** Tests of a real HAProxy's counters, and of the ingress controller's status port that reports them. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
@@ -81,11 +81,11 @@ backend mail
   }
 });
 
-test("an answer without counters is no row of zeros", async () => {
+test("a response without counters is an error, not a row of zeros", async () => {
   await expect(readCounters(async () => "Permission denied\n")).rejects.toThrow("Permission denied");
 });
 
-test("each newline gets the status of that moment, until the feeder ends", async () => {
+test("each newline returns the current status, until the controller stops", async () => {
   const end = new AbortController();
   let countedMs = 0;
   const port = await serveStatus(

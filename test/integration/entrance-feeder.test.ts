@@ -1,4 +1,7 @@
-/** The feeder between an agent in memory and a real HAProxy. The replicas' addresses are made up, so the sites only redirect. */
+/**
+ * Tests of the ingress controller between an in-memory agent and a real HAProxy. Replica addresses are fake,
+ * so the sites only redirect.
+ */
 import { expect, test } from "bun:test";
 import { connect } from "node:tls";
 import { MusterClient } from "../../src/client/muster-client.ts";
@@ -55,44 +58,41 @@ async function rigOf(nodes: number) {
   return { http, https, node, proxy, client, start, declare, leadOf, status };
 }
 
-test.skipIf(!hasHaproxy)(
-  "a host stays with its namespace, also through a restart of the feeder",
-  async () => {
-    const { http, node, proxy, client, start, declare, leadOf, status } = await rigOf(1);
-    proxy.start();
-    let stop = start();
-    try {
-      await declare("zoo", "x.test");
-      await waitFor("x.test is routed to zoo", async () => (await leadOf("x.test")) === "https://zoo.test/");
-      await waitFor(
-        "the owners are stored",
-        async () => (await client.stores.get(self, "owners")) !== undefined,
-      );
-      const challenge = () => visitAt(http, "x.test/.well-known/acme-challenge/a", { isPlain: true });
-      await waitFor("the challenge is answered", async () => /^a\.[\w-]{43}$/.test((await challenge()).text));
+test.skipIf(!hasHaproxy)("a host stays with its namespace across a controller restart", async () => {
+  const { http, node, proxy, client, start, declare, leadOf, status } = await rigOf(1);
+  proxy.start();
+  let stop = start();
+  try {
+    await declare("zoo", "x.test");
+    await waitFor("x.test is routed to zoo", async () => (await leadOf("x.test")) === "https://zoo.test/");
+    await waitFor(
+      "the owners are stored",
+      async () => (await client.stores.get(self, "owners")) !== undefined,
+    );
+    const challenge = () => visitAt(http, "x.test/.well-known/acme-challenge/a", { isPlain: true });
+    await waitFor("the challenge is answered", async () => /^a\.[\w-]{43}$/.test((await challenge()).text));
 
-      await stop();
-      await declare("ant", "x.test", "y.test");
+    await stop();
+    await declare("ant", "x.test", "y.test");
+    expect(await leadOf("x.test")).toBe("https://zoo.test/");
+    stop = start();
+    await waitFor("the routes change", async () => {
       expect(await leadOf("x.test")).toBe("https://zoo.test/");
-      stop = start();
-      await waitFor("the routes change", async () => {
-        expect(await leadOf("x.test")).toBe("https://zoo.test/");
-        return (await leadOf("y.test")) === "https://ant.test/";
-      });
-      expect(await status()).toMatchObject({
-        names: expect.arrayContaining([
-          { host: "x.test", path: "/", deployment: "ant/web", ready: 0, takenBy: "zoo" },
-        ]),
-        invalid: [],
-      });
-    } finally {
-      await stop();
-      await Promise.all([proxy.close(), node.close()]);
-    }
-  },
-);
+      return (await leadOf("y.test")) === "https://ant.test/";
+    });
+    expect(await status()).toMatchObject({
+      names: expect.arrayContaining([
+        { host: "x.test", path: "/", deployment: "ant/web", ready: 0, takenBy: "zoo" },
+      ]),
+      invalid: [],
+    });
+  } finally {
+    await stop();
+    await Promise.all([proxy.close(), node.close()]);
+  }
+});
 
-test.skipIf(!hasHaproxy)("a line is answered only once the proxy goes by it", async () => {
+test.skipIf(!hasHaproxy)("a route change is acknowledged only after the proxy has applied it", async () => {
   const { node, proxy, client, start, declare, leadOf, status } = await rigOf(1);
   const answers: { readonly isKnown: boolean; readonly lead: string | undefined }[] = [];
   const took = client.took.bind(client);
@@ -119,12 +119,12 @@ test.skipIf(!hasHaproxy)("a line is answered only once the proxy goes by it", as
 });
 
 test.skipIf(!hasHaproxy)(
-  "a replica that starts without the store's majority serves its certificates",
+  "a replica that starts while the store has no quorum serves its certificates",
   async () => {
     const { https, node, proxy, client, start, declare, leadOf } = await rigOf(3);
     const own = { host: "x.test", pem: selfSigned("kept"), notBeforeMs: 0, notAfterMs: 1 };
     await client.stores.put(self, keyOf("own", own.host), JSON.stringify(own), { secret: true });
-    // The second write lets every member know that the first one counts.
+    // The second write lets every member learn that the first is committed.
     await client.stores.put(self, "other", "1");
     await declare("zoo", "x.test");
     await waitFor(
@@ -163,7 +163,7 @@ test.skipIf(!hasHaproxy)(
   async () => {
     const { node, proxy, client, start, declare } = await rigOf(1);
     let [problems, expiries]: [string[], number[]] = [[], []];
-    // Only a replica may report, and this feeder runs as root.
+    // Only a replica may report, and this controller runs as root.
     client.reportProblems = async (body) => (
       (problems = body.problems.map(({ id }) => id)),
       { isShown: true }
@@ -195,7 +195,7 @@ test.skipIf(!hasHaproxy)(
 );
 
 test.skipIf(!hasHaproxy)(
-  "a released name moves on, and a deployment with api shares no path of it",
+  "a released name goes to the next claimant, and a deployment with api does not share its paths",
   async () => {
     const { node, proxy, client, start, declare, leadOf } = await rigOf(1);
     proxy.start();

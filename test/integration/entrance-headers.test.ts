@@ -1,4 +1,4 @@
-/** The headers that pass the ingress's proxy: their size, and what they say about the client. */
+/** Tests of headers through the ingress proxy: size limits, and the forwarded client information. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { randomBytes } from "node:crypto";
 import { Agent } from "node:https";
@@ -39,7 +39,7 @@ describe.skipIf(!hasHaproxy)("headers at the ingress", () => {
   const seen = async (address: string, how: Visit) => (await proxy.visit(address, how)).seen?.headers;
   const forwarded = (from: string, chain: string): Visit => ({ from, headers: { "x-forwarded-for": chain } });
 
-  test("the largest headers pass in both directions, beside the largest headers of a site", async () => {
+  test("maximum-size headers pass in both directions, together with a site's maximum-size headers", async () => {
     // 200 bytes are left for the first line, Host and Content-Length.
     const count = headerCountMax - 2;
     const valueBytes = Math.floor((headerBytesMax - 200) / count) - "x-123: \r\n".length;

@@ -1,4 +1,7 @@
-/** The entrance's configuration and driver against a real HAProxy. The tests share one proxy, and each declares its own sites. */
+/**
+ * Tests of the ingress configuration and driver against a real HAProxy. The tests share one proxy, and each
+ * declares its own sites.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { generateKeyPairSync } from "node:crypto";
 import { connect as connectH2, createServer as createH2Server } from "node:http2";
@@ -20,7 +23,7 @@ import { freePorts } from "../contract/free-port.ts";
 
 const hasHaproxy = canRun("the entrance's proxy", ["haproxy"]);
 
-describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
+describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
   const [http = 0, https = 0, imaps = 0, port = 0, securePort = 0, otherPort = 0] = freePorts(6);
   const listening = { http, https, further: [imaps], balancers: ["127.0.0.9"] };
   const fallbackPem = selfSigned("fallback");
@@ -111,7 +114,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     return { socket, closed, echo };
   }
 
-  test("listens only once it has been told, and answers challenges for every name", async () => {
+  test("listens only once configured, and responds to ACME challenges for every name", async () => {
     await expect(visit("shop.test", { isPlain: true })).rejects.toThrow();
     await serve(["shop.test"]);
     expect((await visit("Shop.Test./a?b")).seen).toMatchObject({ n: 1, path: "/a?b" });
@@ -164,7 +167,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await reloads()).toBe(before);
   });
 
-  test("the options of a site", async () => {
+  test("applies the options of a site", async () => {
     const odd = `a 'b' "c" #d $HOME %[src] 100%`;
     const h2c = createH2Server((request, response) => response.end(`h2 ${request.url}`)).listen(
       otherPort,
@@ -221,7 +224,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     h2c.close();
   });
 
-  test("only a balancer says who the visitor is", async () => {
+  test("only a trusted load balancer can set the client address", async () => {
     await serve([{ host: "plain.test", redirect: false }]);
     const names = ["X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-Prefix", "X-Real-IP", "Forwarded"];
     const { seen } = await visit("plain.test", {
@@ -235,7 +238,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await exchange(told)).toStartWith("HTTP/1.1 400");
   });
 
-  test("no spelling of a path gets around its password", async () => {
+  test("no spelling of a path bypasses its password", async () => {
     await serve([
       { host: "shop.test", redirect: false },
       { host: "shop.test", path: "/admin", users, redirect: false },
@@ -290,7 +293,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     ).toBe(401);
   });
 
-  test("an address that guesses is not heard for a while, at that site alone", async () => {
+  test("an address that guesses passwords is blocked temporarily, at that site only", async () => {
     await serve(["a.test", "b.test"].map((host) => ({ host, users, redirect: false, rateLimit: "999/s" })));
     const statuses = async (count: number, host: string, password?: string, from?: string) => {
       const header = password === undefined ? "" : `Authorization: Basic ${btoa(`ann:${password}`)}\r\n`;
@@ -308,7 +311,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await statuses(1, "b.test", "sesame")).toEqual(["200"]);
   });
 
-  test("a sticky visitor stays until its replica drains, with a cookie that no reload changes", async () => {
+  test("a sticky client keeps its replica until it drains, and its cookie survives reloads", async () => {
     const sites = [{ host: "sticky.test", sticky: true }];
     await serve(sites, [1]);
     await serve(sites, [2], [1]);
@@ -346,7 +349,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     );
   });
 
-  test("TLS is passed on by name, beside names that are ended", async () => {
+  test("TLS is passed through by server name, alongside names where it is terminated", async () => {
     const heard = Promise.withResolvers<string>();
     const told = createServer((socket) =>
       socket.once("data", (data) => (heard.resolve(data.toString()), socket.destroy())),
@@ -385,7 +388,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await statusOf("ended.wild.test")).toBe(200);
   });
 
-  test("an old worker hands new requests on, and only the sessions of a lost machine are cut", async () => {
+  test("an old worker forwards new requests, and only sessions to a lost machine are closed", async () => {
     await serve(["shop.test", "open.test"]);
     const [kept, other] = [new Agent({ keepAlive: true }), new Agent({ keepAlive: true })];
     await Promise.all([visit("shop.test", { agent: kept }), visit("open.test", { agent: other })]);
@@ -401,7 +404,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await webSocket.echo()).toBe("1 hello");
     const young = await openWebSocket("shop.test");
     await serve(sites, [3]);
-    // The network has the first word: it resets connections to a dead machine, and then requests are sent again.
+    // The network acts first: it resets connections to a dead machine, and the requests are then retried.
     expect(await young.echo()).toBe("2 hello");
     for (const { echo } of [young, webSocket])
       await waitFor("the session is closed", async () => {
@@ -411,7 +414,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     other.destroy();
   });
 
-  test("connections to a replica are kept, and a POST gets a new one, with a server of the socket or of the file", async () => {
+  test("replica connections are reused and a POST gets a new one, for runtime and configured servers alike", async () => {
     for (const site of ["kept.test", { host: "kept.test", timeout: "55s" }]) {
       await serve([site], [3]);
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });
@@ -462,7 +465,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     agent.destroy();
   });
 
-  test("a site or a certificate that HAProxy refuses is found, and stops no other", async () => {
+  test("a site or certificate that HAProxy rejects is identified and does not affect others", async () => {
     const good = { pems: new Map([["shop.test", selfSigned("good")]]) };
     await bring(wantedFor({ "shop/web": routeOf(["shop.test"], port, [1]) }, good));
     const strangeKey = generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({
@@ -501,7 +504,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     expect(await state()).toEqual([200, 503, 200, "good"]);
   });
 
-  test("a reload that fails for no site's fault is told, and the old worker follows the replicas", async () => {
+  test("a failed reload that no site caused is reported, and the old worker still tracks the replicas", async () => {
     const wanted = wantedFor({ "shop/web": routeOf(["shop.test"], port, [3]) });
     const broken = { ...wanted, frame: { ...wanted.frame, name: "frame-broken", text: "unknown words\n" } };
     await waitFor("the proxy has what it takes", () => driver.bring(broken));
@@ -509,7 +512,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     await bring(wanted);
   });
 
-  test("more names than spare backends", async () => {
+  test("serves more names than there are spare backends", async () => {
     driver = new Driver(proxy.directory);
     const hosts = (from: number) => Array.from({ length: 125 }, (_, n) => `host-${from + n}.test`);
     await bring(

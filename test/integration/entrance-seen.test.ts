@@ -1,4 +1,7 @@
-/** `muster entrance` and the views over a fleet in memory. Each machine's status comes from the feeder's real port. */
+/**
+ * Tests of `muster ingress` and the dashboards over an in-memory fleet. Each machine's status comes from a
+ * real status port.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createServer, type AddressInfo } from "node:net";
 import { connectTcp } from "../../src/adapters/system/tcp-connection.ts";
@@ -91,7 +94,7 @@ describe("a fleet of two", () => {
   };
   const out = async (words: string): Promise<string> => (await node.muster(words)).out.replace(/ +/g, " ");
 
-  /** A view's state, once `isSo`. */
+  /** Returns a dashboard's state once `isSo` holds. */
   async function watched(isSo: (fleet: ReturnType<Watching["fleet"]>) => boolean, namespace?: string) {
     const subject = {
       client,
@@ -131,7 +134,7 @@ describe("a fleet of two", () => {
     await node.close();
   });
 
-  test("without an entrance the declared names are listed, with how to add one", async () => {
+  test("without an ingress, the declared names are listed with a hint to install it", async () => {
     expect(await out("entrance")).toContain(
       "the ingress is not installed\nnext: an operator can add one: muster add ingress",
     );
@@ -151,7 +154,7 @@ describe("a fleet of two", () => {
     expect(connections).toBe(0);
   });
 
-  test("the table sums the machines, and each trouble has what helps", async () => {
+  test("the table sums all machines, and each problem has a hint", async () => {
     await apply({ ...entranceKey, place: { everywhere: true } });
     const listed = await out("entrance");
     expect(listed).toMatch(/\nshop.example.org shop\/web:80 1\/1 until \S+ \(60d\) 300 2 3 17 ms 1.4 s\n/);
@@ -171,7 +174,7 @@ describe("a fleet of two", () => {
     for (const words of ["\u001b", "\nnext: rm", "an old reason"]) expect(listed).not.toContain(words);
   });
 
-  test("one name is shown machine by machine, however it is typed", async () => {
+  test("a single name is shown per machine, however it is spelled", async () => {
     const shown = await out("entrance HTTPS://Shop.Example.org./cart?id=1 -n shop");
     expect(shown).toMatch(/\nn1 1 until .* 100 1 1 10 ms 700 ms 5m\nn2 1 until .* 200 1 2 20 ms 1.4 s 10m\n/);
     expect(shown).toMatch(/\n0 n1 10.0.0.2:993 up n1\n0 n1 10.0.0.2:993 down: timed out\S* n2\n/);
@@ -185,7 +188,7 @@ describe("a fleet of two", () => {
     expect(await node.muster("entrance a;b")).toMatchObject({ code: 2, out: "" });
   });
 
-  test("an editor sees the own names, and is told what is left out", async () => {
+  test("an editor sees only their own names, with a note on what is omitted", async () => {
     const before = connections;
     const bob = personAt(node, { name: "bob", role: "editor", namespaces: ["blog"] });
     const { code, out: listed } = await bob.muster("entrance");
@@ -196,7 +199,7 @@ describe("a fleet of two", () => {
     expect(listed).not.toContain("shop/web");
   });
 
-  test("a reader keeps its connections, and one of a namespace has no other's names", async () => {
+  test("a reader reuses its connections, and a namespace filter hides other names", async () => {
     const [before, feeders] = [connections, new Feeders(client)];
     await readEntrance(client, feeders, undefined);
     const reading = JSON.stringify(await readEntrance(client, feeders, "blog"));
@@ -206,7 +209,7 @@ describe("a fleet of two", () => {
     expect(reading).not.toMatch(/shop\/web|new\.example/);
   });
 
-  test("the terminal and its lines have the names, and their troubles among what needs you", async () => {
+  test("the terminal dashboard and its line output show the names and their problems", async () => {
     const isRead = ({ sight }: ReturnType<Watching["fleet"]>): boolean =>
       (sight.entrance?.notes.length ?? 0) > 0;
     const fleet = await watched(isRead);
@@ -227,7 +230,7 @@ describe("a fleet of two", () => {
     );
   });
 
-  test("a password is no fault for a viewer, who gets no hash, and a path keeps its star", async () => {
+  test("a viewer's redacted password hash is not reported as invalid, and a path keeps its asterisk", async () => {
     const users = [`ann:${await Bun.password.hash("secret", { algorithm: "bcrypt", cost: 4 })}`];
     const entrance = [{ host: "admin.example.org", path: "/admin*", port: 80, users }];
     await apply({ name: "admin", namespace: "shop", programs: { entrance } });
@@ -245,7 +248,7 @@ describe("a fleet of two", () => {
   });
 });
 
-test("where the voter is dead the figures lack it, and the store's recovery is named", async () => {
+test("when the only voter is dead, the output notes its missing figures and suggests store recovery", async () => {
   const end = new AbortController();
   const port = await serveStatus(async () => statusOf(2), { signal: end.signal, port: 0 });
   const node = await createMemoryNode({
@@ -288,7 +291,7 @@ test("where the voter is dead the figures lack it, and the store's recovery is n
 test.each([
   ["is silent", "", "no response within"],
   ["says something else", '{"names":7}\n', "cannot parse its response"],
-])("a feeder that %s is told as such", async (_how, answer, words) => {
+])("a controller that %s is reported as such", async (_how, answer, words) => {
   const server = createServer((socket) =>
     socket.on("error", () => {}).on("data", () => socket.write(answer)),
   );

@@ -1,4 +1,4 @@
-/** Keys typed into an exec session, with each program that runs containers. */
+/** Tests of keystrokes in an exec session, for each OCI runtime. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
@@ -22,7 +22,7 @@ for (const program of ociPrograms()) {
       await rig.dispose();
     });
 
-    /** What is said by a program that is interrupted once it says that it is ready, and how it ends. */
+    /** Sends Ctrl-C once the script reports that it is ready. Returns its output and exit code. */
     async function interrupted(script: string): Promise<readonly [string, number]> {
       const args = ["/bin/sh", "-c", script];
       const terminal = { columns: 80, rows: 25 };
@@ -38,7 +38,7 @@ for (const program of ociPrograms()) {
       return [said, await session.exitCode];
     }
 
-    test("Ctrl-C reaches a program that handles it, and ends one that does not", async () => {
+    test("Ctrl-C reaches a program that handles it, and kills a program that does not", async () => {
       const handling = "trap 'echo caught; exit 4' INT; echo ready; while :; do sleep 0.1; done";
       expect(await interrupted(handling)).toEqual([expect.stringContaining("caught"), 4]);
       expect(await interrupted("echo ready; exec sleep 1000")).toEqual([expect.any(String), 130]);

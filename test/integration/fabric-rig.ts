@@ -1,4 +1,7 @@
-/** The host fabric in a network namespace of its own, so that the machine's network stays as it is. */
+/**
+ * A test rig that runs the host fabric in its own network namespace, so that the machine's network is
+ * unchanged.
+ */
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,12 +22,14 @@ import type { Logger } from "../../src/ports/logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { waitFor } from "../wait-for.ts";
 
-/** Tests read what happens from the kernel. */
+/** A silent logger. The tests inspect the kernel instead. */
 export const quiet: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => quiet };
 
 const newNetworkNamespace = 0x4000_0000;
 
-/** Moves this thread, and what it spawns from then on, into a new network namespace with only loopback. */
+/**
+ * Moves this thread, and any process that it spawns later, into a new network namespace with only loopback.
+ */
 export async function enterFreshNetwork(): Promise<() => void> {
   const libc = openNetworkCalls();
   const home = openSync("/proc/thread-self/ns/net", "r");
@@ -38,7 +43,7 @@ export async function enterFreshNetwork(): Promise<() => void> {
   };
 }
 
-/** Both parts of one machine's network, for an agent that answers no names. */
+/** Opens one machine's fabric and overlay, without a name server. */
 export function openNetwork(
   options: HostFabricOptions,
   given: { readonly log?: Logger } & Partial<Pick<HostOverlayOptions, "port" | "encryption">> = {},
@@ -59,12 +64,15 @@ export interface FabricRig {
   readonly options: HostFabricOptions;
   readonly fabric: HostFabric;
   open(change?: Partial<HostFabricOptions>): HostFabric;
-  /** As the next start of the machine finds it: records, and nothing in the kernel. Fabrics opened before are not used again. */
+  /**
+   * Simulates a reboot: records remain on disk, and kernel state is lost. Earlier fabrics must not be used
+   * afterwards.
+   */
   losePower(): Promise<void>;
   dispose(): Promise<void>;
 }
 
-/** What the rig's fabrics keep replicas from, as an agent keeps them from its own port. */
+/** The port that the rig's fabrics block for replicas, as an agent blocks its own port. */
 export const agentPort = 7440;
 
 export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<FabricRig> {
@@ -86,7 +94,8 @@ export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<F
     for (const [, path = ""] of readFileSync("/proc/self/mounts", "utf8").matchAll(/^\S+ (\S+)/gm))
       if (path.startsWith(`${statePath}/`)) {
         await run("umount", path);
-        // A mount namespace that another test has made since holds a copy of the mount, until the file is unlinked.
+        // A mount namespace that another test created meanwhile holds a copy of the mount until the file is
+        // unlinked.
         rmSync(path);
         writeFileSync(path, "");
       }
@@ -113,7 +122,7 @@ export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<F
         for (const { id } of await last.list()) await last.detach(id);
         await close();
       } finally {
-        // What a fabric that fails its test did not take away.
+        // Clean up whatever a failing test left behind.
         await unmount();
         rmSync(statePath, { recursive: true, force: true });
         leave();
@@ -122,7 +131,7 @@ export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<F
   };
 }
 
-/** A program's standard output; throws with what it said when it fails. */
+/** Runs a command and returns its stdout. Throws with its output if it fails. */
 export async function run(...command: readonly string[]): Promise<string> {
   const child = Bun.spawn([...command], { stdio: ["ignore", "pipe", "pipe"] });
   const [out, said] = await Promise.all([

@@ -1,7 +1,7 @@
 /**
- * Attaches and detaches as an agent does, and dies by SIGKILL before its Nth step: every call to the
- * kernel, to the records on disk, and to nft is one. Run as `bun fabric-victim.ts OPTIONS N [overlay]`; prints
- * `survived` when there is no Nth step.
+ * A child process that attaches and detaches as an agent does, and kills itself with SIGKILL before its Nth
+ * step. A step is any call to the kernel, the records on disk or nft. Run as `bun fabric-victim.ts OPTIONS N
+ * [overlay]`. Prints `survived` if there is no Nth step.
  */
 import { EndpointRecords } from "../../src/adapters/fabrics/host/endpoints/endpoint-records.ts";
 import type { HostFabricOptions } from "../../src/adapters/fabrics/host/host-fabric.ts";
@@ -20,7 +20,7 @@ function step(): void {
   steps += 1;
   if (steps !== Number(deadlyText)) return;
   process.kill(process.pid, "SIGKILL");
-  // The signal is delivered on the way out of a system call, at the latest with the next one.
+  // The signal is delivered on return from a system call, at the latest from the next one.
   for (;;) process.uptime();
 }
 

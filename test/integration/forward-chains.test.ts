@@ -1,4 +1,7 @@
-/** What a firewall keeps from replicas, by the rules that people and their tools write. */
+/**
+ * Tests that detect which replica traffic a firewall blocks, with rules that users and their tools commonly
+ * write.
+ */
 import { describe, expect, test } from "bun:test";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
@@ -15,7 +18,7 @@ const nft = (...rules: readonly string[]): string =>
   }; }'`;
 const out = { iptables: "-A FORWARD -i mstr-+ -j ACCEPT", nft: 'iifname "mstr-*" accept' };
 
-describe.if(canRun("chains that stop replicas", networkPrograms))("chains that stop replicas", () => {
+describe.if(canRun("chains that stop replicas", networkPrograms))("chains that block replica traffic", () => {
   test.each([
     ["in, out", iptables("-A FORWARD -p icmp --icmp-type echo-request -j ACCEPT")],
     [
@@ -29,7 +32,7 @@ describe.if(canRun("chains that stop replicas", networkPrograms))("chains that s
     ["in", nft(out.nft, "icmp type echo-request accept")],
     ["", nft(out.nft, "ip saddr 192.0.2.0/24 jump bad", "ct status dnat accept")],
     ["", nft(out.nft, 'iifname "eth0" accept')],
-  ])("`%s` is stopped by %s", async (stopped, commands) => {
+  ])("`%s` is blocked by %s", async (stopped, commands) => {
     const leave = await enterFreshNetwork();
     const libc = openNetworkCalls();
     const filter = new PacketFilter(libc);

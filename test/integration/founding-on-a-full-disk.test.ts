@@ -26,7 +26,7 @@ const charter: Charter = {
   deleted: false,
 };
 
-test("a founding that was refused leaves nothing when the disk has room again", async () => {
+test("a create that fails on a full disk leaves nothing behind once space is available", async () => {
   const disk = new MemoryDisk();
   const store = new MemoryStore({ disk });
   const clock = new SystemClock();

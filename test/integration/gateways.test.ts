@@ -1,4 +1,4 @@
-/** Whether a machine notices that its way out is silent, before it takes the others for dead. */
+/** Tests that a machine notices an unresponsive gateway before it declares its peers dead. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { areGatewaysSilent, askGateways } from "../../src/adapters/fabrics/host/kernel/gateways.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
@@ -26,7 +26,10 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     await run("ip", "netns", "delete", router);
   });
 
-  /** The kernel may remove a failed entry at any time once all namespaces together have 128. Then it has to ask again. */
+  /**
+   * The kernel may evict a failed neighbour entry once all namespaces together have 128 entries. The gateway
+   * must then be probed again.
+   */
   const untilSilent = (): Promise<true> =>
     waitFor("the gateway is silent", async () => {
       if (areGatewaysSilent()) return true;
@@ -36,7 +39,7 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
       return false;
     });
 
-  test("is not judged before it has answered, and is silent once it does not any more", async () => {
+  test("counts as unresponsive only after it has responded once and then stopped", async () => {
     askGateways(libc);
     expect(areGatewaysSilent()).toBe(false);
     await run("ip", "route", "add", "default", "via", "10.77.0.1");
@@ -53,7 +56,7 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     expect(areGatewaysSilent()).toBe(false);
   });
 
-  test("that was silent is heard again when it is asked, also as another device, though nothing else talks to it", async () => {
+  test("recovers when probed, even with a new MAC address and no other traffic", async () => {
     await run("sysctl", "-w", "net.ipv4.neigh.eth0.retrans_time_ms=100");
     await run("ip", "route", "add", "default", "via", "10.77.0.1");
     await run("busybox", "ping", "-c", "1", "10.77.0.1");

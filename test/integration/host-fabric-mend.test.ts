@@ -1,4 +1,4 @@
-/** What the host fabric puts right: links of the first release, and what somebody else changed. */
+/** Tests of host fabric repair: migrating links of the first release, and undoing external changes. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ import { shortTimerClock } from "./short-timer-clock.ts";
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
 
-describe.if(canRun("mending of the host fabric", networkPrograms))("mending of the host fabric", () => {
+describe.if(canRun("mending of the host fabric", networkPrograms))("host fabric repair", () => {
   let rig: FabricRig;
   let parties: NetworkParties;
   const attach = (id: string, last: number, ports: readonly PortSpec[] = []): Promise<Endpoint> =>
@@ -30,7 +30,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     await rig.dispose();
   });
 
-  /** As an agent of the first release leaves it: the link ends in the machine's own namespace. */
+  /** Attaches as the first release did: the veth pair ends in the host's namespace. */
   const attachAsBefore = async (
     id: string,
     last: number,
@@ -46,7 +46,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     writeFileSync(join(statePath, "endpoints", `${id}.json`), JSON.stringify(record));
     const link = replicaLink(key, id);
     await run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0");
-    // By a name that `ip` finds: it knows namespaces by a process, or below /run.
+    // `ip` identifies a namespace only by a PID or by a name under /run, so start a process in it.
     const anchor = Bun.spawn(["nsenter", `--net=${networkNamespace}`, "sleep", "1000"]);
     await waitFor("the link is moved", () =>
       run("ip", "link", "set", "eth0", "netns", String(anchor.pid))
@@ -75,7 +75,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     return { id, ipv6, ipv4, networkNamespace, chosenPorts: [] };
   };
 
-  /** A connection that stays open; says what comes back for each line. */
+  /** Opens a persistent connection. The returned function sends a line and returns the reply. */
   const connect = async (from: string, to: string): Promise<(line: string) => Promise<string>> => {
     const child = parties.start(["nsenter", `--net=${from}`, "busybox", "nc", to, "7"]);
     const reader = child.stdout.getReader();
@@ -87,17 +87,17 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     };
   };
 
-  test("replicas of the first release move into the fabric, and their connections live through it", async () => {
+  test("replicas of the first release migrate into the fabric, and their connections survive", async () => {
     await rig.fabric.close();
     writeFileSync("/proc/sys/net/ipv4/ip_forward", "1");
     writeFileSync("/proc/sys/net/ipv6/conf/all/forwarding", "1");
     const [a, b] = [await attachAsBefore("a", 1, [web]), await attachAsBefore("b", 2)];
-    // In a namespace of processes, so that each `cat` ends with it.
+    // A PID namespace ensures that each `cat` exits with the server.
     const echo = "unshare --pid --kill-child busybox nc -ll -p 7 -e cat".split(" ");
     parties.start(["nsenter", `--net=${a.networkNamespace}`, ...echo]);
     const talks = await waitFor("the replica echoes", async () => {
       const talk = await connect(b.networkNamespace, a.ipv4);
-      // Before the other side listens, nc may end sooner than the line is written.
+      // If the server is not listening yet, nc may exit before the line is written.
       return (await talk("before").catch(() => "")) === "before"
         ? [talk, await connect(b.networkNamespace, a.ipv6)]
         : undefined;
@@ -125,7 +125,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     expect(await run("ip", "-br", "link")).not.toContain("mstr-");
   });
 
-  test("a firewall that drops all keeps replicas of a node apart from others, not from each other", async () => {
+  test("a host firewall that drops everything does not block traffic between a node's replicas", async () => {
     const [a, b] = [await attach("a", 1), await attach("b", 2)];
     await parties.tell(a.networkNamespace, 80, "a");
     const chains = ["input", "forward"].map(
@@ -137,7 +137,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
         expect(await parties.ask(b.networkNamespace, protocol, address, 80)).toStartWith("a ");
   });
 
-  test("what somebody removes is back by itself, in the machine and in the fabric", async () => {
+  test("external changes are repaired automatically, on the host and in the fabric", async () => {
     const { key, statePath } = rig.options;
     const [a, b] = [await attach("a", 1, [web]), await attach("b", 2)];
     await parties.tell(a.networkNamespace, 80, "a");
@@ -162,7 +162,8 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
       () => run("ip", "route", "flush", "dev", machineLink(key)),
       () => run("ip", "-6", "route", "flush", "dev", machineLink(key)),
       () => run("nft", "flush", "ruleset"),
-      // At once, for each damage waits for a look. No change of a link or route tells of these.
+      // These are applied together, because each waits for a periodic check. No link or route event announces
+      // them.
       async () => {
         writeFileSync("/proc/sys/net/ipv4/ip_forward", "0");
         writeFileSync(`/proc/sys/net/ipv4/conf/${machineLink(key)}/route_localnet`, "0");

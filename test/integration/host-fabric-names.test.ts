@@ -1,4 +1,4 @@
-/** Replicas ask their node for names, by its fabric. */
+/** Tests of DNS queries from replicas to their node through the fabric. */
 import { expect, test } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { makeFabricRig, quiet, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
 if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]))
-  test("replicas are answered as long as there are any, and seen by their own addresses", async () => {
+  test("the name server runs while replicas exist, and sees each replica's own address", async () => {
     const rig = await makeFabricRig();
     const ports = { clock: new SystemClock(), log: quiet };
     const holderPath = join(rig.options.statePath, "questions");
@@ -35,8 +35,8 @@ if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]
           expect(await run("nsenter", `--net=${networkNamespace}`, ...lookUp)).toContain("10.223.0.7");
           expect(asked.at(-1)).toBe(ipv4);
         }
-      // glibc asks for both families from one socket at once; when one of the packets is lost it asks again.
-      // With its longest timeout it does not take a late answer for a lost one.
+      // glibc queries both families at once from one socket, and retries if a packet is lost. The maximum
+      // timeout stops it from treating a late response as lost.
       const before = asked.length;
       const file = join(rig.options.statePath, "resolv.conf");
       writeFileSync(file, "nameserver 169.254.1.1\noptions timeout:30\n");
@@ -50,7 +50,7 @@ if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]
       for (const { id } of endpoints) await fabric.detach(id);
       expect(existsSync(holderPath)).toBe(false);
       expect(await run("ip", "-brief", "link")).not.toContain("mstr");
-      // And again, in another namespace.
+      // The name server also works after the fabric's namespace is recreated.
       const { networkNamespace } = await attach(3);
       const lookUp = ["busybox", "nslookup", "-type=a", "web.shop.muster.internal", "169.254.1.1"];
       expect(await run("nsenter", `--net=${networkNamespace}`, ...lookUp)).toContain("10.223.0.7");

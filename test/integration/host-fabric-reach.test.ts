@@ -1,4 +1,4 @@
-/** Who reaches whom, under which address, and who must not: the host fabric between real programs. */
+/** Tests of host fabric reachability with real sockets: allowed paths, source addresses and blocked paths. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -23,7 +23,7 @@ const nodeV6 = "fd99::1";
 const connectionsPath = "/proc/thread-self/net/nf_conntrack";
 const repeat = (text: string, times: number): string[] => Array.from({ length: times }, () => text);
 
-describe.if(runsHere)("reach of the host fabric", () => {
+describe.if(runsHere)("host fabric reachability", () => {
   let rig: FabricRig;
   let parties: NetworkParties;
 
@@ -35,7 +35,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
   beforeEach(async () => {
     rig = await makeFabricRig();
     parties = new NetworkParties();
-    // As distributions have it that check strictly whether a sender's address belongs to the link.
+    // Some distributions enable strict reverse path filtering.
     writeFileSync("/proc/sys/net/ipv4/conf/all/rp_filter", "1");
   });
   afterEach(async () => {
@@ -44,7 +44,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
   });
 
   for (const protocol of protocols)
-    test(`a published ${protocol} port is reached by everybody, who keep their addresses where an answer finds back`, async () => {
+    test(`a published ${protocol} port is reachable from everywhere, and keeps the client's address where replies can be routed`, async () => {
       const outside = await parties.addNeighbour();
       const a = await attach("a", 1, published);
       const b = await attach("b", 2);
@@ -56,14 +56,14 @@ describe.if(runsHere)("reach of the host fabric", () => {
       expect(await ask(b.networkNamespace, nodeV6)).toBe(`a ${b.ipv6}`);
       expect(await ask(undefined, nodeV4)).toBe("a 10.99.0.1");
       expect(await ask(undefined, nodeV6)).toBe("a fd99::1");
-      // Hidden: an answer to these would not leave the replica.
+      // These clients are masqueraded, because a reply to their address would not leave the replica.
       expect(await ask(a.networkNamespace, nodeV4)).toBe("a 169.254.1.1");
       expect(await ask(a.networkNamespace, nodeV6)).toStartWith("a f");
       expect(await ask(undefined, "127.0.0.1")).toBe("a 169.254.1.1");
       expect(await ask(undefined, "::1")).toStartWith("a f");
     });
 
-  test("::1 works without any other IPv6 address, for several replicas, and is still the node's own", async () => {
+  test("::1 reaches several replicas without any other IPv6 address, and still reaches the node's own programs", async () => {
     for (const last of [1, 2, 3]) {
       const one = await attach(`web-${last}`, last, [
         { container: 80, published: 18080 + last, protocol: "tcp" },
@@ -78,7 +78,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     expect(await parties.ask(undefined, "tcp", "::1", 18090)).toBe("node ::1");
   });
 
-  test("programs of one replica reach each other on loopback, those of another do not", async () => {
+  test("a replica's loopback is reachable only from within that replica", async () => {
     const a = await attach("a", 1);
     const b = await attach("b", 2);
     await parties.tell(a.networkNamespace, 80, "a", "127.0.0.1");
@@ -89,7 +89,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
   });
 
-  test("what leaves the machine has the machine's address", async () => {
+  test("outgoing traffic is masqueraded with the machine's address", async () => {
     const outside = await parties.addNeighbour();
     const a = await attach("a", 1);
     await parties.tell(outside, 80, "world");
@@ -99,7 +99,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     }
   });
 
-  test("a firewall that rejects at its end lets replicas out once it allows their interfaces", async () => {
+  test("a firewall with a final reject rule lets replicas out once it allows their interfaces", async () => {
     const outside = await parties.addNeighbour();
     const a = await attach("a", 1);
     await parties.tell(outside, 80, "world");
@@ -114,7 +114,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     await run("nft", "delete table inet wall");
   });
 
-  test("a replica does not reach its node's agent, nor what listens on loopback only", async () => {
+  test("a replica cannot reach its node's agent or loopback-only listeners", async () => {
     await parties.addNeighbour();
     const a = await attach("a", 1);
     await parties.tell(undefined, agentPort, "agent");
@@ -133,7 +133,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const heard = (await Promise.all(asked)).filter((answer) => answer !== undefined);
     expect(heard.toSorted()).toEqual([...repeat("tcp 7500 node", 3), ...repeat("udp 7500 node", 3)]);
     expect(await parties.ask(undefined, "tcp", "127.0.0.1", agentPort)).toBe("agent 127.0.0.1");
-    // Also not with a route that leads the node's loopback to the node.
+    // A route that sends 127.0.0.0/8 to the node does not help either.
     await inside(a, "sysctl", "-qw", "net.ipv4.conf.all.route_localnet=1");
     await inside(a, "ip", "route", "del", "local", "127.0.0.0/8", "dev", "lo", "table", "local");
     await inside(a, "ip", "route", "del", "local", "127.0.0.1", "dev", "lo", "table", "local");
@@ -141,7 +141,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     expect(await parties.askBriefly(a.networkNamespace, "tcp", "127.0.0.1", 7501)).toBeUndefined();
   });
 
-  test("a resolver on the node's loopback is asked by way of the node, and nothing else there is", async () => {
+  test("a replica can reach a resolver on the node's loopback, and no other loopback port", async () => {
     const directory = mkdtempSync(join(tmpdir(), "muster-resolver-"));
     const resolverPath = join(directory, "resolv.conf");
     writeFileSync(resolverPath, "nameserver 127.0.0.1\n");
@@ -157,7 +157,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     rmSync(directory, { recursive: true });
   });
 
-  test("a replica speaks with its own addresses or is not heard", async () => {
+  test("packets with a spoofed source address are dropped", async () => {
     await parties.addNeighbour();
     const a = await attach("a", 1);
     const b = await attach("b", 2);
@@ -176,19 +176,20 @@ describe.if(runsHere)("reach of the host fabric", () => {
     ]);
   });
 
-  test("a sender of datagrams that never pauses reaches whoever has the port by then", async () => {
+  test("a continuous UDP sender reaches the port's current owner", async () => {
     const outside = await parties.addNeighbour();
-    // Keeps the table: with it the kernel forgets connections by itself.
+    // This endpoint keeps the table alive. Deleting the table would make the kernel drop the conntrack
+    // entries anyway.
     const other = await attach("other", 3);
     await parties.tell(outside, 18080, "world");
     const askOut = () =>
       parties.ask(other.networkNamespace, "udp", "10.99.0.2", 18080, { hostname: other.ipv4, port: 4000 });
     expect(await askOut()).toBe("world 10.99.0.1");
-    // The same port each time: to the kernel it is one connection as long as it lasts.
+    // A fixed source port makes all datagrams share one conntrack entry.
     const request = [outside, "udp", nodeV4, 18080, { hostname: "10.99.0.2", port: 4000 }] as const;
-    // The client sends again and again, so its conntrack entry never expires.
+    // The client keeps sending, so its conntrack entry never expires.
     const ask = () => parties.ask(...request);
-    // Tried before anybody published the port, too.
+    // The flow starts before the port is published.
     expect(await parties.askBriefly(...request)).toBeUndefined();
     const a = await attach("a", 1, published);
     await parties.tell(a.networkNamespace, 80, "a");
@@ -200,7 +201,8 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const b = await attach("b", 2, published);
     await parties.tell(b.networkNamespace, 80, "b");
     expect(await ask()).toBe("b 10.99.0.2");
-    // What leaves for the same port of another machine is not forgotten: its translation lives only there.
+    // The entry of an outgoing flow to the same port on another machine must stay, because it holds the NAT
+    // mapping.
     if (existsSync(connectionsPath))
       expect(readFileSync(connectionsPath, "utf8")).toContain(
         `src=${other.ipv4} dst=10.99.0.2 sport=4000 dport=18080`,
@@ -208,7 +210,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     else console.warn(`not looked at, for this kernel does not show them: ${connectionsPath}`);
   });
 
-  test("connections to a replica are forgotten, and no others; also as kernels before 6.11 can", async () => {
+  test("only a replica's conntrack entries are deleted, also with the method for kernels before 6.11", async () => {
     const outside = await parties.addNeighbour();
     const [a, b] = [await attach("a", 1, published), await attach("b", 2)];
     await parties.tell(a.networkNamespace, 80, "a");
@@ -216,7 +218,7 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const libc = openNetworkCalls();
     const [filter, socket] = [new PacketFilter(libc), new NetlinkSocket(libc, netlinkFamily.netfilter)];
     const addresses = [ipv4Bytes(a.ipv4), ipv6Bytes(a.ipv6), ipv4Bytes(b.ipv4), ipv6Bytes(b.ipv6)];
-    /** Whose addresses are in the kernel's table of connections. */
+    /** Returns whether each address appears in the conntrack table. */
     const known = (): readonly boolean[] => {
       const all = Buffer.concat(socket.list("list connections", 0x101, Buffer.alloc(4)));
       return addresses.map((address) => all.includes(address));

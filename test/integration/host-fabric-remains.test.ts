@@ -1,4 +1,7 @@
-/** What the host fabric leaves on the machine, and what it does not touch: after crashes, beside others, under load. */
+/**
+ * Tests that the host fabric cleans up and leaves other state alone: after crashes, next to other software,
+ * and under load.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +22,7 @@ const runsHere = canRun("remains of the host fabric", networkPrograms);
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
 
-/** All that can be left in this thread's network namespace, and mounts below `path`. */
+/** Lists all leftovers in this thread's network namespace, and the mounts below `path`. */
 async function remains(path: string): Promise<readonly string[]> {
   const [links, v4, v6, local, tables] = await Promise.all([
     run("ip", "-br", "link"),
@@ -41,14 +44,16 @@ async function remains(path: string): Promise<readonly string[]> {
 }
 
 /**
- * A key for each number, far apart as those of nodes are:
- * from the key comes where an agent begins to look for addresses.
+ * Returns a key for a number. The keys are spread out like real ones, because the key determines where an
+ * agent starts searching for addresses.
  */
 function spread(number: number): string {
   return (Math.imul(number, 0x9e37_79b1) >>> 0).toString(16).padStart(8, "0");
 }
 
-/** Programs of this network namespace by that name: the nft of an agent that was killed goes on for a moment. */
+/**
+ * Returns the processes with this name in this network namespace. A killed agent's nft keeps running briefly.
+ */
 function running(name: string): readonly string[] {
   const here = readlinkSync("/proc/thread-self/ns/net");
   return readdirSync("/proc").filter((pid) => {
@@ -63,7 +68,7 @@ function running(name: string): readonly string[] {
   });
 }
 
-describe.if(runsHere)("remains of the host fabric", () => {
+describe.if(runsHere)("host fabric cleanup", () => {
   let rig: FabricRig;
   let parties: NetworkParties;
 
@@ -85,9 +90,9 @@ describe.if(runsHere)("remains of the host fabric", () => {
 
   test.each([
     { where: "with replicas", part: "fabric", from: 0, every: isLong ? 1 : 7 },
-    // The first steps are the same.
+    // The first steps are the same as in the case above.
     { where: "in the network between machines", part: "overlay", from: 40, every: isLong ? 7 : 29 },
-  ])("killed before any step $where, an agent leaves what the next one removes", async (how) => {
+  ])("the next agent cleans up after an agent killed before any step $where", async (how) => {
     const atOnce = isLong ? 8 : 2;
     const victim = join(import.meta.dir, "fabric-victim.ts");
     let survivors = 0;
@@ -123,11 +128,11 @@ describe.if(runsHere)("remains of the host fabric", () => {
       expect({ deadly, left: await remains(rig.options.statePath) }).toEqual({ deadly, left: [] });
       deadly += atOnce * how.every;
     }
-    // As many steps as three endpoints take; fewer would mean that steps are not seen.
+    // Three endpoints take at least this many steps. Fewer would mean that some steps are not counted.
     expect(deadly).toBeGreaterThan(60);
   });
 
-  test("an agent that begins and ends without replicas leaves nothing, whatever it does at once", async () => {
+  test("an agent without replicas leaves nothing behind, even after concurrent calls", async () => {
     const place = { node: "10".repeat(16), fleetPrefix: "fd123456", block: "10.208.4.0/23" };
     for (let round = 0; round < 3; round += 1) {
       const { fabric, overlay } = openNetwork(rig.options);
@@ -137,7 +142,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     }
   });
 
-  test("many attaches and detaches leave nothing, in the kernel, on disk or among open files", async () => {
+  test("many attaches and detaches leak no kernel state, files or file descriptors", async () => {
     await attach("first", 1, [web]);
     await rig.fabric.detach("first");
     const filesBefore = readdirSync("/proc/self/fd").length;
@@ -155,11 +160,12 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(await remains(rig.options.statePath)).toEqual([]);
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
     expect(readdirSync(join(rig.options.statePath, "netns"))).toEqual([]);
-    // A file for each endpoint would be 80 or more; those of programs that just ended are closed when they are collected.
+    // Leaking one descriptor per endpoint would add 80 or more. Descriptors of exited children stay open
+    // until garbage collection.
     expect(readdirSync("/proc/self/fd").length).toBeLessThan(filesBefore + 50);
   });
 
-  test("a fabric without endpoints changes nothing, and one with them says what it switches on", async () => {
+  test("a fabric changes no sysctl until it has an endpoint, and then logs the changes", async () => {
     const forwarding = ["ipv4/ip_forward", "ipv6/conf/all/forwarding"].map((name) => `/proc/sys/net/${name}`);
     for (const path of forwarding) writeFileSync(path, "0");
     await rig.fabric.list();
@@ -176,7 +182,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     await fabric.close();
   });
 
-  test("without nft an attach fails with what to install, and leaves nothing", async () => {
+  test("without nft, attach fails with the package to install and leaves nothing behind", async () => {
     const path = process.env["PATH"];
     process.env["PATH"] = "/nonexistent";
     const refused = await attach("a", 1, [web])
@@ -191,7 +197,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
   });
 
-  test("a firewall that drops what is forwarded is told of", async () => {
+  test("a firewall that drops forwarded packets is reported", async () => {
     const chain = (name: string, hook: string, policy: string) =>
       run("nft", `add chain ip filter ${name} { type filter hook ${hook} priority 0; policy ${policy}; }`);
     await run("nft", "add table ip filter");
@@ -211,7 +217,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
         { chains: "ip filter FORWARD", allow: "interfaces mstr-*", next: expect.any(String) },
       ],
     ]);
-    // Docker sets such a policy when it starts, whatever runs by then.
+    // Docker sets such a policy when it starts, possibly after the agent.
     await chain("LATER", "forward", "drop");
     await waitFor("the later one is told of", async () => (said.length === 2 ? true : undefined));
     expect(said[1]).toMatchObject([expect.any(String), { chains: "ip filter FORWARD, ip filter LATER" }]);
@@ -221,7 +227,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     await run("nft", "delete table ip filter");
   });
 
-  test("two fleets of one machine keep out of each other's way", async () => {
+  test("two fleets on one machine do not interfere", async () => {
     const outside = await parties.addNeighbour();
     const statePath = join(rig.options.statePath, "other");
     const other = new HostFabric(
@@ -253,7 +259,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     for (const host of ["10.99.0.1", "fd99::1"]) {
       expect(await parties.ask(outside, "tcp", host, 18080)).toStartWith("a ");
       expect(await parties.ask(outside, "tcp", host, 18081)).toStartWith("b ");
-      // By published ports they reach each other as neighbours do; straight they do not.
+      // The fleets reach each other through published ports, as neighbours do, but not directly.
       expect(await parties.ask(b.networkNamespace, "tcp", host, 18080)).toStartWith("a ");
     }
     expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
@@ -264,7 +270,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(await run("nft", "list", "tables")).toBe(`table inet muster-${rig.options.key}\n`);
   });
 
-  test("other people's tables and interfaces stay as they are", async () => {
+  test("foreign tables and interfaces are left unchanged", async () => {
     await run("nft", "add table inet mine; add chain inet mine c { type filter hook forward priority 0; }");
     await run("nft", "add rule inet mine c tcp dport 1 drop; add table inet muster");
     await run("ip", "link", "add", `${interfacePrefix}mine`, "type", "veth");
@@ -275,7 +281,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(await remains(rig.options.statePath)).toEqual(before);
   });
 
-  test("tables that somebody flushed are back by themselves, and at once for the next endpoint", async () => {
+  test("flushed tables are restored automatically, and immediately for a new endpoint", async () => {
     const fabric = new HostFabric({ clock: shortTimerClock(40), log: quiet }, rig.options);
     const a = await attach("a", 1, [web], fabric);
     await parties.tell(a.networkNamespace, 80, "a");
@@ -293,7 +299,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(await remains(rig.options.statePath)).toEqual([]);
   });
 
-  test("a network of the machine that has our range is left alone, and packets fit the way out", async () => {
+  test("the fabric avoids an address range that the host uses, and adopts the uplink's MTU", async () => {
     await parties.addNeighbour(1_400);
     await run("ip", "addr", "add", "10.210.3.1/24", "dev", "up0");
     await run("ip", "route", "add", "default", "via", "10.99.0.2");
@@ -307,7 +313,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     ).toEqual([expect.stringContaining("mtu 1400")]);
   });
 
-  test("IPv6 that is switched off for new interfaces is switched on for ours, and replicas teach no routes", async () => {
+  test("IPv6 is enabled on our interfaces even if off by default, and router advertisements from replicas are ignored", async () => {
     writeFileSync("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     writeFileSync("/proc/sys/net/ipv6/conf/default/accept_ra", "2");
     const a = await attach("a", 1, [web]);

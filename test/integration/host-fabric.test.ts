@@ -21,7 +21,10 @@ describe.if(runsHere)("host fabric on this machine", () => {
   let outside: string;
   const servers: Bun.Subprocess[] = [];
 
-  /** A neighbour machine on a link of its own: fd99::2 and 10.99.0.2, this one has ...1. */
+  /**
+   * Adds a neighbour machine on its own link, at fd99::2 and 10.99.0.2. This machine has fd99::1 and
+   * 10.99.0.1.
+   */
   const addNeighbour = async (): Promise<void> => {
     outside = join(files, "outside");
     writeFileSync(outside, "");
@@ -88,7 +91,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(readFileSync("/proc/self/mounts", "utf8")).not.toContain(rig.options.statePath);
   });
 
-  test("everybody reaches what they should, on both families", async () => {
+  test("all allowed paths work over IPv4 and IPv6", async () => {
     await addNeighbour();
     const a = await attach("a", 1, [web]);
     const b = await attach("b", 2);
@@ -96,12 +99,12 @@ describe.if(runsHere)("host fabric on this machine", () => {
     await serve(outside, 81, "world");
     const reached = async (from: string | undefined, url: string) =>
       expect(await fetchFrom(from, url)).toBe("a");
-    // The replica itself, from its node and from another replica.
+    // The replica's own address is reachable from its node and from another replica.
     for (const from of [undefined, b.networkNamespace]) {
       await reached(from, `http://[${a.ipv6}]/a.txt`);
       await reached(from, `http://${a.ipv4}/a.txt`);
     }
-    // Its published port: from outside, from the machine, from another replica, from itself.
+    // The published port is reachable from outside, the machine, another replica and the replica itself.
     for (const from of [outside, undefined, b.networkNamespace, a.networkNamespace]) {
       await reached(from, "http://10.99.0.1:18080/a.txt");
       await reached(from, "http://[fd99::1]:18080/a.txt");
@@ -112,7 +115,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(await fetchFrom(a.networkNamespace, "http://[fd99::2]:81/world.txt")).toBe("world");
   });
 
-  test("a local port is there for the node alone", async () => {
+  test("a local port is reachable only from the node", async () => {
     await addNeighbour();
     const a = await attach("a", 1, [{ ...web, local: true }]);
     const b = await attach("b", 2);
@@ -128,7 +131,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(outcomes.map(({ status }) => status)).toEqual(Array(4).fill("rejected"));
   });
 
-  test("a port that is not published is out of reach, whatever routes a neighbour has", async () => {
+  test("an unpublished port is unreachable, even if a neighbour adds a route", async () => {
     await addNeighbour();
     const a = await attach("a", 1);
     await serve(a.networkNamespace, 80, "a");
@@ -139,11 +142,11 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(outcomes.map((outcome) => outcome.status)).toEqual(["rejected", "rejected"]);
   });
 
-  test("detached, nothing is left: link, routes, namespace, port", async () => {
+  test("detach removes the link, routes, namespace and port", async () => {
     const a = await attach("a", 1, [web]);
     const server = Bun.spawn(["nsenter", `--net=${a.networkNamespace}`, "sleep", "1000"]);
     servers.push(server);
-    // A process that lingers in the namespace keeps it, but not the way to it.
+    // A lingering process keeps the namespace alive, but its link must still be removed.
     await rig.fabric.detach("a");
     expect(await run("ip", "-o", "link")).not.toContain(interfacePrefix);
     expect(await run("ip", "-o", "route")).toBe("");
@@ -151,7 +154,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(await run("nft", "list", "tables")).toBe("");
   });
 
-  test("after a reboot the same endpoint is made again with the same addresses", async () => {
+  test("after a reboot, an endpoint is recreated with the same addresses", async () => {
     const before = await attach("a", 1, [web]);
     await rig.losePower();
     const next = rig.open();
@@ -160,15 +163,15 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(await fetchFrom(undefined, "http://127.0.0.1:18080/a.txt")).toBe("a");
   });
 
-  test("after a reboot nothing is listed that is not there", async () => {
+  test("after a reboot, lost endpoints are not listed", async () => {
     await attach("a", 1, [web]);
     await rig.losePower();
     expect(await rig.open().list()).toEqual([]);
   });
 
-  test("a failure leaves nothing", async () => {
+  test("a failed attach leaves nothing behind", async () => {
     await attach("a", 1);
-    // The address's route cannot be made: the kernel takes no multicast address for a link.
+    // The attach fails because the kernel rejects a multicast address on a link.
     const outcome = await rig.fabric
       .attach({ id: "bad", owner: "shop/bad", ipv6: "ff02::1", ports: [web] })
       .then(
@@ -181,7 +184,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(await rig.fabric.portHolder({ port: 18080, protocol: "tcp" })).toBeUndefined();
   });
 
-  test("what programs listen on is seen, by the addresses that lead there", async () => {
+  test("listening ports are reported with their reachable address families", async () => {
     const { networkNamespace } = await attach("a", 1);
     const sockets = [
       "['0.0.0.0', 80], ['::', 81], ['::', 82, true], ['127.0.0.1', 83], ['::1', 84], ['::ffff:10.0.0.1', 85]",
@@ -211,10 +214,10 @@ describe.if(runsHere)("host fabric on this machine", () => {
     expect(await rig.fabric.families("nobody")).toEqual([]);
   });
 
-  test("a holder of a port is named by program and pid", async () => {
+  test("a port's owner is identified by program and PID", async () => {
     const server = Bun.listen({ hostname: "::", port: 18090, socket: { data: () => {} } });
     expect(await rig.fabric.portHolder({ port: 18090, protocol: "tcp" })).toContain(`pid ${process.pid}`);
-    // Also where a replica had published it before.
+    // A host program is also reported if a replica published the port first.
     server.stop(true);
     expect(await rig.fabric.portHolder({ port: 18090, protocol: "tcp" })).toBeUndefined();
     await attach("a", 1, [{ ...web, published: 18090 }]);

@@ -1,4 +1,4 @@
-/** A table of ours comes back whole, whenever somebody else flushes it. */
+/** Tests that a managed nftables table is fully restored whenever another program flushes it. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
@@ -16,10 +16,10 @@ const text = rulesAnew(
 const member = (key: string) => [{ set: "members", key, value: "" }];
 const listed = (): Promise<string> => run("nft", "list", "ruleset");
 
-describe.if(canRun("a kept table", networkPrograms))("a kept table", () => {
+describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
   let table: KeptTable;
   let leave: () => void;
-  /** What somebody else does right after each of the next times that the table is written. */
+  /** Commands that another program runs right after each upcoming write of the table. */
   let afterwards: string[];
 
   beforeEach(async () => {
@@ -45,7 +45,7 @@ describe.if(canRun("a kept table", networkPrograms))("a kept table", () => {
   afterEach(() => leave());
 
   test.each(["flush ruleset", "flush table inet kept"])(
-    "is whole after a second `%s` in its repair",
+    "is fully restored after a second `%s` during its repair",
     async (damage) => {
       const whole = await listed();
       await runNft("flush ruleset");
@@ -56,7 +56,7 @@ describe.if(canRun("a kept table", networkPrograms))("a kept table", () => {
     },
   );
 
-  test("has what was wanted while it could not be written, once it can", async () => {
+  test("applies a change that failed earlier once it can be written", async () => {
     await runNft("flush ruleset");
     afterwards = Array.from({ length: 3 }, () => "flush ruleset");
     await expect(table.change("let in", member("0a000002"))).rejects.toThrow(
@@ -66,7 +66,7 @@ describe.if(canRun("a kept table", networkPrograms))("a kept table", () => {
     expect(await listed()).toMatch(/10\.0\.0\.1, 10\.0\.0\.2[^]*ip saddr @members accept/);
   });
 
-  test("is mended though a part before it fails", async () => {
+  test("is repaired even if an earlier repair step fails", async () => {
     await runNft("flush set inet kept members");
     const parts = [() => Promise.reject(new Error("no such luck")), () => table.repair()];
     const failure = await mendEach([() => mendEach(parts)]).catch((error: unknown) => error);

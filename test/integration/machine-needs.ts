@@ -1,4 +1,7 @@
-/** What tests on the real machine need. Where CI is set, a need that is not met is a failure, never a skip. */
+/**
+ * Prerequisites of tests on the real machine. If `CI` is set, a missing prerequisite fails the test instead
+ * of skipping it.
+ */
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -13,7 +16,10 @@ export function ociPrograms(): readonly string[] {
 
 export const networkPrograms = ["ip", "nft", "nsenter", "busybox"];
 
-/** True when all is there; else prints why the tests of `what` are skipped. Throws instead where CI is set. */
+/**
+ * Returns true if all prerequisites are met. Otherwise prints why the tests of `what` are skipped, or throws
+ * if `CI` is set.
+ */
 export function canRun(what: string, programs: readonly string[]): boolean {
   const missing = programs.filter((program) => Bun.which(program) === null);
   const reasons = [
@@ -56,7 +62,9 @@ const moreApplets = [
   "yes",
 ];
 
-/** A layer directory with a static busybox and two users; enough of an image for every test. */
+/**
+ * Creates a layer directory with a static busybox and two users, which is enough of an image for every test.
+ */
 export function makeBusyboxLayer(directory: string): string {
   const source = Bun.which("busybox");
   if (source === null) throw new Error("busybox is not installed");

@@ -1,4 +1,7 @@
-/** Programs ask by the libraries that they are built with, each with a mind of its own about search domains and missing types. */
+/**
+ * Tests of DNS lookups through several resolver libraries, which differ in how they handle search domains and
+ * missing record types.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +35,7 @@ const deployments = [
   deployment("many", 60),
 ];
 
-/** Outside of the fleet two names have an IPv4 address and no other, and the rest are none. */
+/** The upstream resolver: two names have only an IPv4 address, and no other name exists. */
 function resolver(packet: Uint8Array): Uint8Array {
   const { id = 0, questions = [] } = decode(Buffer.from(packet));
   const [{ name, type } = { name: "", type: "A" }] = questions;
@@ -42,85 +45,89 @@ function resolver(packet: Uint8Array): Uint8Array {
 }
 
 const programs = [...networkPrograms, "getent", "unshare", "musl-gcc"];
-describe.if(canRun("names by several libraries", programs))("names by several libraries", () => {
-  let rig: Awaited<ReturnType<typeof makeNameServerRig>>;
-  const directory = mkdtempSync(join(tmpdir(), "muster-libraries-"));
-  const resolverFile = join(directory, "resolv.conf");
-  const musl = join(directory, "name-lookup");
-  const script = join(directory, "look-up.ts");
+describe.if(canRun("names by several libraries", programs))(
+  "DNS lookups with several resolver libraries",
+  () => {
+    let rig: Awaited<ReturnType<typeof makeNameServerRig>>;
+    const directory = mkdtempSync(join(tmpdir(), "muster-libraries-"));
+    const resolverFile = join(directory, "resolv.conf");
+    const musl = join(directory, "name-lookup");
+    const script = join(directory, "look-up.ts");
 
-  beforeAll(async () => {
-    rig = await makeNameServerRig();
-    await rig.resolve("127.0.0.2", resolver);
-    rig.name("127.0.0.2");
-    // A library may ask for a family only where the machine has it.
-    await run(...rig.inside, "ip", "address", "add", "fd12:3456::1:0:0:1/128", "dev", "lo", "nodad");
-    writeFileSync(
-      resolverFile,
-      "search shop.muster.internal muster.internal lan\nnameserver 169.254.1.1\noptions timeout:30\n",
-    );
-    writeFileSync(
-      script,
-      `const found = await Bun.dns.lookup(process.argv[2], { backend: "c-ares" });
+    beforeAll(async () => {
+      rig = await makeNameServerRig();
+      await rig.resolve("127.0.0.2", resolver);
+      rig.name("127.0.0.2");
+      // A library may query an address family only if the machine has an address of that family.
+      await run(...rig.inside, "ip", "address", "add", "fd12:3456::1:0:0:1/128", "dev", "lo", "nodad");
+      writeFileSync(
+        resolverFile,
+        "search shop.muster.internal muster.internal lan\nnameserver 169.254.1.1\noptions timeout:30\n",
+      );
+      writeFileSync(
+        script,
+        `const found = await Bun.dns.lookup(process.argv[2], { backend: "c-ares" });
        console.log(found.map(({ address }) => address).join("\\n"));`,
-    );
-    await run("musl-gcc", "-static", "-o", musl, join(import.meta.dir, "name-lookup.c"));
-    const answers = new NameAnswers({
-      directory: {
-        namespaceAt: () => "shop",
-        resolversAt: () => undefined,
-        reachableResolversAt: async () => [],
-        find: async (namespace, name) =>
-          deployments.find((one) => one.namespace === namespace && one.name === name),
-        findAliased: async () => [],
-        hasAliasBelow: () => false,
-        hasNamespace: async (namespace) => namespace === "shop",
-        networks: () => [],
-        ownerOf: () => undefined,
-      },
-      logger: { info() {} },
-      rng: createRng(1),
+      );
+      await run("musl-gcc", "-static", "-o", musl, join(import.meta.dir, "name-lookup.c"));
+      const answers = new NameAnswers({
+        directory: {
+          namespaceAt: () => "shop",
+          resolversAt: () => undefined,
+          reachableResolversAt: async () => [],
+          find: async (namespace, name) =>
+            deployments.find((one) => one.namespace === namespace && one.name === name),
+          findAliased: async () => [],
+          hasAliasBelow: () => false,
+          hasNamespace: async (namespace) => namespace === "shop",
+          networks: () => [],
+          ownerOf: () => undefined,
+        },
+        logger: { info() {} },
+        rng: createRng(1),
+      });
+      // Queries here come from the node's own address, for which nothing is forwarded upstream, so use a
+      // replica's address.
+      await rig.open().start(async (question) => answers.reply({ ...question, from: "10.208.4.10" }));
     });
-    // Here programs ask from the node's own address, for which nothing is asked outside.
-    await rig.open().start(async (question) => answers.reply({ ...question, from: "10.208.4.10" }));
-  });
-  afterAll(async () => {
-    await rig?.dispose();
-    rmSync(directory, { recursive: true, force: true });
-  });
+    afterAll(async () => {
+      await rig?.dispose();
+      rmSync(directory, { recursive: true, force: true });
+    });
 
-  const libraries = {
-    glibc: ["getent", "ahosts"],
-    musl: [musl],
-    "c-ares": [process.execPath, script],
-  };
-
-  for (const [library, command] of Object.entries(libraries)) {
-    /** Its addresses, each once; undefined when there is no such name. */
-    const lookUp = async (name: string): Promise<readonly string[] | undefined> => {
-      const asked = `mount --bind ${resolverFile} /etc/resolv.conf && exec "$@"`;
-      const words = ["unshare", "--mount", "sh", "-c", asked, "sh", ...command, name];
-      const said = await run(...rig.inside, ...words).catch(() => undefined);
-      const addresses = said?.split("\n").flatMap((line) => line.split(" ")[0] || []);
-      return addresses && [...new Set(addresses)].toSorted();
+    const libraries = {
+      glibc: ["getent", "ahosts"],
+      musl: [musl],
+      "c-ares": [process.execPath, script],
     };
 
-    test(`${library} finds what there is, with one family or both`, async () => {
-      const both = [service.ipv4, service.ipv6];
-      for (const name of ["web", "web.shop", "web.shop.muster.internal"])
-        expect([name, await lookUp(name)]).toEqual([name, both]);
-      expect(await lookUp("four")).toEqual([service.ipv4]);
-      expect(await lookUp("six")).toEqual([service.ipv6]);
-      expect(await lookUp("example.com")).toEqual([outside]);
-      expect(await lookUp("shop")).toEqual([outside]);
-      expect(await lookUp("nobody")).toBeUndefined();
-    });
+    for (const [library, command] of Object.entries(libraries)) {
+      /** Returns the distinct addresses of a name, or undefined if it does not exist. */
+      const lookUp = async (name: string): Promise<readonly string[] | undefined> => {
+        const asked = `mount --bind ${resolverFile} /etc/resolv.conf && exec "$@"`;
+        const words = ["unshare", "--mount", "sh", "-c", asked, "sh", ...command, name];
+        const said = await run(...rig.inside, ...words).catch(() => undefined);
+        const addresses = said?.split("\n").flatMap((line) => line.split(" ")[0] || []);
+        return addresses && [...new Set(addresses)].toSorted();
+      };
 
-    test(`${library} finds replicas, more than an answer holds`, async () => {
-      const found = (await lookUp("replicas.many")) ?? [];
-      const known = new Set(deployments.at(-1)?.replicas.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]));
-      expect(found.filter((address) => !known.has(address))).toEqual([]);
-      expect(found.length).toBeGreaterThan(20);
-    });
-  }
-});
+      test(`${library} resolves names with one or both address families`, async () => {
+        const both = [service.ipv4, service.ipv6];
+        for (const name of ["web", "web.shop", "web.shop.muster.internal"])
+          expect([name, await lookUp(name)]).toEqual([name, both]);
+        expect(await lookUp("four")).toEqual([service.ipv4]);
+        expect(await lookUp("six")).toEqual([service.ipv6]);
+        expect(await lookUp("example.com")).toEqual([outside]);
+        expect(await lookUp("shop")).toEqual([outside]);
+        expect(await lookUp("nobody")).toBeUndefined();
+      });
+
+      test(`${library} resolves more replicas than fit in one response`, async () => {
+        const found = (await lookUp("replicas.many")) ?? [];
+        const known = new Set(deployments.at(-1)?.replicas.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]));
+        expect(found.filter((address) => !known.has(address))).toEqual([]);
+        expect(found.length).toBeGreaterThan(20);
+      });
+    }
+  },
+);

@@ -1,4 +1,4 @@
-/** Programs look names up while the agent is killed and started again. */
+/** Tests of DNS lookups while the agent is killed and restarted. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,12 +12,15 @@ const lookups = 20;
 
 interface Resolver {
   readonly program: string;
-  /** Of one lookup that repeats nothing: questions, and their answers, which are sent in the same namespace. */
+  /**
+   * Datagrams per lookup without retries. Both queries and responses count, because they are sent in the same
+   * namespace.
+   */
   readonly datagrams: number;
 }
 
 if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
-  describe("names over a restart", () => {
+  describe("DNS across an agent restart", () => {
     let rig: Awaited<ReturnType<typeof makeNameServerRig>>;
     let directory: string;
     const servers: Bun.Subprocess[] = [];
@@ -50,7 +53,7 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
       return child;
     };
 
-    /** Datagrams that were ever sent where the programs run. */
+    /** Returns the total number of datagrams sent in the clients' namespace. */
     const sent = async (): Promise<number> => {
       const lines = (await run(...rig.inside, "cat", "/proc/net/snmp")).split("\n");
       const [names = [], values = []] = lines
@@ -59,7 +62,7 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
       return Number(values[names.indexOf("OutDatagrams")]);
     };
 
-    /** All at once; how many questions and answers that took. */
+    /** Runs all lookups concurrently, and returns the number of queries and responses. */
     const lookUp = async (program: string): Promise<number> => {
       const script = [
         `mount --bind ${directory}/resolv.conf /etc/resolv.conf`,
@@ -72,7 +75,7 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
     };
 
     const resolvers = async (): Promise<readonly Resolver[]> => {
-      // There is no IPv6 address that it could use, so it asks for the other kind alone.
+      // The namespace has no usable IPv6 address, so glibc queries only IPv4.
       const glibc = { program: "getent ahosts", datagrams: 2 };
       if (Bun.which("musl-gcc") === null) {
         console.warn("skipped musl: musl-gcc is not installed (Debian: musl-tools)");
@@ -83,7 +86,7 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
       return [glibc, { program: built, datagrams: 4 }];
     };
 
-    test("no lookup fails, and none has to be repeated", async () => {
+    test("no lookup fails or needs a retry", async () => {
       for (const { program, datagrams } of await resolvers()) {
         const first = await startServer();
         expect(await lookUp(program)).toBe(datagrams * lookups);

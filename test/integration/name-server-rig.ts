@@ -1,4 +1,4 @@
-/** The host's name server where a test's replicas ask, and resolvers of the machine that the test answers for. */
+/** A test rig with the host name server in the replicas' network namespace, and fake upstream resolvers. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { answerWith, machineAnswer } from "../contract/name-server-suite.ts";
 import { quiet, run } from "./fabric-rig.ts";
 import { freePort } from "../contract/free-port.ts";
 
-/** Says what a resolver answers; undefined: nothing. */
+/** Returns a resolver's response, or undefined to drop the query. */
 export type Resolver = (packet: Uint8Array, isStream: boolean) => Uint8Array | undefined;
 
 const server = hostNameServerDefaults.hostname;
@@ -72,19 +72,19 @@ export async function makeNameServerRig() {
   return {
     directory,
     open,
-    /** Path of the network namespace where replicas ask. */
+    /** Path of the network namespace from which replicas send queries. */
     network: namespace,
     inside,
     holderPath,
     /** The machine's resolv.conf, and the port of the resolvers that it names. */
     file,
     port,
-    /** Another resolver of the machine, at the port of the first one. */
+    /** Starts another upstream resolver, on the same port as the first. */
     resolve,
     name,
     ask: async (packet: Uint8Array, isStream: boolean, patienceMs: number) => {
       const answer = isStream ? askByStream(within, packet) : askByDatagram(within, packet);
-      // That nothing comes is seen by waiting only.
+      // The absence of a response can only be detected by waiting.
       return Promise.race([answer, Bun.sleep(patienceMs)]).then((given) => given ?? undefined);
     },
     dispose: async () => {

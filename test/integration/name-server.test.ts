@@ -1,4 +1,4 @@
-/** How the host's name server asks the machine's resolvers, and what stays of it. */
+/** Tests of the host name server's upstream forwarding and cleanup. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { decode } from "dns-packet";
@@ -25,7 +25,7 @@ if (canRun("the host's name server", networkPrograms))
     const ask = async (isStream = false) => rig.ask(questionFor("example.com"), isStream, patienceMs);
     const codeOf = (answer: Uint8Array | undefined) => (answer?.[3] ?? 0) & 15;
 
-    test("goes on to the next resolver, and back when that has an answer", async () => {
+    test("fails over to the next resolver, and returns to the first once it responds", async () => {
       const asked: string[] = [];
       const resolver =
         (address: string, answer: Resolver): Resolver =>
@@ -41,7 +41,7 @@ if (canRun("the host's name server", networkPrograms))
         "127.0.0.3",
         resolver("silent", () => undefined),
       );
-      // Nobody listens at the first.
+      // The first address has no listener.
       rig.name("127.0.0.4", "127.0.0.2", "127.0.0.1");
       expect(addressIn(await ask())).toBe(machineAnswer);
       expect(asked).toEqual(["refuses"]);
@@ -50,13 +50,13 @@ if (canRun("the host's name server", networkPrograms))
         await ask();
         return asked.includes("silent") ? true : undefined;
       });
-      // The silent one is asked last for a while.
+      // The unresponsive resolver is tried last for a while.
       const before = asked.length;
       expect(addressIn(await ask())).toBe(machineAnswer);
       expect(asked.length).toBe(before);
     });
 
-    test("says that it failed when no resolver answers, and what the only one says", async () => {
+    test("returns SERVFAIL when no resolver responds, and passes on NXDOMAIN", async () => {
       rig.name("127.0.0.4");
       expect(codeOf(await ask())).toBe(codes.failed);
       await rig.resolve("127.0.0.2", (packet) => answerWith(packet, "0.0.0.0", codes.noSuchName));
@@ -66,7 +66,7 @@ if (canRun("the host's name server", networkPrograms))
       );
     });
 
-    test("asks resolvers that have IPv6 only", async () => {
+    test("queries IPv6-only resolvers", async () => {
       await rig.resolve("::1", (packet, isStream) =>
         answerWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
       );
@@ -75,12 +75,12 @@ if (canRun("the host's name server", networkPrograms))
       expect(addressIn(await ask(true))).toBe("192.0.2.8");
     });
 
-    test("does not ask itself", async () => {
+    test("does not forward to itself", async () => {
       rig.name("169.254.1.1");
       expect(codeOf(await ask())).toBe(codes.failed);
     });
 
-    test("fetches by TCP what did not fit, for who asks by TCP", async () => {
+    test("retries a truncated response over TCP if the client uses TCP", async () => {
       await rig.resolve("127.0.0.2", (packet, isStream) =>
         answerWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
       );
@@ -91,14 +91,14 @@ if (canRun("the host's name server", networkPrograms))
       expect(addressIn(await ask(true))).toBe("192.0.2.8");
     });
 
-    test("answers a page of questions, each by its own answer", async () => {
+    test("matches each of many concurrent queries to its response", async () => {
       const names = Array.from({ length: 200 }, (_, index) => `host-${index}.example.com`);
       const answers = await Promise.all(names.map((name) => rig.ask(questionFor(name), false, patienceMs)));
       const answered = answers.map((answer) => decode(Buffer.from(answer ?? [])).questions?.[0]?.name);
       expect(answered).toEqual(names);
     });
 
-    test("leaves no process where nobody asks any more", async () => {
+    test("leaves no process behind after leave", async () => {
       const [pid = ""] = readFileSync(rig.holderPath, "utf8").split(" ");
       expect(existsSync(`/proc/${pid}`)).toBe(true);
       await server.leave();

@@ -1,4 +1,7 @@
-/** Whom a replica reaches: its own namespace on all machines, and of others what is published or allowed. */
+/**
+ * Tests of namespace isolation: a replica reaches its own namespace on all machines, and other namespaces
+ * only where published or allowed.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -21,7 +24,7 @@ interface Party {
 
 const runsHere = canRun("rules between namespaces", [...networkPrograms, "wg", "wireguard-go"]);
 
-// The packets of WireGuard take their way by the marks of those that are in them.
+// WireGuard packets are routed by the marks of the packets inside them, so both modes are tested.
 describe.if(runsHere).each(["auto", "on"] as const)(
   "rules between namespaces, encryption %s",
   (encryption) => {
@@ -54,7 +57,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         ports: party.ports ?? [],
         allow,
       };
-      // Who is asked by nobody else is known nowhere else.
+      // A service that no other replica calls is unknown to the other machines.
       for (const machine of name === "ops/mon" ? rig.machines.slice(0, 1) : rig.machines) {
         const place: unknown = await machine.overlayCall("setService", service);
         if (typeof place !== "object" || place === null || !("ipv4" in place)) throw new Error("no place");
@@ -91,7 +94,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       await rig?.dispose();
     });
 
-    /** What comes of asking it by each of its addresses, and by those of its service. */
+    /** Connects to each address of the target and of its service, and returns the outcomes. */
     const reach = async (
       from: string,
       to: string,
@@ -108,12 +111,12 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       return [...answers];
     };
 
-    test("its own namespace is reached on all machines, others are refused at once", async () => {
+    test("a replica reaches its own namespace on all machines, and other namespaces refuse immediately", async () => {
       expect(await reach("shop/web", "shop/db")).toEqual(["db"]);
       expect(await reach("shop/db", "shop/web")).toEqual(["web"]);
       expect(await reach("shop/web", "shop/web")).toEqual(["web"]);
       for (const other of ["data/near", "data/far", "ops/mon"]) {
-        // The kernel sends few ICMP errors a second to one address.
+        // The kernel rate-limits ICMP errors per address.
         const answers = await reach("shop/web", other, other === "data/far" ? ["tcp", "udp"] : ["tcp"]);
         expect({ other, answers }).toEqual({ other, answers: ["ECONNREFUSED"] });
       }
@@ -121,7 +124,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       expect(await reach("ops/mon", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);
     });
 
-    test("what is published is reached by everybody, by each machine", async () => {
+    test("a published port is reachable from any namespace through any machine", async () => {
       for (const from of ["shop/web", "shop/db"])
         for (const machine of rig.machines) {
           const asked = await askers.get(from)?.ask(`tcp ${machine.ipv4} 8080 1`);
@@ -129,7 +132,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         }
     });
 
-    test("who is allowed is let in, and nobody else", async () => {
+    test("only allowed callers can connect from another namespace", async () => {
       for (const [name, caller] of [
         ["data/far", "ops/mon"],
         ["data/near", "ops/*"],
@@ -155,7 +158,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       expect(await reach("data/near", "data/far")).toEqual(["far"]);
     });
 
-    test("a private deployment lets in whom it allows, of its own namespace too, and nobody else", async () => {
+    test("a private deployment accepts only allowed callers, even from its own namespace", async () => {
       const close = async (...names: readonly string[]): Promise<void> => {
         for (const machine of rig.machines) await machine.overlayCall("setPrivateDeployments", names);
       };
@@ -165,7 +168,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       expect(await reach("data/near", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);
       expect(await reach("shop/web", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);
       expect(await reach("data/far", "shop/web", ["tcp"])).toEqual(["web"]);
-      // Itself it always reaches, and so does who asks for a published port.
+      // A private deployment can always reach itself, and its published ports stay open.
       expect(await reach("data/near", "data/near")).toEqual(["near"]);
       const published = await askers.get("data/near")?.ask(`tcp ${rig.machines[0]?.ipv4} 8080 1`);
       expect(Object.keys(published ?? {}).map((answer) => answer.split(" ")[0])).toEqual(["far"]);
@@ -183,7 +186,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
     });
 
     test.if(encryption === "auto")(
-      "a flush of the fabric's tables opens nothing, and all goes on after it",
+      "flushing the fabric's tables fails closed, and traffic resumes after the repair",
       async () => {
         const machine = defined(rig.machines[0], "a machine");
         const asker = defined(askers.get("shop/web"), "an asker");
@@ -192,7 +195,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         expect(Object.keys(await asker.ask(`open ${services.get("shop/db")?.ipv4} 80`))[0]).toStartWith(
           "db ",
         );
-        // So that nothing is mended meanwhile.
+        // Suspend the agent so that it repairs nothing meanwhile.
         machine.signal("SIGSTOP");
         try {
           await rig.in(machine.fabric, "nft", "flush ruleset");
@@ -213,7 +216,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       },
     );
 
-    test("rules outlive the agent, and the next one keeps them", async () => {
+    test("rules stay in force while the agent is down and after it restarts", async () => {
       const machine = defined(rig.machines[1], "a machine");
       await machine.kill();
       expect(await reach("shop/web", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);

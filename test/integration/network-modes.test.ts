@@ -1,4 +1,4 @@
-/** Replicas in the machine's own network, and such without a way out: the host fabric between real programs. */
+/** Tests of the `host` and `internal` network modes on the host fabric, with real sockets. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { EndpointSpec } from "../../src/ports/fabric.ts";
 import { agentPort, makeFabricRig, type FabricRig } from "./fabric-rig.ts";
@@ -24,7 +24,7 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
   const attach = (id: string, last: number, more: Partial<EndpointSpec> = {}) =>
     rig.fabric.attach({ id, owner: `shop/${id}`, ipv6: addressOf(last), ports: [], ...more });
 
-  test("the addresses of a replica in the machine's network lead to the machine's programs", async () => {
+  test("the addresses of a replica in host mode reach the machine's programs", async () => {
     const ports = protocols.map((protocol) => ({ container: 7500, protocol }));
     const host = await attach("host", 1, { networkMode: "host", ports });
     const other = await attach("other", 2);
@@ -46,7 +46,7 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
         ),
       ),
     );
-    // Of all that listens on the machine the declared ports are the replica's.
+    // Among the machine's listening ports, only the declared ones belong to the replica.
     expect(await rig.fabric.listeners("host")).toContainEqual(
       expect.objectContaining({ port: 7500, protocol: "tcp" }),
     );
@@ -54,7 +54,7 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
     expect(await rig.fabric.portHolder({ port: 7500, protocol: "tcp" })).toBe("shop/host");
   });
 
-  test("without a way out a replica reaches others and is reached, and nothing else", async () => {
+  test("a replica in internal mode accepts connections and reaches other replicas, but nothing else", async () => {
     const outside = await parties.addNeighbour();
     const published = [{ container: 80, published: 18080, protocol: "tcp" as const }];
     const inner = await attach("inner", 1, { networkMode: "internal", ports: published });

@@ -35,7 +35,10 @@ export class NetworkParties {
   readonly #libc = openNetworkCalls();
   readonly #namespaces = new NetworkNamespaces(this.#libc);
 
-  /** A neighbour machine on a link of its own: fd99::2 and 10.99.0.2, this one has ...1. Its namespace's path. */
+  /**
+   * Adds a neighbour machine on its own link, at fd99::2 and 10.99.0.2, and returns its namespace's path.
+   * This machine has fd99::1 and 10.99.0.1.
+   */
   async addNeighbour(mtuBytes = 1_500): Promise<string> {
     const outside = join(this.#directory, "outside");
     this.#namespaces.create(outside, () => {});
@@ -115,7 +118,7 @@ export class NetworkParties {
     expect(requests.filter((_, index) => responses[index] !== undefined)).toEqual([]);
   }
 
-  /** A program that runs until the end, and is spoken with. */
+  /** Starts a program with piped stdin and stdout that runs until `dispose`. */
   start(command: readonly string[]): Bun.Subprocess<"pipe", "pipe", "ignore"> {
     const child = Bun.spawn([...command], { stdio: ["pipe", "pipe", "ignore"] });
     this.#children.push(child);
@@ -139,7 +142,7 @@ export class NetworkParties {
     const data = (_: unknown, bytes: Buffer): void => resolve(bytes.toString());
     const fail = (): void => resolve(undefined);
     using cleanUps = new DisposableStack();
-    // A response that arrived while this process did not run is read first.
+    // `setImmediate` lets a response that arrived while this process was stalled be read first.
     cleanUps.adopt(
       setTimeout(() => setImmediate(fail), timeoutMs),
       clearTimeout,

@@ -1,4 +1,6 @@
-/** A node's images over a store in memory: what its book keeps, what users are told, what giving up does. */
+/**
+ * Tests of a node's images over an in-memory store: protection by promises, error reporting and cancellation.
+ */
 import { expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -33,7 +35,7 @@ async function codeOf(work: Promise<unknown>): Promise<ProblemCode | undefined> 
 
 const all = (events: AsyncIterable<ImageEvent>): Promise<ImageEvent[]> => Array.fromAsync(events);
 
-test("what promises name and what their containers run stays", async () => {
+test("images that promises name or their containers run are not removed", async () => {
   const digests: string[] = [];
   const terms = {
     id: "p",
@@ -65,7 +67,7 @@ test("what promises name and what their containers run stays", async () => {
   expect((await node.prune({ all: true })).images).toEqual(["registry.test/running:1"]);
 });
 
-test("failures are problems that say what to do", async () => {
+test("failures are reported as problems with a code and a hint", async () => {
   const { registry, node } = open();
   expect(await codeOf(all(node.pull("registry.test/none:1", { pull: "missing" })))).toBe("not-found");
   expect(await codeOf(all(node.pull("registry.test/none:1", { pull: "never" })))).toBe("not-found");
@@ -79,7 +81,7 @@ test("failures are problems that say what to do", async () => {
   expect(error).toMatchObject({ problem: { code: "image-failed", next: expect.any(String) } });
 });
 
-test("an image goes out and comes back", async () => {
+test("an image can be pulled, saved, loaded and pushed", async () => {
   const { registry, node } = open();
   registry.publish("registry.test/app:1", config);
   const [last] = (await all(node.pull("registry.test/app:1", { pull: "missing" }))).toReversed();
@@ -97,7 +99,7 @@ test("an image goes out and comes back", async () => {
   expect(registry.pull("registry.test/pushed:1")).toEqual(config);
 });
 
-test("who stops listening gives the work up; how far it is comes at the reader's pace", async () => {
+test("closing the event stream aborts the pull, and a slow reader gets only the latest progress", async () => {
   const { store } = open();
   const given = Promise.withResolvers<AbortSignal>();
   store.ensure = (_reference, { signal, onProgress }) => {

@@ -1,4 +1,7 @@
-/** What a specification grants and refuses, seen from inside containers of every OCI runtime that is installed. */
+/**
+ * Tests of what a container spec allows and denies, observed from inside containers of every installed OCI
+ * runtime.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   chownSync,
@@ -41,7 +44,7 @@ async function dispose(rig: OciRig, runtime: ContainerRuntime): Promise<void> {
 }
 
 for (const program of ociPrograms()) {
-  /** gVisor has a kernel of its own in each container, with some things less to see. */
+  /** gVisor runs its own kernel in each container, which exposes less. */
   const isSandbox = program === "runsc";
   const what = `confinement by ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
@@ -67,7 +70,7 @@ for (const program of ociPrograms()) {
         return status?.phase === "exited" || status?.phase === "unknown" ? status : undefined;
       });
     let scripts = 0;
-    /** What a shell script printed, run as a container of its own. */
+    /** Runs a shell script in its own container and returns its output. */
     const outputOf = async (script: string, changes: Partial<ContainerSpec> = {}): Promise<string> => {
       // gVisor names an abstract socket after the id, so the id must differ from those of other test processes.
       const id = `script-${process.pid}-${(scripts += 1)}`;
@@ -90,13 +93,13 @@ for (const program of ociPrograms()) {
     };
     const held = "busybox grep -E '^Cap(Eff|Bnd):' /proc/self/status";
 
-    // Lowering one's own takes CAP_SYS_RESOURCE, which not every root has.
+    // Lowering oom_score_adj requires CAP_SYS_RESOURCE, which root does not always have.
     for (const [own, inside] of [
       ["-500", "0"],
       ["300", "300"],
     ] as const)
       test.if(!isSandbox && (own !== "-500" || canGuard()))(
-        `an agent at ${own} for the out-of-memory killer has containers at ${inside}`,
+        `an agent with oom_score_adj ${own} starts containers with ${inside}`,
         async () => {
           const path = "/proc/self/oom_score_adj";
           const before = readFileSync(path, "utf8");
@@ -118,8 +121,8 @@ for (const program of ociPrograms()) {
         },
       );
 
-    describe("an init", () => {
-      test("is the first process, ends orphans and passes on how the program ended", async () => {
+    describe("the init process", () => {
+      test("runs as PID 1, reaps orphans and forwards the exit code", async () => {
         const tree = await outputOf("busybox cat /proc/1/cmdline | busybox tr '\\0' ' '; echo $(($$ > 1))", {
           init: true,
         });
@@ -131,7 +134,7 @@ for (const program of ociPrograms()) {
         expect(await ended("code")).toMatchObject({ exitCode: 7 });
       });
 
-      test("passes the stop signal on", async () => {
+      test("forwards the stop signal", async () => {
         const waits = "trap 'echo bye; exit 3' TERM; echo up; while :; do busybox sleep 0.05; done";
         const spec = { ...rig.spec("asked", ["/bin/sh", "-c", waits]), init: true as const };
         await start(spec);
@@ -145,9 +148,9 @@ for (const program of ociPrograms()) {
     });
 
     describe("privileges", () => {
-      test("added and dropped; nothing at all", async () => {
+      test("capabilities can be added and dropped, including all of them", async () => {
         const added = await outputOf(held, { capabilities: { add: ["NET_ADMIN"], drop: ["MKNOD"] } });
-        // gVisor takes raw sockets away unless it is told otherwise.
+        // gVisor drops CAP_NET_RAW by default.
         expect(added).toMatch(isSandbox ? /CapEff:\s*00000000a00415fb/ : /CapEff:\s*00000000a00435fb/);
         const none = await outputOf(`${held}; busybox chown 1 /tmp || echo refused`, {
           capabilities: { add: [], drop: ["ALL"] },
@@ -156,7 +159,7 @@ for (const program of ociPrograms()) {
         expect(none).toContain("refused");
       });
 
-      test("all: as many as the agent has, and mounting works", async () => {
+      test("adding ALL grants the agent's capabilities and allows mounting", async () => {
         const all = await outputOf(`${held}; mount -t tmpfs none /tmp && echo mounted`, {
           capabilities: { add: ["ALL"], drop: [] },
         });
@@ -165,31 +168,31 @@ for (const program of ociPrograms()) {
         expect(all).toContain("mounted");
       });
 
-      test("an unknown name is refused before anything is made", async () => {
+      test("an unknown capability is rejected before anything is created", async () => {
         const error = await createError({ capabilities: { add: ["FLY"], drop: [] } });
         expect(error.info.code).toBe("bad-spec");
         expect(error.message).toContain("FLY");
       });
 
-      test.if(!isSandbox)("set-user-id programs give nothing unless that is allowed", async () => {
+      test.if(!isSandbox)("setuid programs gain no privileges unless allowed", async () => {
         const script = "busybox grep NoNewPrivs /proc/self/status";
         expect(await outputOf(script)).toMatch(/NoNewPrivs:\s1/);
         expect(await outputOf(script, { allowNewPrivileges: true })).toMatch(/NoNewPrivs:\s0/);
       });
 
-      test("few files until it asks for more, and its group among all of its groups", async () => {
+      test("the open file limit starts low and can be raised, and the primary group is a supplementary group", async () => {
         const script = "ulimit -Sn; ulimit -Sn 4096 && ulimit -Sn; busybox grep Groups /proc/self/status";
         const text = await outputOf(script, { user: "568:568" });
         expect(text.split(/\s+/).slice(0, 4)).toEqual(["1024", "4096", "Groups:", "568"]);
       });
 
-      test("ports below 1024 are for everybody inside", async () => {
+      test("any container user can bind ports below 1024", async () => {
         expect(await outputOf(listenOnPort80, { user: "1000" })).toContain("listened");
       });
     });
 
-    describe("the file tree", () => {
-      test("a read-only root, with memory to write to", async () => {
+    describe("the filesystem", () => {
+      test("a read-only root still allows writes to tmpfs", async () => {
         const text = await outputOf(
           "echo x > /new || echo root refused; echo x >> /etc/hosts || echo hosts refused; echo x > /run/y && echo run written; echo x > /dev/shm/z && echo shm written; busybox df -k /run | busybox tail -n 1; mount | busybox grep ' /run '",
           { readOnlyRoot: true, mounts: [{ kind: "tmpfs", target: "/run", sizeBytes: 1024 * 1024 }] },
@@ -202,7 +205,7 @@ for (const program of ociPrograms()) {
         expect(text).toMatch(isSandbox ? /noexec/ : /nosuid,nodev,noexec/);
       });
 
-      test("memory is for every user, also in place of a directory of the image", async () => {
+      test("a tmpfs is writable by every user, even over a directory of the image", async () => {
         const memory = ["/new", "/root", "/tmp"].map(
           (target) => ({ kind: "tmpfs", target, sizeBytes: 0 }) as const,
         );
@@ -212,7 +215,7 @@ for (const program of ociPrograms()) {
         );
       });
 
-      test("directories and files of the machine, to write and to read only, with what is mounted below", async () => {
+      test("host directories and files can be mounted writable or read-only, including submounts", async () => {
         const data = directory("data");
         const plain = directory("plain");
         writeFileSync(join(plain, "one"), "1\n");
@@ -242,7 +245,7 @@ for (const program of ociPrograms()) {
         expect(existsSync(join(plain, "two"))).toBe(false);
       });
 
-      test("a source that is not there, a target that is the system's, two at one place: refused with words", async () => {
+      test("a missing source, a system target and a duplicate target are rejected with a message", async () => {
         const bind = (source: string, target: string) =>
           [{ kind: "bind", source, target, readOnly: false }] as const;
         const missing = await createError({ mounts: bind("/no/such/place", "/data") });
@@ -254,7 +257,7 @@ for (const program of ociPrograms()) {
         expect((await createError({ mounts: twice })).message).toContain("/data");
       });
 
-      test("links of the image lead no mount and no file out of the root", async () => {
+      test("symlinks in the image cannot redirect a mount or file outside the root", async () => {
         const outside = directory("outside");
         const source = directory("source");
         writeFileSync(join(source, "secret"), "s\n");
@@ -266,13 +269,13 @@ for (const program of ociPrograms()) {
           mounts: [{ kind: "bind", source, target: "/up/data", readOnly: false }],
           files: [{ path: "/straight/conf", content: "inside\n", mode: 0o644 }],
         };
-        // Links that lead nowhere inside: runc makes what is missing there, crun refuses.
+        // For dangling symlinks, runc creates the missing target inside the root, and crun fails.
         if (program === "crun") expect((await createError(changes)).info.code).toBe("failed");
         else expect(await outputOf("cat /up/data/secret /straight/conf", changes)).toBe("s\ninside\n");
         expect(readdirSync(outside)).toEqual([]);
       });
 
-      test("declared files: content, mode, read-only, also in place of the node's own", async () => {
+      test("declared files have their content and mode, are read-only, and can replace generated files", async () => {
         const text = await outputOf(
           "cat /etc/app/a.conf; busybox stat -c '%a %u' /etc/app/a.conf /run.sh; /run.sh; echo x > /run.sh || echo refused; cat /etc/hosts",
           {
@@ -289,7 +292,7 @@ for (const program of ociPrograms()) {
         expect(text).not.toContain("localhost");
       });
 
-      test("a declared file belongs to whom the spec names, else to the container's user", async () => {
+      test("a declared file belongs to the owner in the spec, or else to the container's user", async () => {
         const file = { path: "/mine", content: "secret\n", mode: 0o400 };
         const named = { ...file, path: "/named", owner: "alice:1234" };
         const changes = { user: "alice", files: [file, named, { ...file, path: "/roots", owner: "0" }] };
@@ -303,8 +306,8 @@ for (const program of ociPrograms()) {
         expect(wrong.message).toContain('the owner of /mine: no user "no-one"');
       });
 
-      describe("directories that the image declares", () => {
-        /** A layer with one of them, of the user alice and with a file in it. */
+      describe("volumes that the image declares", () => {
+        /** Creates a layer with such a directory, owned by alice and containing one file. */
         const declaring = (): string => {
           const layer = directory("declaring");
           mkdirSync(join(layer, "kept"), { mode: 0o750 });
@@ -322,7 +325,7 @@ for (const program of ociPrograms()) {
         const users = isSandbox ? [{}] : [{}, { userNamespace: true }];
 
         for (const user of users)
-          test(`are there and can be written to, also under a read-only root ${JSON.stringify(user)}`, async () => {
+          test(`exist and are writable, even with a read-only root ${JSON.stringify(user)}`, async () => {
             const changes = {
               ...user,
               layers: [rig.layer, declaring()],
@@ -367,13 +370,13 @@ for (const program of ociPrograms()) {
           }
         });
 
-        test("give way to what the user mounts, also where a link leads there", async () => {
+        test("are overridden by the user's mounts, even through a symlink", async () => {
           const layer = declaring();
           symlinkSync("/kept", join(layer, "short"));
           const mount = (target: string) =>
             ({ kind: "bind", source: directory("mine"), target, readOnly: false }) as const;
           writeFileSync(join(directory("mine"), "word"), "mine\n");
-          // gVisor mounts nothing where a link leads.
+          // gVisor does not mount through a symlink.
           for (const target of isSandbox ? ["/kept"] : ["/kept", "/short"]) {
             const changes = { readOnlyRoot: true, layers: [rig.layer, layer], mounts: [mount(target)] };
             const text = await outputOf("cat /kept/word", {
@@ -385,7 +388,7 @@ for (const program of ociPrograms()) {
           expect(readdirSync(directory("mine"))).toEqual(["word"]);
         });
 
-        test("lead no way out of the root, and over nothing of the system", async () => {
+        test("cannot escape the root or cover system paths", async () => {
           const outside = directory("outside");
           const layer = directory("links");
           symlinkSync(`../../../../../../../../../../../..${outside}`, join(layer, "up"));
@@ -407,7 +410,7 @@ for (const program of ociPrograms()) {
         });
       });
 
-      test("what is mounted in place of the node's own files is what is seen", async () => {
+      test("a mount overrides the generated hosts, hostname and resolv.conf", async () => {
         const own = directory("own");
         const names = ["hosts", "hostname", "resolv.conf"];
         const mounts = names.map((name) => {
@@ -422,7 +425,7 @@ for (const program of ociPrograms()) {
     describe("a sandbox", () => {
       const shared = { sandbox: "replica-7" };
 
-      test("shares IPC, /dev/shm and name between its containers, and goes with the last", async () => {
+      test("shares IPC, /dev/shm and hostname between its containers, and is removed with the last", async () => {
         const hold = "busybox touch /dev/shm/ready; busybox readlink /proc/self/ns/ipc; exec sleep 100000";
         await start({ ...rig.spec("holder", ["/bin/sh", "-c", hold]), ...shared });
         await waitFor("the first is there", async () =>
@@ -466,7 +469,7 @@ for (const program of ociPrograms()) {
       });
     });
 
-    test.if(isSandbox)("a user namespace is refused: the sandbox has users of its own", async () => {
+    test.if(isSandbox)("a user namespace is rejected, because gVisor has its own users", async () => {
       expect((await createError({ userNamespace: true })).message).toContain(
         "does not support user namespaces",
       );
@@ -479,7 +482,7 @@ for (const program of ociPrograms()) {
         return /^Uid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? "";
       };
 
-      test("root inside is nobody outside, the image is its own, and what it writes goes with it", async () => {
+      test("maps root to an unprivileged host user, who owns the image's files without changing the layer", async () => {
         const script = [
           "id -u; busybox stat -c '%u %g' /bin/busybox /etc/passwd /etc/hosts",
           "echo new: >> /etc/passwd && busybox chown 1000:1001 /etc/passwd && busybox stat -c '%u %g' /etc/passwd",
@@ -495,7 +498,7 @@ for (const program of ociPrograms()) {
         expect(readFileSync(join(rig.layer, "etc/passwd"), "utf8")).toContain("alice");
       });
 
-      test("no device of the machine becomes its own, and its input is at its end", async () => {
+      test("cannot take over a host device, and stdin is at EOF", async () => {
         const before = statSync("/dev/null");
         const script = "busybox wc -c; busybox chmod 600 /proc/self/fd/0; echo over";
         const text = await outputOf(script, inside);
@@ -505,7 +508,7 @@ for (const program of ociPrograms()) {
         expect({ uid, gid, mode }).toEqual({ uid: before.uid, gid: before.gid, mode: before.mode });
       });
 
-      test("two containers have users of their own, those of one sandbox have the same", async () => {
+      test("gives each container its own ID range, which is shared within a sandbox", async () => {
         const shared = { ...inside, sandbox: "replica-8" };
         await start({ ...rig.spec("one", forever), ...inside });
         await start({ ...rig.spec("two", forever), ...shared });
@@ -518,7 +521,7 @@ for (const program of ociPrograms()) {
           throw error;
         });
         if (session instanceof RuntimeError) {
-          // runc before 1.2.2, which says what to do.
+          // runc before 1.2.2 fails here, with a hint to use crun.
           expect(program).toBe("runc");
           expect(session.message).toContain("crun");
           return;
@@ -528,13 +531,13 @@ for (const program of ociPrograms()) {
         expect(await saidBy(other)).toEqual({ exitCode: 0, text: "hello\n" });
       });
 
-      test("where nothing else is asked for, programs can be executed in it", async () => {
+      test("supports exec with the default runtime", async () => {
         await start({ ...rig.spec("plain", forever), userNamespace: true, sandbox: "replica-9" });
         const session = await runtime.exec("plain", { args: ["/bin/true"], env: [] });
         expect(await session.exitCode).toBe(0);
       });
 
-      test("volumes keep the owners they have inside, and a user of the image can write to its own", async () => {
+      test("keeps volume ownership, so an image user can write to its own files", async () => {
         const volume = directory("volume");
         writeFileSync(join(volume, "old"), "old\n");
         chownSync(join(volume, "old"), 1000, 1001);
@@ -555,7 +558,7 @@ for (const program of ociPrograms()) {
         expect(readFileSync(join(volume, "new"), "utf8")).toBe("new\n");
       });
 
-      test("in a network of the node's making: ports below 1024, and no sight of the machine's own", async () => {
+      test("can bind ports below 1024 in a node-created network, and cannot see host interfaces", async () => {
         const network = `muster-userns-${process.pid}`;
         const ip = (...args: string[]) => Bun.spawnSync(["ip", ...args]).exitCode;
         expect(ip("netns", "add", network)).toBe(0);
@@ -571,7 +574,7 @@ for (const program of ociPrograms()) {
         }
       });
 
-      test("a directory whose file system cannot shift owners is refused with words", async () => {
+      test("rejects a directory whose filesystem lacks ID-mapped mounts, with a message", async () => {
         const error = await createError({
           ...inside,
           mounts: [{ kind: "bind", source: "/proc/self", target: "/p", readOnly: true }],
@@ -582,24 +585,21 @@ for (const program of ociPrograms()) {
     });
 
     describe("programs that misbehave", () => {
-      test.if(!isSandbox)(
-        "one that forks without end is stopped by its limit, and the machine is not",
-        async () => {
-          const text = await outputOf(
-            "i=0; while [ $i -lt 60 ]; do sleep 5 & i=$((i+1)); done; busybox cat /sys/fs/cgroup/pids/pids.current /sys/fs/cgroup/pids.current; echo done",
-            { pids: 20 },
-          ).catch(() => "");
-          expect(text).toMatch(/can't fork|Resource temporarily/);
-        },
-      );
+      test.if(!isSandbox)("a fork bomb is stopped by the PID limit", async () => {
+        const text = await outputOf(
+          "i=0; while [ $i -lt 60 ]; do sleep 5 & i=$((i+1)); done; busybox cat /sys/fs/cgroup/pids/pids.current /sys/fs/cgroup/pids.current; echo done",
+          { pids: 20 },
+        ).catch(() => "");
+        expect(text).toMatch(/can't fork|Resource temporarily/);
+      });
 
-      test("one that eats memory is killed by the kernel, and that is said", async () => {
+      test("a program that exceeds its memory limit is reported as OOM-killed", async () => {
         const eat = ["/bin/busybox", "awk", 'BEGIN { for (;;) s = s s "xxxxxxxx" }'];
         await start({ ...rig.spec("hungry", eat), memoryBytes: 32 * 1024 * 1024 });
         expect(await ended("hungry")).toMatchObject({ exitCode: 137, oomKilled: true });
       });
 
-      test("one that fills the disk is ended, and why is said; also by an agent that came later", async () => {
+      test("a program that exceeds its disk limit is killed with a reason, also after an agent restart", async () => {
         const limit = 2 * 1024 * 1024;
         const fill = (megabytes: number) => [
           "/bin/sh",
@@ -623,7 +623,7 @@ for (const program of ociPrograms()) {
         expect((await ended("modest")).message).toContain("over its limit");
       });
 
-      test("one that ends at once, again and again, leaves nothing behind", async () => {
+      test("a program that repeatedly exits immediately leaves nothing behind", async () => {
         for (let round = 0; round < rounds(isSandbox ? 1 : 3, 10); round += 1) {
           await start(rig.spec(`short-${round}`, ["/bin/true"]));
           expect(await ended(`short-${round}`)).toMatchObject({ exitCode: 0, oomKilled: false });
@@ -636,7 +636,7 @@ for (const program of ociPrograms()) {
   });
 }
 
-/** Whether this process may make itself a lesser prey of the out-of-memory killer. */
+/** Returns whether this process may lower its own oom_score_adj. */
 function canGuard(): boolean {
   const path = "/proc/self/oom_score_adj";
   const before = readFileSync(path, "utf8");

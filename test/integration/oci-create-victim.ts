@@ -1,6 +1,6 @@
 /**
- * Creates a container and says so; meant to be killed at any moment.
- * Arguments: options, layer, id, and what else its specification says.
+ * A child process that creates a container and reports it, and may be killed at any moment. Arguments:
+ * options, layer, ID and spec overrides.
  */
 import { ociRuntime, type OciRuntimeOptions } from "../../src/adapters/runtimes/oci/oci-runtime.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
@@ -27,5 +27,5 @@ await runtime.create({
   ...others,
 });
 await runtime.start(id);
-// Only a kill ends it, so that the parent never meets a process that ended by itself.
+// Stay alive until killed, so that the parent never finds a process that has already exited.
 setInterval(() => {}, 60_000);

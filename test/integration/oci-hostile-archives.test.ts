@@ -1,4 +1,7 @@
-/** REAL: archives made to escape, to exhaust or to confuse. Each is refused by name of its entry, or stays inside. */
+/**
+ * Tests with real archives crafted to escape, exhaust resources or confuse. Each is either rejected with its
+ * entry's name or confined to the layer.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -32,7 +35,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     await writeFile(join(outside, "precious"), "untouched");
   });
   afterEach(async () => {
-    // Whatever an archive did, it did not do it here.
+    // No archive may have changed anything outside the layer.
     expect(readFileSync(join(outside, "precious"), "utf8")).toBe("untouched");
     expect(readdirSync(outside)).toEqual(["precious"]);
     await rm(directory, { recursive: true, force: true });
@@ -134,7 +137,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     ["a dangling symlink as parent", () => [link("a", "nowhere"), { path: "a/x", data: "" }], "a/x"],
   ];
   test.each([...contained])(
-    "%s leads to a place inside, as in a container",
+    "%s resolves inside the layer, as in a container",
     async (_name, entries, entry) => {
       expect(await unpack(...entries(outside))).toMatchObject({ outcome: "done" });
       const target = readlinkSync(join(layer, "a"));
@@ -154,7 +157,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     expect(readFileSync(join(layer, "usr/lib/x"), "utf8")).toBe("in");
   });
 
-  test("links that look as if they led outside lead to the same place inside, as in a container", async () => {
+  test("links that appear to point outside resolve inside the layer, as in a container", async () => {
     const report = await unpack(
       folder("run"),
       folder("var"),
@@ -170,7 +173,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     expect(lstatSync(join(layer, "hard")).ino).toBe(lstatSync(join(layer, "run/lock")).ino);
   });
 
-  test("an absolute name means the layer's root, and links keep their text", async () => {
+  test("an absolute name is relative to the layer's root, and link targets are unchanged", async () => {
     const report = await unpack(
       { path: `${outside.slice(0, 60)}/precious`, data: "in" },
       link("abs", "/etc/passwd"),
@@ -180,13 +183,13 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     expect(readlinkSync(join(layer, "abs"))).toBe("/etc/passwd");
   });
 
-  test("a file replaces a symlink, and does not go through it", async () => {
+  test("a file replaces a symlink instead of following it", async () => {
     const report = await unpack(link("a", join(outside, "precious")), { path: "a", data: "mine" });
     expect(report.outcome).toBe("done");
     expect(readFileSync(join(layer, "a"), "utf8")).toBe("mine");
   });
 
-  test("what replaces a directory takes away what is in it, and nothing that is linked from there", async () => {
+  test("replacing a directory removes its contents, but not the targets of its links", async () => {
     const report = await unpack(
       ...[folder("d"), link("d/outside", outside), link("d/kept", "/kept"), folder("d/sub")],
       ...[link("d/sub/up", "../.."), folder("kept"), { path: "kept/x", data: "still here" }],
@@ -203,24 +206,24 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     expect(lstatSync(join(layer, "a")).isDirectory()).toBe(true);
   });
 
-  test("too many entries", async () => {
+  test("an archive with too many entries is rejected", async () => {
     const entries = Array.from({ length: 20 }, (_, at) => ({ path: `f${at}`, data: "" }));
     const report = await unpackBytes(tarArchive(entries), { entriesMax: 10 });
     expect(report).toMatchObject({ outcome: "bad-archive", entry: "f10" });
   });
 
-  test("directories never described count as entries", async () => {
+  test("implicit parent directories count as entries", async () => {
     const report = await unpackBytes(tarArchive([{ path: "a/b/c/d/e/f", data: "" }]), { entriesMax: 4 });
     expect(report.outcome).toBe("bad-archive");
   });
 
-  test("a bomb: little compressed, much unpacked, no entry in it", async () => {
+  test("a compression bomb without entries is rejected", async () => {
     const bomb = Bun.gzipSync(new Uint8Array(50_000_000));
     const report = await unpackBytes(bomb, { bytesMax: 100_000 });
     expect(report).toMatchObject({ outcome: "bad-archive" });
   });
 
-  test("broken compression and broken headers", async () => {
+  test("corrupt compression and corrupt headers are rejected", async () => {
     const whole = Bun.gzipSync(new Uint8Array(tarArchive([{ path: "f", data: "x".repeat(2000) }])));
     const wrongId = { diffId: `sha256:${"0".repeat(64)}` };
     const cut = Buffer.from(whole.subarray(0, whole.length - 20));
@@ -237,12 +240,12 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     return unpackBytes(Buffer.from("x"), { ...limits, blobPath });
   }
 
-  test("the archive is not the one the configuration names", async () => {
+  test("an archive that does not match its diff ID is rejected", async () => {
     const report = await unpackBytes(tarArchive([{ path: "f" }]), { diffId: `sha256:${"0".repeat(64)}` });
     expect(report).toMatchObject({ outcome: "digest-mismatch" });
   });
 
-  test("no padding and no end marker, as umoci writes", async () => {
+  test("an archive without padding or end marker, as umoci writes it, is accepted", async () => {
     const report = await unpackBytes(tarArchive([{ path: "f", data: "x" }], "no padding"));
     expect(report).toMatchObject({ outcome: "done", entries: 1 });
   });
@@ -264,7 +267,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
 
   const gzip = (bytes: Buffer) => Buffer.from(Bun.gzipSync(new Uint8Array(bytes)));
 
-  test("names that are no UTF-8, times before 1970, large owners", async () => {
+  test("non-UTF-8 names, times before 1970 and large UIDs are preserved", async () => {
     const pax = { uid: "4294967294", mtime: "-1.5" };
     const report = await unpack({ path: "\xff\xfe", data: "x", pax });
     expect(report.outcome).toBe("done");
@@ -278,7 +281,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     pax: { [`SCHILY.xattr.${name}`]: value },
   });
 
-  test("attributes that no file system here holds are left out", async () => {
+  test("extended attributes that no local filesystem supports are skipped", async () => {
     const report = await unpack(
       withAttribute("com.apple.provenance", "x"),
       withAttribute("system.nfs4_acl", "x"),
@@ -288,11 +291,11 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     expect(listTree(layer).at(-1)).toContain("user.kept=78");
   });
 
-  test("an attribute that cannot be as it is, and a capability that would be lost, are named", async () => {
+  test("a malformed attribute, or a capability that would be lost, is named in the error", async () => {
     const malformed = await unpack(withAttribute("system.posix_acl_access", "x"));
     expect(malformed).toMatchObject({ outcome: "bad-archive", entry: "f" });
     expect(malformed).toHaveProperty("detail", expect.stringContaining("system.posix_acl_access"));
-    // It knows no attributes at all.
+    // ramfs supports no extended attributes.
     await run("mount", "-t", "ramfs", "none", layer);
     try {
       const capability = Buffer.from("0100000200040000000000000000000000000000", "hex");
@@ -304,7 +307,7 @@ describe.skipIf(isSkipped)("hostile archives", () => {
     }
   });
 
-  test("a whiteout and what takes its place, in either order", async () => {
+  test("a whiteout and its replacement work in either order", async () => {
     const file: ArchiveEntry = { path: "a/x", data: "x" };
     for (const entries of [
       [{ path: ".wh.a" }, file],

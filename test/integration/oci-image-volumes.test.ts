@@ -1,4 +1,4 @@
-/** What a program writes where its image wants it kept is there when it is started again. */
+/** Tests that data in an image's declared volumes survives a container restart. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { chownSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const runsHere = canRun("volumes of images", containerPrograms);
 
-describe.if(runsHere)("volumes of images", () => {
+describe.if(runsHere)("image volumes", () => {
   let rig: OciRig;
   let runtime: ContainerRuntime;
   let layer: string;
@@ -27,7 +27,7 @@ describe.if(runsHere)("volumes of images", () => {
     await rig.dispose();
   });
 
-  /** Runs it to its end and gives what it says. */
+  /** Runs a script to completion and returns its output. */
   const run = async (id: string, script: string, more: object = {}): Promise<string> => {
     const spec = rig.spec(id, ["/bin/sh", "-c", script]);
     const volumes = { layers: [...spec.layers, layer], imageVolumes: ["/data", "/new/deep"] };
@@ -43,7 +43,7 @@ describe.if(runsHere)("volumes of images", () => {
   };
   const kept = (): readonly string[] => readdirSync(join(rig.options.root, "volumes"));
 
-  test("go from one run to the next, over a new agent too, and away with the last", async () => {
+  test("persist across replacements and agent restarts, and are removed with the last container", async () => {
     const script =
       "busybox stat -c '%a %u %g' /data; cat /data/first; echo row >> /data/rows; echo x > /new/deep/x; echo x > /root-file";
     expect(await run("db-0", script)).toBe("700 1000 1001\nthe image's");
@@ -62,14 +62,14 @@ describe.if(runsHere)("volumes of images", () => {
     expect(kept()).toEqual([]);
   });
 
-  test("stay with the old one when nothing can take its place", async () => {
+  test("stay with the old container when its replacement fails", async () => {
     await run("db-0", "echo row > /data/rows");
     const unfit = run("db-1", "true", { replaces: "db-0", user: "nobody knows" });
     expect(await unfit.catch(() => "refused")).toBe("refused");
     expect(await run("db-2", "cat /data/rows", { replaces: "db-0" })).toEndWith("row");
   });
 
-  test("count as written only with files of the program, also in the next container", async () => {
+  test("count as written only if the program wrote files, also after a replacement", async () => {
     const files = [{ path: "/data/conf", content: "declared", mode: 0o644 }];
     await run("db-0", "cat /data/first; mkdir /new/deep/empty", { files });
     expect(await runtime.writtenVolumes("db-0")).toEqual([]);
@@ -80,7 +80,7 @@ describe.if(runsHere)("volumes of images", () => {
     expect(await runtime.writtenVolumes("gone")).toEqual([]);
   });
 
-  test("are each container's own", async () => {
+  test("are private to each container", async () => {
     await run("db-0", "echo row > /data/rows");
     expect(await run("other-0", "ls /data")).toBe("first");
     await runtime.remove("db-0");

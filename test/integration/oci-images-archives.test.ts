@@ -1,4 +1,7 @@
-/** REAL: archives and pushes beside skopeo and umoci: what they write is read, what is written they read. */
+/**
+ * Interoperability tests of archives and pushes: Muster reads the output of skopeo and umoci, and they read
+ * Muster's.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -62,7 +65,7 @@ describe.skipIf(isSkipped)("archives", () => {
     return error;
   }
 
-  test("every form holds the same image", async () => {
+  test("every archive format loads as the same image", async () => {
     const first = await load(layout, name);
     expect(first.layers).toHaveLength(2);
     expect(first.config).toMatchObject({ command: ["/bin/sh"], user: "app" });
@@ -83,13 +86,13 @@ describe.skipIf(isSkipped)("archives", () => {
     expect(await readdir(join(harness.root, "staging"))).toEqual([]);
   });
 
-  test("the archives of older docker versions, with links between layers", async () => {
+  test("archives of older Docker versions, with links between layers, can be loaded", async () => {
     const docker = join(directory, "docker.tar");
     await skopeo(`oci:${layout}:1`, `docker-archive:${docker}:${name}`);
     const unpacked = join(directory, "docker");
     await mkdir(unpacked);
     await run("tar", "-C", unpacked, "-xf", docker);
-    // skopeo writes for each layer a file by its digest and a link to it by the older scheme.
+    // For each layer, skopeo writes a file named by its digest and a link in the older layout.
     const manifest = await Bun.file(join(unpacked, "manifest.json")).json();
     const links = (await readdir(unpacked)).filter((one) => /^[0-9a-f]{64}$/.test(one));
     expect(links).toHaveLength(manifest[0].Layers.length);
@@ -108,14 +111,14 @@ describe.skipIf(isSkipped)("archives", () => {
     expect((await load(old)).layers).toEqual((await load(layout, "other.test/app:1")).layers);
   });
 
-  test("an archive that does not say its name needs one", async () => {
+  test("an archive without an image name requires --name", async () => {
     const error = await refusal(harness.store.load(layout, { signal }));
     expect(error.info.code).toBe("bad-reference");
     expect(error.message).toContain("--name");
     expect((await load(layout, "registry.test/app")).reference).toBe("registry.test/app");
   });
 
-  test("what is saved, skopeo and umoci read", async () => {
+  test("skopeo and umoci can read a saved archive", async () => {
     const image = await load(layout, name);
     const path = join(directory, "saved.tar");
     await Bun.write(path, Buffer.concat(await Array.fromAsync(harness.store.save([name], { signal }))));
@@ -124,7 +127,7 @@ describe.skipIf(isSkipped)("archives", () => {
     const raw = await run("skopeo", "inspect", "--raw", `oci:${again}:1`);
     expect(`sha256:${Bun.CryptoHasher.hash("sha256", raw, "hex")}`).toBe(image.digest);
     await run("umoci", "unpack", "--image", `${again}:1`, join(directory, "bundle"));
-    // By the list that "docker load" reads.
+    // This uses the manifest that `docker load` reads.
     const asDocker = join(directory, "as-docker");
     await skopeo(`docker-archive:${path}:${name}`, `oci:${asDocker}:1`);
     expect((await load(asDocker, "registry.test/as/docker:1")).layers).toEqual(image.layers);
@@ -146,7 +149,7 @@ describe.skipIf(isSkipped)("archives", () => {
     expect(loaded.map(({ reference }) => reference)).toEqual([name, "registry.test/team/other:1"]);
   });
 
-  test("two images with one tag go by their whole names", async () => {
+  test("two images with the same tag are saved under their full names", async () => {
     const other = "registry.test/team/other:3";
     const images = [await load(layout, name), await load(layout, other)];
     const path = join(directory, "one-tag.tar");
@@ -156,7 +159,7 @@ describe.skipIf(isSkipped)("archives", () => {
     expect(`sha256:${Bun.CryptoHasher.hash("sha256", raw, "hex")}`).toBe(images[1]?.digest ?? "");
   });
 
-  test("an archive that lies is refused, and nothing of it is kept", async () => {
+  test("an archive with corrupt or missing blobs is rejected, and nothing is kept", async () => {
     const blobs = join(layout, "blobs/sha256");
     const sizes = await Promise.all(
       (await readdir(blobs)).map(async (one) => ({
@@ -177,14 +180,14 @@ describe.skipIf(isSkipped)("archives", () => {
     expect(await readdir(join(harness.root, "staging"))).toEqual([]);
   });
 
-  test("an archive that is not there is told as that", async () => {
+  test("a missing archive is reported as missing", async () => {
     const path = join(directory, "nowhere.tar");
     expect((await refusal(load(path, name))).message).toBe(
       `${path} is not a valid image archive: there is no such file`,
     );
   });
 
-  test("an archive that was cut off is told as that", async () => {
+  test("a truncated archive is reported as truncated", async () => {
     const whole = join(directory, "whole.tar");
     await run("tar", "-C", layout, "-cf", whole, "blobs", "index.json", "oci-layout");
     const cut = join(directory, "cut.tar");
@@ -194,7 +197,7 @@ describe.skipIf(isSkipped)("archives", () => {
     );
   });
 
-  test("an archive that names files outside of itself does not get them", async () => {
+  test("an archive cannot reference files outside itself", async () => {
     const outside = join(directory, "outside.json");
     const hostile = join(directory, "hostile");
     await mkdir(hostile);
@@ -208,7 +211,7 @@ describe.skipIf(isSkipped)("archives", () => {
     }
   });
 
-  test("an archive that changes while it is read does not get them either", async () => {
+  test("an archive that changes while being read cannot reference outside files either", async () => {
     const hostile = join(directory, "hostile");
     await mkdir(hostile);
     await writeFile(join(directory, "secret"), "secret");
@@ -236,7 +239,7 @@ describe.skipIf(isSkipped)("archives", () => {
     }
   });
 
-  test("what is no archive says so", async () => {
+  test("a file that is not an archive is rejected", async () => {
     const path = join(directory, "no.tar");
     for (const content of ["", "hello", Bun.gzipSync("hello"), Buffer.from("1f8b0800deadbeef", "hex")]) {
       await writeFile(path, content);
@@ -256,7 +259,7 @@ describe.skipIf(isSkipped)("pushes", () => {
   let harness: OciStoreHarness;
   let proxy: ReturnType<typeof Bun.serve> | undefined;
   let seen: { readonly method: string; readonly path: string; readonly status: number }[];
-  /** What the proxy before the registry lets through. */
+  /** The largest body that the proxy in front of the registry accepts. */
   let bodyBytesMax: number;
 
   beforeEach(async () => {
@@ -298,10 +301,10 @@ describe.skipIf(isSkipped)("pushes", () => {
 
   const uploads = () => seen.filter(({ method }) => method === "PUT" || method === "PATCH");
 
-  /** No packing makes them fewer. */
+  /** The size of the incompressible data. */
   const longBytes = isLong ? 3_000_000 : 1_000_000;
 
-  /** An image of two layers, on the node and nowhere else. */
+  /** Creates a two-layer image that exists only on the node. */
   async function makeImage(name: string): Promise<Image> {
     const layout = join(directory, "oci");
     await buildSmallImage(directory, layout, "1");
@@ -314,13 +317,13 @@ describe.skipIf(isSkipped)("pushes", () => {
     return image;
   }
 
-  test("each blob whole, by one request; again, nothing is sent but the manifest", async () => {
+  test("each blob is uploaded in one request, and a second push sends only the manifest", async () => {
     const host = `127.0.0.1:${proxy?.port}`;
     const image = await makeImage("local.test/app:1");
     const progress: number[] = [];
     const onProgress = ({ bytes }: { readonly bytes: number }) => progress.push(bytes);
     await harness.store.push("local.test/app:1", `${host}/pushed/app:2`, { signal, onProgress });
-    // Two layers, the configuration, the manifest.
+    // The uploads are two layers, the configuration and the manifest.
     expect(uploads().map(({ method, status }) => `${method} ${status}`)).toEqual(
       Array.from({ length: 4 }, () => "PUT 201"),
     );
@@ -343,7 +346,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     );
   });
 
-  test("in pieces through a proxy that takes no long blob", async () => {
+  test("blobs are uploaded in chunks through a proxy that limits the body size", async () => {
     bodyBytesMax = 250_000;
     const image = await makeImage("local.test/app:1");
     const reference = `127.0.0.1:${proxy?.port}/pieces/app:1`;
@@ -352,7 +355,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     expect((await harness.store.ensure(reference, { signal })).digest).toBe(image.digest);
   });
 
-  test("blobs that another repository of the registry has are taken from there", async () => {
+  test("blobs are mounted from another repository of the same registry", async () => {
     const host = `127.0.0.1:${proxy?.port}`;
     await makeImage("local.test/app:1");
     await harness.store.push("local.test/app:1", `${host}/first/app:1`, { signal });
@@ -365,7 +368,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     expect(uploads()).toHaveLength(1);
   });
 
-  test("an image whose layers came packed another way is as whole as any", async () => {
+  test("an image whose layers arrived with different compression can be pushed and saved", async () => {
     await makeImage("local.test/app:1");
     const docker = join(directory, "docker.tar");
     const repacked = "local.test/repacked:1";
@@ -384,7 +387,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     await run("skopeo", "inspect", `docker-archive:${saved}:${repacked}`);
   });
 
-  test("a pull brings back what an image has lost", async () => {
+  test("a pull restores missing blobs", async () => {
     const host = `127.0.0.1:${proxy?.port}`;
     await makeImage("local.test/app:1");
     const reference = `${host}/lost/app:1`;
@@ -399,7 +402,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     expect((await harness.store.inspect(reference)).digest).toBe(digest);
   });
 
-  test("a push to a digest that is another one's, or to nobody, is refused", async () => {
+  test("a push to a mismatched digest or an unreachable registry fails", async () => {
     await makeImage("local.test/app:1");
     const other = `${registry.host}/app@sha256:${"a".repeat(64)}`;
     const push = (to: string) => harness.store.push("local.test/app:1", to, { signal });
@@ -419,7 +422,7 @@ describe.skipIf(isSkipped)("pushes", () => {
     }
   });
 
-  test("an index of several platforms, and a name that has not moved is not pulled again", async () => {
+  test("a multi-platform index resolves to this platform, and an unchanged tag is not pulled again", async () => {
     const host = `127.0.0.1:${proxy?.port}`;
     const layout = join(directory, "oci");
     await buildSmallImage(directory, layout, "1");
@@ -455,7 +458,7 @@ describe.skipIf(isSkipped)("pushes", () => {
   });
 });
 
-test.skipIf(isSkipped)("a loaded image needs its archive no more", async () => {
+test.skipIf(isSkipped)("a loaded image does not depend on its archive", async () => {
   const directory = await mkdtemp(join(tmpdir(), "muster-archive-copy-"));
   const harness = await openOciStore();
   try {
