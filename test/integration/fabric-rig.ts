@@ -111,7 +111,7 @@ export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<F
       await close();
       await unmount();
       await run("nft", "flush", "ruleset");
-      await waitFor("the links go with their namespaces", async () =>
+      await waitFor("the links are deleted with their namespaces", async () =>
         (await run("ip", "-o", "link")).includes(interfacePrefix) ? undefined : true,
       );
     },
