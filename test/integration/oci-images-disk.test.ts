@@ -1,4 +1,7 @@
-/** REAL: stores on a small file system of their own that runs full, and stores whose agent is killed in the middle. */
+/**
+ * Tests of the real image store on a small filesystem that fills up, and with an agent that is killed during
+ * a pull.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
@@ -23,7 +26,7 @@ const noise = (bytes: number): Buffer => {
   return data;
 };
 
-/** All that the store says is here is here, and nothing is in the making. */
+/** Asserts that every listed layer exists and that nothing is left in staging. */
 async function expectWhole({ root, store }: OciStoreHarness): Promise<void> {
   for (const { layers } of await store.list())
     for (const layer of layers) expect(existsSync(layer)).toBe(true);
@@ -73,7 +76,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     return error;
   }
 
-  test("above the upper mark nothing is pulled, and nothing is asked for but the manifest", async () => {
+  test("above the high watermark, a pull fails after fetching only the manifest", async () => {
     await open({ diskHighPercent: 50, diskLowPercent: 40 });
     const kept = await harness.store.ensure(serve(imageOf(megabyte)), { signal });
     harness.store.protect(() => ({ references: [kept.reference], digests: [] }));
@@ -90,7 +93,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await expectWhole(harness);
   });
 
-  test("unused images make room, the oldest first, and no more of them than it takes", async () => {
+  test("unused images are evicted oldest first, and only as many as needed", async () => {
     await open({ diskHighPercent: 70, diskLowPercent: 65 });
     const references = [1, 2, 3, 4].map(() => serve(imageOf(2 * megabyte)));
     const [oldest = "", used = "", ...others] = references.slice(0, 3);
@@ -102,7 +105,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await expectWhole(harness);
   });
 
-  test("it runs full while a layer comes: nothing is left of it, what was here is, and it goes on when there is room", async () => {
+  test("a disk that fills during a download keeps no partial layer, and the pull succeeds once space is freed", async () => {
     await open({ diskHighPercent: 100, diskLowPercent: 100 });
     const kept = await harness.store.ensure(serve(imageOf(megabyte)), { signal });
     let isFilling = true;
@@ -117,7 +120,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     expect((await harness.store.ensure(reference, { signal })).layers).toHaveLength(1);
   });
 
-  test("it runs full while a layer is unpacked", async () => {
+  test("a disk that fills during unpacking keeps no partial layer", async () => {
     await open({ diskHighPercent: 100, diskLowPercent: 100 });
     const reference = serve(serveImage([[{ path: "zeros", data: Buffer.alloc(30 * megabyte) }]]));
     await expectFull(reference);
@@ -127,7 +130,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     expect((await harness.store.ensure(small, { signal })).layers).toHaveLength(1);
   });
 
-  test("it runs full while a compressed archive is opened", async () => {
+  test("a disk that fills while an archive is decompressed fails the load cleanly", async () => {
     await open();
     const elsewhere = await mkdtemp(join(tmpdir(), "muster-archive-"));
     try {
@@ -141,13 +144,13 @@ describe.skipIf(isSkipped)("a full disk", () => {
     }
   });
 
-  test("no room for the index: the image is as if it had never been pulled, also for the next agent", async () => {
+  test("an image is not recorded if the index cannot be written, also after an agent restart", async () => {
     await open({ diskHighPercent: 100, diskLowPercent: 100 });
     const image = imageOf(megabyte);
     const reference = serve(image);
     const { layers } = await harness.store.ensure(reference, { signal });
     await fill(filler());
-    // All of it is here but another name, which has to be written down.
+    // All data is present. Only the new name has to be written to the index.
     const other = reference.replace("/app", "/other");
     await expectFull(other);
     expect(await harness.store.find(other)).toBeUndefined();
@@ -159,13 +162,13 @@ describe.skipIf(isSkipped)("a full disk", () => {
   });
 });
 
-/** Takes all there is. */
+/** Fills all free space. */
 async function fill(path: string): Promise<void> {
   await run("dd", "if=/dev/zero", `of=${path}`, "bs=4k", "status=none").catch(() => "");
 }
 
-describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", () => {
-  test("leaves whole images only, and the next one goes on", async () => {
+describe.skipIf(isSkipped)("an agent killed during a pull", () => {
+  test("leaves only complete images, and the next agent can finish the pull", async () => {
     const layers = Array.from({ length: 6 }, (_, at) => [{ path: `file-${at}`, data: noise(400_000) }]);
     const image = serveImage(layers);
     let onRequest = (): void => {};
@@ -182,7 +185,7 @@ describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", ()
         const reference = `${server.host}/app:${round}`;
         const script = join(import.meta.dir, "pull-child.ts");
         const child = Bun.spawn([process.execPath, script, root, reference], { stdout: "pipe" });
-        // Nine rounds stop at each request of a pull, and after the last one.
+        // Over nine rounds, the kill follows each request of a pull, and the end of the pull.
         const asked = server.asked.length + 1 + ((round * 7) % 9);
         const reached = Promise.withResolvers<void>();
         onRequest = () => void (server.asked.length >= asked && reached.resolve());
@@ -199,7 +202,7 @@ describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", ()
           expect(Bun.CryptoHasher.hash("sha256", await Bun.file(join(blobs, name)).bytes(), "hex")).toBe(
             name,
           );
-        // Every other time from nothing.
+        // Every second round starts from an empty store.
         if (round % 2 === 1) await store.prune({ all: true });
       }
       expect(pulled).toBeLessThan(count);

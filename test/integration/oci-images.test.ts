@@ -1,4 +1,4 @@
-/** REAL: the contract suite over a store that pulls from Debian's docker-registry. */
+/** Runs the image store contract against a real store that pulls from Debian's docker-registry. */
 import { test } from "bun:test";
 import { runImageStoreSuite } from "../contract/image-store-suite.ts";
 import { openOciStore } from "./oci-store-harness.ts";

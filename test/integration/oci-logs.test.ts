@@ -1,4 +1,4 @@
-/** A container's output over the rotation of its files. */
+/** Tests of container logs across file rotation. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { readdirSync, statSync } from "node:fs";
 import { constants } from "node:os";
@@ -10,15 +10,18 @@ import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const runsHere = canRun("output of oci containers", containerPrograms);
 const lineCount = 3_000;
-/** Less than a file of 20,000 bytes. */
+/** A batch is smaller than one log file of 20,000 bytes. */
 const batch = 300;
-/** Waits for a signal after each batch: of a program that fills two files before the first is kept, one is lost. */
+/**
+ * The script waits for a signal after each batch. If it filled two files before the runtime saved the first,
+ * one would be lost.
+ */
 const counting = `trap go=1 USR1; i=0; while [ $i -lt ${lineCount} ]; do
   i=$((i+1)); go=; echo line $i
   while [ $((i % ${batch})) = 0 ] && [ $i != ${lineCount} ] && [ -z "$go" ]; do busybox usleep 5000; done
 done`;
 
-describe.if(runsHere)("output of oci containers", () => {
+describe.if(runsHere)("OCI container logs", () => {
   let rig: OciRig;
   let runtime: ContainerRuntime;
 
@@ -62,7 +65,10 @@ describe.if(runsHere)("output of oci containers", () => {
       ).values(),
     ].reduce((sum, size) => sum + size, 0);
 
-  /** Lets `counting` go on each time that its batch is written and its file is kept, and `isRead` holds of the last line. */
+  /**
+   * Signals `counting` to continue each time its batch is written, its file is saved, and `isRead` holds for
+   * the last line.
+   */
   const pace = async (isRead: (line: string) => boolean = () => true): Promise<void> => {
     const inodeOf = (name: string) =>
       statSync(join(rig.options.root, "containers/chatty", name), { throwIfNoEntry: false })?.ino;
@@ -77,13 +83,13 @@ describe.if(runsHere)("output of oci containers", () => {
     }
   };
 
-  test("so many files are kept, without a gap, and read as one; also by the next agent, and from behind", async () => {
+  test("the configured number of files is kept and read without a gap, also with tail and after an agent restart", async () => {
     await start(counting, { fileBytes: 20_000, files: 3 });
     await pace();
     await ended();
     expect(files()).toContain("log.2");
     const texts = await textsOf();
-    // Two full files and what is in the third; each record is some 53 bytes.
+    // Two full files and a partial third. Each record has about 53 bytes.
     expect(texts.length).toBeGreaterThan((2 * 20_000) / 60);
     expect(texts).toEqual(numbered(lineCount - texts.length + 1, lineCount));
     expect(files()).not.toContain("log.3");
@@ -95,7 +101,7 @@ describe.if(runsHere)("output of oci containers", () => {
     expect(await textsOf({ tail: 1_000_000 })).toEqual(texts);
   });
 
-  test("a follower sees each line once, over every rotation", async () => {
+  test("a follower sees each line once across rotations", async () => {
     const abort = new AbortController();
     await runtime.create({
       ...rig.spec("chatty", ["/bin/sh", "-c", counting]),
@@ -114,7 +120,7 @@ describe.if(runsHere)("output of oci containers", () => {
     expect(texts).toEqual(numbered(1, lineCount));
   });
 
-  test("one that fills its log as fast as it can stays within its files, and others are served", async () => {
+  test("a container that floods its log stays within its size limit and does not block the runtime", async () => {
     const fileBytes = 1024 * 1024;
     await start("exec yes and more and more and more", { fileBytes, files: 3 });
     let most = 0;
@@ -130,12 +136,12 @@ describe.if(runsHere)("output of oci containers", () => {
       expect(await runtime.list()).toMatchObject([{ phase: "running" }]);
       await Bun.sleep(5);
     }
-    // For a moment a file that is full stands beside as many as are kept.
+    // During rotation, one extra full file exists briefly.
     expect(most).toBeLessThanOrEqual(4.1 * fileBytes);
     await runtime.remove("chatty");
   });
 
-  test("words without a newline are a line, while it runs and at its end", async () => {
+  test("output without a trailing newline is a line, both while running and after exit", async () => {
     await start("echo one; printf two; exec busybox sleep 1000", { fileBytes: 20_000, files: 3 });
     await waitFor("two lines", async () => ((await textsOf()).length === 2 ? true : undefined));
     expect(await textsOf()).toEqual(["one", "two"]);
@@ -149,7 +155,7 @@ describe.if(runsHere)("output of oci containers", () => {
     expect(followed).toEqual(["one", "two"]);
   });
 
-  test("runs that follow each other share one log, which stays within its files", async () => {
+  test("consecutive runs share one log, which stays within its size limit", async () => {
     const logs = { fileBytes: 20_000, files: 3 };
     const script = "i=0; while [ $i -lt 150 ]; do i=$((i+1)); echo line $i; done; printf 'the end'";
     let before: string | undefined;
@@ -187,7 +193,7 @@ describe.if(runsHere)("output of oci containers", () => {
     expect(sizes.size).toBeLessThanOrEqual(3);
   });
 
-  test("without an agent the log grows no further than a file and the one before", async () => {
+  test("without an agent, the log grows by at most two files", async () => {
     const fileBytes = 256 * 1024;
     await start("exec yes again and again", { fileBytes, files: 5 });
     await waitFor("one kept", async () => (files().includes("log.kept") ? true : undefined));

@@ -1,4 +1,4 @@
-/** Mounts that lie in others, and those that show the machine, seen from inside containers of every OCI runtime that is installed. */
+/** Tests of nested mounts and host mounts, observed from inside containers of every installed OCI runtime. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   chmodSync,
@@ -37,7 +37,7 @@ for (const program of ociPrograms()) {
       expect(existsSync(dirname(stagingDirectory(join(rig.options.root, "containers/any"))))).toBe(false);
     });
 
-    /** A directory of the machine with these files. */
+    /** Creates a host directory with these files. */
     const folder = (name: string, files: Readonly<Record<string, string>> = {}): string => {
       const path = join(rig.directory, name);
       mkdirSync(path);
@@ -50,7 +50,7 @@ for (const program of ociPrograms()) {
     const file = (path: string, content: string) => ({ path, content, mode: 0o644 });
 
     let scripts = 0;
-    /** What a shell script printed, run as a container of its own. */
+    /** Runs a shell script in its own container and returns its output. */
     const outputOf = async (script: string, changes: Partial<ContainerSpec>): Promise<string> => {
       const id = `script-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
@@ -64,7 +64,7 @@ for (const program of ociPrograms()) {
       return text;
     };
 
-    test("each shows what is its own, and the places for them are made", async () => {
+    test("each nested mount shows its own content, and mount points are created", async () => {
       const app = folder("app", { "main.js": "main\n" });
       const modules = folder("modules", { "left-pad": "pad\n" });
       const mounts = [
@@ -85,14 +85,14 @@ for (const program of ociPrograms()) {
       expect(readFileSync(join(app, "conf/app.conf"), "utf8")).toBe("");
     });
 
-    test("read-only is each one's own affair", async () => {
+    test("read-only applies to each mount separately", async () => {
       const [outer, inner, shown] = [folder("outer"), folder("inner"), folder("shown")];
       const script = "for d in /a /a/in /a/in/ro; do (: > $d/x) 2> /dev/null && echo $d; done; true";
       const mounts = [bind(outer, "/a", true), bind(inner, "/a/in"), bind(shown, "/a/in/ro", true)];
       expect(await outputOf(script, { mounts, readOnlyRoot: true })).toBe("/a/in\n");
     });
 
-    test("a volume that is empty begins with what the image has at its place", async () => {
+    test("an empty volume is populated from the image", async () => {
       const layer = folder("built");
       mkdirSync(join(layer, "app/node_modules"), { recursive: true });
       writeFileSync(join(layer, "app/node_modules/built"), "built\n");
@@ -102,7 +102,7 @@ for (const program of ociPrograms()) {
       expect(await outputOf("cat /app/node_modules/built", changes)).toBe("built\n");
     });
 
-    test("parts of one volume stand each at its place, and an empty one begins with what the image has", async () => {
+    test("subpaths of one volume are mounted separately, and an empty subpath is populated from the image", async () => {
       const layer = folder("built");
       mkdirSync(join(layer, "clips"));
       writeFileSync(join(layer, "clips/first"), "built\n");
@@ -128,7 +128,7 @@ for (const program of ociPrograms()) {
       expect(readdirSync(machine)).toEqual([]);
     });
 
-    test("a part that is missing is as open as its volume, to a program without root's rights too", async () => {
+    test("a missing subpath is created with its volume's permissions, so non-root users can write", async () => {
       const source = folder("store");
       chmodSync(source, 0o777);
       const mounts: ContainerMount[] = [
@@ -139,7 +139,7 @@ for (const program of ociPrograms()) {
       expect(await outputOf(script, { mounts, user: "1000:1000" })).toBe("written\n");
     });
 
-    test("no link leads a mount out of what it lies in", async () => {
+    test("a symlink cannot redirect a nested mount out of its parent", async () => {
       const machine = folder("machine");
       const shared = folder("shared");
       const inner = folder("inner");
@@ -157,7 +157,7 @@ for (const program of ociPrograms()) {
       expect(readdirSync(machine)).toEqual([]);
     });
 
-    test("files of the node stand in a directory that is mounted at /etc, unless a link is there", async () => {
+    test("generated files are mounted into a directory mounted at /etc, except over a symlink", async () => {
       const etc = folder("etc", { hosts: "old\n", passwd: "root:x:0:0:root:/:/bin/sh\n" });
       symlinkSync("elsewhere", join(etc, "resolv.conf"));
       const script = "cat /etc/hosts; busybox readlink /etc/resolv.conf";
@@ -166,7 +166,7 @@ for (const program of ociPrograms()) {
       expect(readFileSync(join(etc, "hosts"), "utf8")).toBe("old\n");
     });
 
-    test.if(!isSandbox)("owners are those inside with a user namespace, too", async () => {
+    test.if(!isSandbox)("nested mounts have the right owners in a user namespace", async () => {
       const mounts = [
         bind(folder("outer"), "/a"),
         bind(folder("inner"), "/a/in"),
@@ -177,7 +177,7 @@ for (const program of ociPrograms()) {
       expect(await outputOf(script, changes)).toBe("0\n0\n0\n0\nwritten\n");
     });
 
-    test("all of the machine's files are mounted nowhere on the machine, and no tree is in another", async () => {
+    test("mounting the host's root does not multiply mounts on the host", async () => {
       const inner = folder("inner");
       const growth = async (id: string, outer: string): Promise<number> => {
         const before = mountsHere();
@@ -200,7 +200,7 @@ for (const program of ociPrograms()) {
       expect(readFileSync("/proc/self/mountinfo", "utf8")).not.toMatch(/muster-roots\S*\/proc /);
     });
 
-    test("programs that watch the machine see its files, processes and control groups", async () => {
+    test("monitoring programs can see the host's files, processes and cgroups", async () => {
       const mounts = [
         bind("/proc", "/host/proc", true),
         bind("/sys", "/host/sys", true),
@@ -212,7 +212,7 @@ for (const program of ociPrograms()) {
         `busybox test -d /host${rig.layer} && echo files; busybox ls /sys/fs/cgroup; (: > /host/x) || echo refused`;
       const output = await outputOf(script, { mounts });
       for (const word of [
-        // Of the machine's processes gVisor shows none.
+        // gVisor shows no host processes.
         ...(isSandbox ? [] : ["process"]),
         "network",
         "files",
@@ -224,7 +224,7 @@ for (const program of ociPrograms()) {
     });
 
     test.if(!isSandbox)(
-      "the machine's devices take the place of the container's, also with an init",
+      "the host's /dev can replace the container's, also with an init process",
       async () => {
         const script =
           "busybox test -e /dev/loop-control && echo there; (: < /dev/loop-control) || echo refused";
@@ -236,7 +236,7 @@ for (const program of ociPrograms()) {
     );
 
     test.if(!isSandbox)(
-      "what is mounted later is seen where it is asked for, and by both sides where shared",
+      "later mounts propagate as configured, and in both directions when shared",
       async () => {
         const at = join(rig.directory, "shared");
         mkdirSync(at);
@@ -285,7 +285,7 @@ for (const program of ociPrograms()) {
       },
     );
 
-    test("copies reach them while the container is there", async () => {
+    test("files can be copied to and from nested mounts", async () => {
       const [outer, inner] = [folder("outer"), folder("inner", { word: "said\n" })];
       const mounts = [bind(outer, "/a", true), bind(inner, "/a/in")];
       await runtime.create({ ...rig.spec("copied", ["/bin/sleep", "100000"]), mounts });

@@ -1,6 +1,6 @@
 /**
- * REAL: logins as Docker keeps them, for a registry on loopback: passwords, identity tokens,
- * and helpers that know either.
+ * Tests of Docker's stored logins against a registry on loopback: passwords, identity tokens, and credential
+ * helpers that return either.
  */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -19,10 +19,10 @@ const path = process.env["PATH"] ?? "";
 
 let directory: string;
 let server: ImageServer;
-/** What the registry wants to see, and how it says so. */
+/** The Authorization header that the registry expects, and the challenge that it sends. */
 let wanted: string;
 let challenge: string;
-/** What was sent to buy a token. */
+/** The token requests received. */
 let bought: { readonly authorization: string | null; readonly form: Readonly<Record<string, string>> }[];
 
 beforeEach(async () => {
@@ -54,7 +54,7 @@ function honest(asked: string): Response {
   return blob === undefined ? new Response("", { status: 404 }) : new Response(new Uint8Array(blob));
 }
 
-/** Pulls with that config.json; what the failure says, or undefined. */
+/** Pulls with this config.json. Returns the error message, or undefined on success. */
 async function pull(config: object): Promise<string | undefined> {
   const credentialsPath = join(directory, "config.json");
   await writeFile(credentialsPath, JSON.stringify(config));
@@ -71,46 +71,49 @@ async function pull(config: object): Promise<string | undefined> {
   }
 }
 
-/** A helper that notes what it is asked for. */
+/** Writes a credential helper that records its requests. */
 async function writeHelper(name: string, output: string, status = 0): Promise<void> {
   const script = `#!/bin/sh\nprintf '%s ' "$1" >> '${directory}/asked'\ncat >> '${directory}/asked'\ncat <<'END'\n${output}\nEND\nexit ${status}\n`;
   await writeFile(join(directory, `docker-credential-${name}`), script, { mode: 0o755 });
 }
 
-test.skipIf(isSkipped)("a password with a colon, packed or plain", async () => {
+test.skipIf(isSkipped)("a password with a colon works, encoded or plain", async () => {
   expect(await pull({ auths: { [server.host]: { auth: btoa("joe:pass:word") } } })).toBeUndefined();
   const plain = { username: "joe", password: "pass:word" };
   expect(await pull({ auths: { [`https://${server.host}/`]: plain } })).toBeUndefined();
 });
 
-test.skipIf(isSkipped)("a helper is asked for its registry", async () => {
+test.skipIf(isSkipped)("a credential helper is queried for its registry", async () => {
   await writeHelper("own", JSON.stringify({ ServerURL: server.host, Username: "joe", Secret: "pass:word" }));
   expect(await pull({ credsStore: "none", credHelpers: { [server.host]: "own" } })).toBeUndefined();
   expect(await readFile(join(directory, "asked"), "utf8")).toBe(`get ${server.host}`);
   expect(await pull({ credsStore: "own" })).toBeUndefined();
 });
 
-test.skipIf(isSkipped)("an identity token buys tokens, whoever keeps it", async () => {
-  wanted = "Bearer bought";
-  challenge = `Basic realm="here", Bearer realm="http://${server.host}/token",service="reg.test"`;
-  await writeHelper("tokens", JSON.stringify({ Username: "<token>", Secret: "identity" }));
-  expect(await pull({ credsStore: "tokens" })).toBeUndefined();
-  const entry = { auth: btoa("00000000:"), identitytoken: "identity" };
-  expect(await pull({ auths: { [server.host]: entry } })).toBeUndefined();
-  const form = {
-    grant_type: "refresh_token",
-    client_id: "muster",
-    service: "reg.test",
-    scope: "repository:app:pull",
-    refresh_token: "identity",
-  };
-  expect(bought).toEqual([
-    { authorization: null, form },
-    { authorization: null, form },
-  ]);
-});
+test.skipIf(isSkipped)(
+  "an identity token is exchanged for access tokens, whether from a helper or the file",
+  async () => {
+    wanted = "Bearer bought";
+    challenge = `Basic realm="here", Bearer realm="http://${server.host}/token",service="reg.test"`;
+    await writeHelper("tokens", JSON.stringify({ Username: "<token>", Secret: "identity" }));
+    expect(await pull({ credsStore: "tokens" })).toBeUndefined();
+    const entry = { auth: btoa("00000000:"), identitytoken: "identity" };
+    expect(await pull({ auths: { [server.host]: entry } })).toBeUndefined();
+    const form = {
+      grant_type: "refresh_token",
+      client_id: "muster",
+      service: "reg.test",
+      scope: "repository:app:pull",
+      refresh_token: "identity",
+    };
+    expect(bought).toEqual([
+      { authorization: null, form },
+      { authorization: null, form },
+    ]);
+  },
+);
 
-test.skipIf(isSkipped)("a login that does not help is told, without what is secret in it", async () => {
+test.skipIf(isSkipped)("a failed login is reported without its secret", async () => {
   const auths = { [server.host]: { auth: btoa("joe:wrong") } };
   const refused = await pull({ auths });
   expect(refused).toContain("the stored login was refused");
@@ -122,12 +125,12 @@ test.skipIf(isSkipped)("a login that does not help is told, without what is secr
   expect(await pull({ credsStore: "locked" })).toContain("the keyring is locked");
   await writeHelper("odd", "no JSON, but a secret");
   expect(await pull({ credsStore: "odd" })).not.toContain("a secret");
-  // The registry lets in only whom it knows, but a token is given to anybody.
+  // The registry accepts only known users, but issues a token to anyone.
   challenge = `Bearer realm="http://${server.host}/token"`;
   expect(await pull({})).toContain(`docker login ${server.host}`);
 });
 
-test.skipIf(isSkipped)("what a helper does not know may stand in the file", async () => {
+test.skipIf(isSkipped)("the file is the fallback when a helper has no credentials", async () => {
   await writeHelper("empty", "credentials not found in native keychain", 1);
   const auths = { [server.host]: { auth: btoa("joe:pass:word") } };
   expect(await pull({ credsStore: "empty", auths })).toBeUndefined();

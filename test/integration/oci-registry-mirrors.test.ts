@@ -1,4 +1,4 @@
-/** REAL: mirrors, many layers, sizes that lie: served on loopback by the test itself. */
+/** Tests of mirrors, many layers and wrong sizes, with registries that the test serves on loopback. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { mkdtemp, mkdir, readdir, readFile, rm } from "node:fs/promises";
@@ -49,7 +49,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     return error;
   }
 
-  test("a mirror is asked first, and the registry is left alone", async () => {
+  test("a mirror is tried before the registry", async () => {
     const mirror = serve(image);
     const { store } = await open({ mirrors: { "docker.io": [mirror.host] } });
     const pulled = await store.ensure("app:1", { signal });
@@ -63,7 +63,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     ["is down", () => new Response("down", { status: 503 })],
     ["does not have it", () => new Response("no", { status: 404 })],
     ["wants a login", () => new Response("no", { status: 401 })],
-  ])("a mirror that %s is passed over", async (_name, answer) => {
+  ])("a mirror that %s is skipped", async (_name, answer) => {
     const mirror = serve(image, answer);
     const registry = serve(image);
     const { store } = await open({ mirrors: { [registry.host]: ["127.0.0.1:1", mirror.host] } });
@@ -71,7 +71,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     expect(mirror.asked.length).toBeGreaterThan(0);
   });
 
-  test("a mirror that breaks off in the middle, and one that lies: the registry makes it whole", async () => {
+  test("a pull falls back to the registry when a mirror serves a corrupt blob", async () => {
     const endless = (path: string): Response | undefined =>
       path.includes("/blobs/")
         ? new Response(new ReadableStream({ pull: (c) => c.enqueue(new Uint8Array(65_536)) }))
@@ -83,13 +83,13 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     expect(await readFile(join(pulled.layers[0] ?? "", "file"))).toHaveLength(50_000);
   });
 
-  test("a registry that is called like a thing of the language is a registry like any other", async () => {
+  test("a registry named like an Object.prototype property is handled normally", async () => {
     const { store } = await open({ credentialsPath: join(directory, "none.json"), attemptsMax: 1 });
     const error = await refusal(store.ensure("toString/app:1", { signal }));
     expect(error.info.code).toBe("registry-unreachable");
   });
 
-  test("a manifest that says it has a gigabyte is not waited for", async () => {
+  test("a manifest that declares a gigabyte is rejected without being read", async () => {
     const gigabyte = 2 ** 30;
     const huge = (path: string): Response | undefined =>
       path.includes("/manifests/")
@@ -105,7 +105,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     expect(process.memoryUsage.rss() - before).toBeLessThan(gigabyte / 4);
   });
 
-  test("a layer that is longer or shorter than it says", async () => {
+  test("a layer that is longer or shorter than declared is rejected", async () => {
     const [layer = ""] = image.layerDigests;
     const bytes = image.blobs.get(layer) ?? new Uint8Array(0);
     for (const lie of [Buffer.concat([bytes, Buffer.alloc(1)]), bytes.slice(0, -1)]) {
@@ -120,7 +120,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     }
   });
 
-  test("a bomb: little to transfer, much to unpack", async () => {
+  test("a compression bomb is rejected", async () => {
     const registry = serve(serveImage([[{ path: "zeros", data: Buffer.alloc(30_000_000) }]]));
     const { store, root } = await open({ layerBytesMax: 1_000_000 });
     const error = await refusal(store.ensure(`${registry.host}/app:1`, { signal }));
@@ -155,7 +155,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     }
   });
 
-  test("images are removed while others with the same layers are pulled: nothing is missing in the end", async () => {
+  test("pruning during pulls of images with shared layers loses no layer", async () => {
     const entries = (at: number) => [
       { path: `file-${at}`, data: crypto.getRandomValues(Buffer.alloc(20_000)) },
     ];

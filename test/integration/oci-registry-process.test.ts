@@ -1,7 +1,4 @@
-/**
- * REAL: the process that speaks to registries.
- * It lives as long as a pull, and its death is a failed pull and nothing more.
- */
+/** Tests of the registry client process. It lives only during pulls, and its death only fails those pulls. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -18,8 +15,8 @@ const image = serveImage([[{ path: "file", data: Buffer.from("content") }]]);
 const isLayer = (path: string): boolean => image.layerDigests.some((digest) => path.endsWith(digest));
 
 /**
- * Processes that `parent` started to speak to registries, with `mark` among their words:
- * other tests of this process have some, too.
+ * Returns the registry client processes of `parent` that have `mark` in their arguments. Other tests in this
+ * process start some too.
  */
 async function speakers(parent: number, mark: string): Promise<readonly number[]> {
   const found: number[] = [];
@@ -43,7 +40,7 @@ async function isGone(pid: number): Promise<true | undefined> {
   return status === "" || status.includes("\nState:\tZ") ? true : undefined;
 }
 
-describe.skipIf(isSkipped)("the process that speaks to registries", () => {
+describe.skipIf(isSkipped)("the registry client process", () => {
   let directory: string;
   let harness: OciStoreHarness;
   let server: ImageServer;
@@ -72,7 +69,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
   const layerIsAsked = async (): Promise<unknown> =>
     waitFor("the layer is asked for", async () => (server.asked.some(isLayer) ? true : undefined));
 
-  test("serves pulls that overlap, fails them with itself, and ends with the last one", async () => {
+  test("serves overlapping pulls, fails them when it dies, and exits after the last", async () => {
     const first = pull("first");
     const speaker = await firstSpeaker();
     await layerIsAsked();
@@ -80,11 +77,11 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     await waitFor("the second pull is at it", async () =>
       server.asked.some((path) => path.includes("/second/")) ? true : undefined,
     );
-    // What a terminal sends to all is for the agent to act on.
+    // A terminal sends SIGINT to the whole process group, and only the agent should act on it.
     process.kill(speaker, "SIGINT");
     expect(await own()).toEqual([speaker]);
     process.kill(speaker, "SIGKILL");
-    // The second waited for the layer that both have, and asks a process that is no more.
+    // The second pull waited for the shared layer, and then calls a process that is gone.
     const outcomes = await Promise.allSettled([first, second]);
     expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
     isSilent = false;
@@ -92,7 +89,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     await waitFor("no process is left", async () => ((await own()).length === 0 ? true : undefined));
   });
 
-  test("killed, it fails the pull that it was at; the next one has another", async () => {
+  test("fails its pull when killed, and is restarted for the next", async () => {
     const pulling = pull("app");
     await layerIsAsked();
     process.kill(await firstSpeaker(), "SIGKILL");
@@ -103,7 +100,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     expect(await pull("app")).toMatchObject({ digest: image.digest });
   });
 
-  test("ends when its agent is killed", async () => {
+  test("exits when its agent is killed", async () => {
     const script = join(import.meta.dir, "pull-child.ts");
     const agent = Bun.spawn([process.execPath, script, join(directory, "other"), `${server.host}/app:1`], {
       stdio: ["ignore", "ignore", "inherit"],
@@ -119,7 +116,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     }
   });
 
-  test("one that is of another version, or cannot be started, is told as that and holds nobody up", async () => {
+  test("reports a version mismatch or a failed start without blocking later pulls", async () => {
     const other = "process.send({ kind: 'news' }); setInterval(() => {}, 1000)";
     const faults = {
       "is from another version": [process.execPath, "-e", other],
@@ -136,7 +133,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     }
   });
 
-  test("started by hand, it says that it is not meant for that", async () => {
+  test("prints an error when started by hand", async () => {
     const child = Bun.spawn([...registryCommand, "{}"], { stdio: ["ignore", "ignore", "pipe"] });
     expect(await child.stderr.text()).toBe("internal-registry is for the agent's own use\n");
     expect(await child.exited).toBe(2);

@@ -1,4 +1,4 @@
-/** REAL: registries behind TLS of an authority nobody knows, as companies have them; certificates made by openssl. */
+/** Tests of registries with a private CA, as companies run them. openssl creates the certificates. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ afterAll(() => rm(directory, { recursive: true }));
 
 const at = (name: string): string => join(directory, name);
 
-/** `NAME-ca.crt`, and `NAME.crt` with `NAME.key` signed by it for this machine. */
+/** Creates `NAME-ca.crt`, and a certificate for this machine signed by it: `NAME.crt` and `NAME.key`. */
 async function makeAuthority(name: string): Promise<void> {
   const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"];
   const authority = ["-keyout", at(`${name}-ca.key`), "-out", at(`${name}-ca.crt`), "-subj", `/CN=${name}s`];
@@ -41,7 +41,7 @@ async function makeAuthority(name: string): Promise<void> {
 
 async function serve(isClientAsked: boolean) {
   return Bun.serve({
-    // Reaches this machine and is no name of loopback, which is spoken to without TLS.
+    // This address reaches the machine but is not a loopback name, for which TLS would be skipped.
     hostname: "0.0.0.0",
     port: 0,
     tls: {
@@ -62,7 +62,7 @@ async function serve(isClientAsked: boolean) {
 }
 
 test.skipIf(isSkipped)(
-  "an authority of its own in the registry's directory is trusted for that registry",
+  "a CA certificate in the registry's directory is trusted for that registry",
   async () => {
     const server = await serve(false);
     const certificatesDirectory = at("certs.d");
@@ -84,7 +84,7 @@ test.skipIf(isSkipped)(
   },
 );
 
-test.skipIf(isSkipped)("a registry that wants to know its client is shown the certificate", async () => {
+test.skipIf(isSkipped)("a client certificate is presented to a registry that requires one", async () => {
   const server = await serve(true);
   const certificatesDirectory = at("certs-of-clients.d");
   const harness = await openOciStore({ certificatesDirectory, attemptsMax: 2 });

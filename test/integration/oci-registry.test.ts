@@ -1,4 +1,4 @@
-/** REAL: registries that lie, fail, stall, redirect or ask for a login, served on loopback by the test itself. */
+/** Tests with registries on loopback that serve wrong data, fail, stall, redirect or require a login. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { statSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
@@ -23,7 +23,7 @@ function digestOf(bytes: Uint8Array | string): string {
   return `sha256:${Bun.CryptoHasher.hash("sha256", bytes, "hex")}`;
 }
 
-/** An image of one layer with one file of `fileBytes`, and all it is served as. */
+/** Creates a one-layer image with one file of `fileBytes`, and all its blobs. */
 function makeImage(fileBytes = 10_000, platform: object = { os: "linux", architecture: goArchitecture() }) {
   const archive = tarArchive([{ path: "file", data: crypto.getRandomValues(Buffer.alloc(fileBytes)) }]);
   const layer = Buffer.from(Bun.gzipSync(new Uint8Array(archive)));
@@ -69,7 +69,7 @@ describe.skipIf(isSkipped)("registries", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  /** Serves `image`; `answer` is asked first. The answer is the reference. */
+  /** Serves `image` and returns its reference. `answer` can override any response. */
   async function serve(
     answer: (path: string, request: Request) => Answer,
     options: Partial<OciImageStoreOptions> = {},
@@ -79,7 +79,7 @@ describe.skipIf(isSkipped)("registries", () => {
       hostname: "127.0.0.1",
       port: 0,
       idleTimeout: 0,
-      // One of them breaks off on purpose.
+      // One test aborts a response on purpose.
       error: () => new Response(null, { status: 500 }),
       fetch: (request) => {
         requests.push(request);
@@ -110,7 +110,7 @@ describe.skipIf(isSkipped)("registries", () => {
     return error;
   }
 
-  /** Nothing half done: no image, no layer, nothing in the making. */
+  /** Asserts that no image, layer or staging file is left. */
   async function expectNothingKept(): Promise<void> {
     expect(await harness.store.list()).toEqual([]);
     expect(await readdir(join(harness.root, "layers"))).toEqual([]);
@@ -120,21 +120,21 @@ describe.skipIf(isSkipped)("registries", () => {
   const isLayer = (path: string) => path === `/blobs/${image.layerDigest}`;
   const bytesOf = (buffer: Buffer) => new Response(new Uint8Array(buffer));
 
-  test("an honest one", async () => {
+  test("a pull from a correct registry succeeds", async () => {
     const reference = await serve(() => undefined);
     expect((await ensure(reference)).config.command).toEqual(["/file"]);
     expect((await ensure(reference)).digest).toBe(digestOf(image.manifest));
     expect(requests).toHaveLength(3);
   });
 
-  test("two pulls at a time are one", async () => {
+  test("concurrent pulls of one image are deduplicated", async () => {
     const reference = await serve(() => undefined);
     const [first, second] = await Promise.all([ensure(reference), ensure(reference)]);
     expect(second).toEqual(first);
     expect(requests).toHaveLength(3);
   });
 
-  test("what a crash left in the making is gone when the store opens, and pulls go on from there", async () => {
+  test("staging files from a crash are removed when the store opens, and pulls work afterwards", async () => {
     const reference = await serve(() => undefined);
     const pulled = await ensure(reference);
     const leftover = join(harness.root, "staging", "unpacked");
@@ -143,7 +143,7 @@ describe.skipIf(isSkipped)("registries", () => {
     let store = harness.reopen();
     expect(await store.find(reference)).toEqual(pulled);
     expect(await readdir(join(harness.root, "staging"))).toEqual([]);
-    // A layer that is gone, and an index that cannot be read, cost a pull and no more.
+    // A missing layer or an unreadable index only costs another pull.
     await rm(pulled.layers[0] ?? "", { recursive: true });
     store = harness.reopen();
     expect(await store.find(reference)).toBeUndefined();
@@ -152,7 +152,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect(requests.filter((request) => request.url.includes("/blobs/"))).toHaveLength(2);
   });
 
-  test("a blob that is another one of the same length", async () => {
+  test("a corrupt blob of the right length is rejected", async () => {
     const flipped = Buffer.from(image.layer);
     flipped.writeUInt8(flipped.readUInt8(20) ^ 1, 20);
     const reference = await serve((path) => (isLayer(path) ? bytesOf(flipped) : undefined));
@@ -161,14 +161,14 @@ describe.skipIf(isSkipped)("registries", () => {
     await expectNothingKept();
   });
 
-  test("a blob that is too short", async () => {
+  test("a truncated blob is rejected", async () => {
     const short = image.layer.subarray(0, 100);
     const reference = await serve((path) => (isLayer(path) ? bytesOf(short) : undefined));
     expect((await refusal(ensure(reference))).info.code).toBe("digest-mismatch");
     await expectNothingKept();
   });
 
-  test("a blob without end is cut off at the first byte too many", async () => {
+  test("an endless blob is rejected at the first excess byte", async () => {
     let sent = 0;
     const endless = () =>
       new Response(
@@ -188,7 +188,7 @@ describe.skipIf(isSkipped)("registries", () => {
     await expectNothingKept();
   });
 
-  test("a manifest that is not the one the digest names", async () => {
+  test("a manifest that does not match the pinned digest is rejected", async () => {
     const other = makeImage().manifest;
     const reference = await serve((path) =>
       path.startsWith("/manifests/") ? new Response(other) : undefined,
@@ -199,13 +199,13 @@ describe.skipIf(isSkipped)("registries", () => {
     await expectNothingKept();
   });
 
-  test("a pinned digest that holds", async () => {
+  test("a manifest that matches the pinned digest is accepted", async () => {
     const reference = await serve(() => undefined);
     const pinned = `${reference}@${digestOf(image.manifest)}`;
     expect((await ensure(pinned)).reference).toBe(pinned);
   });
 
-  test("a manifest that does not end", async () => {
+  test("an endless manifest is rejected", async () => {
     const huge = () =>
       new Response(new ReadableStream({ pull: (controller) => controller.enqueue(new Uint8Array(65_536)) }));
     const reference = await serve((path) => (path === "/manifests/1" ? huge() : undefined));
@@ -221,13 +221,13 @@ describe.skipIf(isSkipped)("registries", () => {
       "no image",
       `{"config":{"mediaType":"application/vnd.cncf.helm.config.v1+json","digest":"sha256:${"a".repeat(64)}","size":2},"layers":[]}`,
     ],
-  ])("a manifest with %s", async (_name, manifest) => {
+  ])("an invalid manifest is rejected: %s", async (_name, manifest) => {
     const reference = await serve((path) => (path === "/manifests/1" ? new Response(manifest) : undefined));
     expect((await refusal(ensure(reference))).info.code).toBe("bad-manifest");
     await expectNothingKept();
   });
 
-  test("failures that pass are tried again, and a broken transfer goes on", async () => {
+  test("transient failures are retried, and an interrupted transfer resumes", async () => {
     let failures = 0;
     const ranges: (string | null)[] = [];
     const reference = await serve((path, request) => {
@@ -249,7 +249,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect(ranges[1]).toMatch(/^bytes=[1-9]\d*-$/);
   });
 
-  /** Half of the layer, then the connection breaks. */
+  /** Returns a response that sends half of the layer and then resets the connection. */
   function halfThenReset(): Response {
     const halfBytes = 5000;
     const staging = join(harness.root, "staging");
@@ -271,21 +271,21 @@ describe.skipIf(isSkipped)("registries", () => {
     );
   }
 
-  test("failures that stay are told", async () => {
+  test("persistent failures are reported", async () => {
     const reference = await serve(() => new Response("down", { status: 500 }));
     const error = await refusal(ensure(reference));
     expect(error.info).toMatchObject({ code: "registry-unreachable" });
     expect(requests).toHaveLength(3);
   });
 
-  test("nobody listens", async () => {
+  test("a refused connection is reported as unreachable", async () => {
     harness = await openOciStore({ attemptsMax: 2 });
     const error = await refusal(ensure("127.0.0.1:1/a/b"));
     expect(error.info).toMatchObject({ code: "registry-unreachable", registry: "127.0.0.1:1" });
     expect(error.message).toContain("connection refused");
   });
 
-  test("a registry that falls silent in the middle", async () => {
+  test("a stalled transfer times out", async () => {
     const stall = () =>
       new Response(
         new ReadableStream({
@@ -300,7 +300,7 @@ describe.skipIf(isSkipped)("registries", () => {
     await expectNothingKept();
   });
 
-  test("a pull that is given up leaves nothing", async () => {
+  test("an aborted pull leaves nothing behind", async () => {
     const silent = () => new Response(new ReadableStream({ start: () => {} }));
     const reference = await serve((path) => (isLayer(path) ? silent() : undefined));
     const abort = new AbortController();
@@ -327,7 +327,7 @@ describe.skipIf(isSkipped)("registries", () => {
     await expectNothingKept();
   });
 
-  test("redirects in a circle end", async () => {
+  test("a redirect loop fails", async () => {
     const reference = await serve((_path, request) => Response.redirect(request.url, 307));
     expect((await refusal(ensure(reference))).info.code).toBe("failed");
   });
@@ -365,11 +365,11 @@ describe.skipIf(isSkipped)("registries", () => {
     await mkdir(join(directory, "docker"));
     return { credentialsPath: configPath() };
   }
-  /** u:p */
+  /** The credentials are `u:p` in base64. */
   const writePasswords = (host: string) =>
     writeFile(configPath(), JSON.stringify({ auths: { [host]: { auth: "dTpw" } } }));
 
-  test("a token, anonymously", async () => {
+  test("an anonymous token is fetched once and reused", async () => {
     const reference = await serve((path, request) => {
       const { origin, searchParams } = new URL(request.url);
       if (path === "/token")
@@ -383,7 +383,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect(requests.filter((request) => request.url.includes("/token"))).toHaveLength(1);
   });
 
-  test("a login that is refused, or wanted where it is not safe", async () => {
+  test("a rejected login and a token realm without TLS both fail the pull", async () => {
     let realm = "http://192.0.2.1/token";
     const reference = await serve((path) => {
       if (path === "/token") return new Response("", { status: 401 });
@@ -395,7 +395,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect(error.info).toEqual({ code: "unauthorized", reference });
   });
 
-  test("an index: the platform's manifest is chosen, or those there are are named", async () => {
+  test("the platform's manifest is selected from an index, or the error lists the available platforms", async () => {
     let architecture = goArchitecture();
     const entry = (arch: string, digest: string) => ({
       mediaType: manifestType,
@@ -439,7 +439,7 @@ describe.skipIf(isSkipped)("registries", () => {
   const indexOf = (...manifests: readonly object[]) =>
     JSON.stringify({ schemaVersion: 2, mediaType: indexType, manifests });
 
-  test("an index that does not say what its entries are for: they are looked into, also in indexes below", async () => {
+  test("index entries without a platform are inspected, including nested indexes", async () => {
     const foreign = { ...unstated(image.manifest), platform: { os: "linux", architecture: "s390x" } };
     const signature = JSON.stringify({
       schemaVersion: 2,
@@ -453,7 +453,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect((await ensure(reference)).digest).toBe(digestOf(image.manifest));
   });
 
-  test("an index whose only entry turns out to be for another machine, and one without images", async () => {
+  test("an index that is empty, or has only a foreign platform, fails with no-platform", async () => {
     const other = makeImage(10, { os: "linux", architecture: "s390x" });
     const reference = await serve((path) => {
       if (path === "/manifests/1") return new Response(indexOf(unstated(other.manifest)));
@@ -488,7 +488,7 @@ describe.skipIf(isSkipped)("registries", () => {
     expect(await harness.store.list()).toHaveLength(1);
   });
 
-  test("an index that says what its entry is for is believed, whatever the configuration says", async () => {
+  test("the platform in an index entry overrides the image configuration", async () => {
     const mislabelled = makeImage(10, { os: "linux", architecture: "s390x" });
     const entry = {
       ...unstated(mislabelled.manifest),
@@ -505,12 +505,12 @@ describe.skipIf(isSkipped)("registries", () => {
     expect((await ensure(reference)).digest).toBe(entry.digest);
   });
 
-  test("TLS is not given up for a host that is not exempt, and the option is named", async () => {
+  test("a host that is not exempt gets no plain HTTP fallback, and the error names the option", async () => {
     const reference = await serve(() => undefined);
     const port = server?.port ?? 0;
     const named = reference.replace("127.0.0.1", "localtest.invalid");
     expect((await refusal(ensure(named))).info.code).toBe("registry-unreachable");
-    // 0.0.0.0 reaches this machine and is no loopback name.
+    // 0.0.0.0 reaches this machine but is not a loopback name.
     const error = await refusal(ensure(`0.0.0.0:${port}/lie/app:1`));
     expect(error.info).toEqual({ code: "plain-http", registry: `0.0.0.0:${port}` });
     expect(error.message).toContain("plainHttpRegistries");

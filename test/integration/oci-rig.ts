@@ -1,4 +1,4 @@
-/** A real OCI runtime over a temporary directory and a control group of its own, for tests and benchmarks. */
+/** A real OCI runtime with its own temporary directory and cgroup, for tests and benchmarks. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -17,9 +17,9 @@ export interface OciRig {
   readonly directory: string;
   readonly layer: string;
   readonly options: OciRuntimeOptions;
-  /** Over the same directory, with other options where `changes` says so. */
+  /** Opens a runtime over the same directory. `changes` overrides options. */
   open(changes?: Partial<OciRuntimeOptions>): ContainerRuntime;
-  /** What runs `args` in the busybox image. */
+  /** Returns a spec that runs `args` in the busybox image. */
   spec(id: string, args: readonly string[]): ContainerSpec;
   dispose(): Promise<void>;
 }
@@ -63,7 +63,7 @@ export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}): OciRig {
   };
 }
 
-/** Tells only of trouble. */
+/** A logger that prints only warnings and errors. */
 export const silentLogger: Logger = {
   error: (message: string, fields?: LogFields) => console.error(message, fields),
   warn: (message: string, fields?: LogFields) => console.warn(message, fields),

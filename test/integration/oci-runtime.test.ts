@@ -46,7 +46,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     for await (const line of runtime.logs(id, options)) lines.push(line.text);
     return lines;
   };
-  /** What a shell script printed, run as a container of its own. */
+  /** Runs a shell script in its own container and returns its output. */
   const outputOf = async (script: string, changes: Partial<ContainerSpec> = {}): Promise<string[]> => {
     const spec = { ...rig.spec("script", ["/bin/sh", "-c", script]), ...changes };
     await start(spec);
@@ -54,8 +54,8 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     return linesOf("script");
   };
 
-  describe("what the program finds", () => {
-    test("hostname, environment, working directory, arguments as they are", async () => {
+  describe("the program's environment", () => {
+    test("hostname, variables, working directory and arguments are passed unchanged", async () => {
       const lines = await outputOf('hostname; echo "$GREETING"; pwd; cat /etc/hosts; echo "$PATH"', {
         env: ["GREETING=$(echo no) 'quoted' \"twice\"\ttab"],
         hostname: "web-3",
@@ -70,24 +70,24 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(lines.at(-1)).toContain("/usr/bin");
     });
 
-    test("a named user with the groups of the image", async () => {
+    test("a named user gets its groups from the image", async () => {
       expect(await outputOf("id -u; id -g; id -G; env", { user: "alice" })).toEqual(
         expect.arrayContaining(["1000", "1001", "1001 29", "HOME=/home/alice"]),
       );
     });
 
-    test("numbers need no entry in the image", async () => {
+    test("numeric IDs need no entry in the image", async () => {
       expect(await outputOf("id -u; id -g", { user: "4242:77" })).toEqual(["4242", "77"]);
     });
 
-    test("a user that the image does not have is a bad command", async () => {
+    test("a user missing from the image fails with bad-command", async () => {
       const error = await rejection(runtime.create({ ...rig.spec("nobody", forever), user: "mallory" }));
       expect(error.info).toMatchObject({ code: "bad-command" });
       expect(error.message).toContain("mallory");
       expect(await runtime.list()).toEqual([]);
     });
 
-    test("few privileges, and the machine out of reach", async () => {
+    test("privileges are limited, and the host is inaccessible", async () => {
       const lines = await outputOf(
         [
           "grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status || cat /proc/self/status",
@@ -106,7 +106,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(lines.filter((line) => line === "0").length).toBe(2);
     });
 
-    test("a user file behind a link that leaves the image is not read", async () => {
+    test("a passwd symlink that points outside the image is not followed", async () => {
       const layer = join(rig.directory, "hostile");
       mkdirSync(join(layer, "etc"), { recursive: true });
       symlinkSync("/../../../../../../../../etc/passwd", join(layer, "etc/passwd"));
@@ -121,7 +121,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(existsSync(join(rig.layer, "fresh"))).toBe(false);
   });
 
-  test("150 layers with long and odd names", async () => {
+  test("150 layers with long and unusual names can be mounted", async () => {
     const layers = Array.from({ length: 150 }, (_, index) => {
       const layer = join(rig.directory, `${"long-name-".repeat(8)}:,${index}`);
       mkdirSync(layer);
@@ -131,7 +131,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(await outputOf("cat /which", { layers: [rig.layer, ...layers] })).toEqual(["149"]);
   });
 
-  test("limits reach the kernel, and a death for want of memory is told apart", async () => {
+  test("limits are applied to the cgroup, and an OOM kill is distinguished from SIGKILL", async () => {
     const hungry = "busybox head -c 100000000 /dev/zero | busybox tail -c 99999999 > /dev/null; exit 5";
     const spec = rig.spec("hungry", [
       "/bin/sh",
@@ -150,7 +150,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(await ended("killed")).toMatchObject({ exitCode: 137, oomKilled: false });
   });
 
-  test("what the kernel does to a container that goes on is counted", async () => {
+  test("OOM kills and refused forks are counted while the container keeps running", async () => {
     const eat = `/bin/busybox awk 'BEGIN { for (;;) s = s s "xxxxxxxx" }'`;
     const fork = "(for i in $(/bin/busybox seq 40); do sleep 100000 & done)";
     const spec = rig.spec("pool", ["/bin/sh", "-c", `${eat}; ${fork}; exec sleep 100000`]);
@@ -163,12 +163,12 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(counts.oomKills).toBe(1);
   });
 
-  test("long lines come whole, empty ones as they are", async () => {
+  test("long and empty log lines are preserved", async () => {
     const lines = await outputOf("head -c 40000 /dev/zero | busybox tr '\\0' x; echo; echo; echo end");
     expect(lines.map((line) => line.length)).toEqual([40_000, 0, 3]);
   });
 
-  test("a log that reaches its limit starts anew, and a follower goes on", async () => {
+  test("a log is rotated at its limit, and a follower continues", async () => {
     await runtime.close();
     runtime = rig.open({ logBytesMax: 20_000 });
     await runtime.create(
@@ -190,7 +190,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       await start({ ...rig.spec("box", forever), env: ["BASE=1"] });
     });
 
-    test("streams apart, environment added to the container's, another user and directory", async () => {
+    test("keeps stdout and stderr separate, merges the environment, and sets user and directory", async () => {
       const session = await runtime.exec("box", {
         args: ["/bin/sh", "-c", 'echo "$BASE$MORE"; id -u; pwd; echo oh >&2; exit 3'],
         env: ["MORE=2"],
@@ -206,7 +206,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       );
     });
 
-    test("a terminal with size, input and exit code", async () => {
+    test("provides a terminal with size, input and exit code", async () => {
       const session = await runtime.exec("box", {
         args: ["/bin/sh"],
         env: [],
@@ -215,13 +215,13 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       await session.write(new TextEncoder().encode("tty; stty size; exit 6\n"));
       const { stdout } = await drain(session);
       expect(stdout).toContain("/dev/pts/");
-      // runc changes the inner terminal's settings while the shell does: whoever is later decides on a second,
-      // invisible return.
+      // runc and the shell both change the inner terminal's settings. Depending on their order, a second
+      // carriage return appears.
       expect(stdout).toMatch(/33 91\r{1,2}\n/);
       expect(await session.exitCode).toBe(6);
     });
 
-    test("what cannot be executed ends with the shell's codes, and says why", async () => {
+    test("exits with 126 or 127 and a message if the program cannot be executed", async () => {
       const missing = await runtime.exec("box", { args: ["/bin/none"], env: [] });
       expect((await drain(missing)).stderr).toContain("/bin/none");
       expect(await missing.exitCode).toBe(127);
@@ -234,7 +234,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(await shown.exitCode).toBe(127);
     });
 
-    test("a megabyte each way", async () => {
+    test("transfers a megabyte in each direction", async () => {
       const session = await runtime.exec("box", { args: ["/bin/cat"], env: [] });
       const sent = new Uint8Array(1024 * 1024).fill(65);
       const writing = session.write(sent).then(() => session.closeInput());
@@ -244,7 +244,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     });
   });
 
-  test("a container whose monitor was killed is unknown although it runs, and that is told; removing ends it", async () => {
+  test("a running container whose conmon was killed is reported as unknown, and remove kills it", async () => {
     await start(rig.spec("orphan", forever));
     const pid = defined((await runtime.list())[0]?.pid, "a process");
     const seen: ContainerStatus[] = [];
@@ -256,12 +256,12 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(hasThreads(pid)).toBe(true);
     expect((await ended("orphan")).phase).toBe("unknown");
     await runtime.remove("orphan");
-    // Whether its remains are reaped is up to the machine's first process.
+    // Reaping the zombie is up to the machine's init process.
     expect(hasThreads(pid)).toBe(false);
     expect(await runtime.list()).toEqual([]);
   });
 
-  test("whatever an agent leaves that is killed while it creates can be removed", async () => {
+  test("the leftovers of an agent killed during create can always be removed", async () => {
     const script = new URL("./oci-create-victim.ts", import.meta.url).pathname;
     const volume = join(rig.directory, "volume");
     mkdirSync(volume);
@@ -283,7 +283,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       );
       const reader = victim.stdout.getReader();
       await reader.read();
-      // The rounds spread over the steps of one create, which takes some 50 to 100 ms.
+      // The rounds spread the kill over the steps of one create, which takes about 50 to 100 ms.
       await Bun.sleep((round * 96) / count);
       victim.kill("SIGKILL");
       await victim.exited;
@@ -291,7 +291,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(await runtime.list()).toEqual([]);
       expect(readdirSync(join(rig.options.root, "runtime"))).toEqual([]);
       expect(readdirSync(join(rig.options.root, "exits"))).toEqual([]);
-      // One that the agent was just starting ends by itself.
+      // A process that the agent was just starting exits on its own.
       await waitFor("the end of its processes", async () =>
         processesNaming(rig.options.root).length === 0 ? true : undefined,
       );
@@ -304,7 +304,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(readFileSync(join(volume, "kept"), "utf8")).toBe("kept\n");
   });
 
-  test("a half made container gives way to a new create", async () => {
+  test("a new create replaces a partially created container", async () => {
     await runtime.list();
     const directory = join(rig.options.root, "containers/half");
     mkdirSync(join(directory, "upper"), { recursive: true });
@@ -314,7 +314,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect((await runtime.list())[0]?.phase).toBe("running");
   });
 
-  test("a container is made by the runtime that it names, by path too, and stays with that one", async () => {
+  test("a container uses the runtime that it names, also by path, and keeps it", async () => {
     const path = defined(Bun.which("crun"), "crun");
     await start({ ...rig.spec("other", forever), runtime: path });
     await start(rig.spec("usual", forever));
@@ -332,7 +332,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect(readdirSync(join(rig.options.root, "runtime"))).toEqual([]);
   });
 
-  test("without the first runtime the second makes containers; which one it is, it says itself", async () => {
+  test("the second runtime is used if the first is missing, and is identified regardless of its file name", async () => {
     const disguised = join(rig.directory, "runc");
     symlinkSync(defined(Bun.which("crun"), "crun"), disguised);
     for (const runtimePaths of [["no-such-runc", "crun"], [disguised]]) {
@@ -345,7 +345,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     }
   });
 
-  test("a gate where another runtime's process waits is not taken for one that is open", async () => {
+  test("the start FIFO of another runtime is not mistaken for an open gate", async () => {
     await runtime.create({ ...rig.spec("one", forever), runtime: "crun" });
     const pid = Number(readFileSync(join(rig.options.root, "containers/one/pid"), "utf8"));
     const gate = join(rig.options.root, "runtime/one/exec.fifo");
@@ -355,7 +355,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     expect((await runtime.list())[0]?.phase).toBe("running");
   });
 
-  test("a missing runtime is unavailable, by name", async () => {
+  test("a missing runtime fails with unavailable and its name", async () => {
     const lame = rig.open({ runtimePaths: ["no-such-runc"] });
     const error = await rejection(lame.create(rig.spec("x", forever)));
     expect(error.info.code).toBe("unavailable");
@@ -371,7 +371,7 @@ async function drain(session: ExecSession): Promise<{ stdout: string; stderr: st
   return text;
 }
 
-/** A control group's file: version 1 keeps it in a controller's own tree. */
+/** Reads a cgroup file. cgroup v1 keeps it in the controller's own hierarchy. */
 function limit(v1: readonly [string, string], v2: readonly [string, string], group: string): string {
   const isV1 = existsSync("/sys/fs/cgroup/memory");
   const [tree, file] = isV1 ? v1 : v2;

@@ -1,4 +1,7 @@
-/** What a specification sets apart from privileges and files, seen from inside containers of every OCI runtime that is installed. */
+/**
+ * Tests of container settings other than privileges and files, observed from inside containers of every
+ * installed OCI runtime.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -26,7 +29,7 @@ for (const program of ociPrograms()) {
     });
 
     let scripts = 0;
-    /** What a shell script printed, run as a container of its own. */
+    /** Runs a shell script in its own container and returns its output. */
     const outputOf = async (script: string, changes: Partial<ContainerSpec> = {}): Promise<string> => {
       // gVisor names an abstract socket after the id, so the id must differ from those of other test processes.
       const id = `script-${process.pid}-${(scripts += 1)}`;
@@ -41,7 +44,7 @@ for (const program of ociPrograms()) {
       return text;
     };
 
-    test("/dev/shm has the size that is asked for, alone and in a sandbox", async () => {
+    test("/dev/shm has the requested size, with or without a sandbox", async () => {
       const size = { sharedMemoryBytes: 100 * 1024 * 1024 };
       const script = "busybox df -k /dev/shm | busybox tail -n 1";
       expect(await outputOf(script, size)).toMatch(/\s102400\s/);
@@ -49,7 +52,7 @@ for (const program of ociPrograms()) {
       expect(await outputOf(script)).toMatch(/\s65536\s/);
     });
 
-    test("a secret file is in memory, and goes with its container", async () => {
+    test("a secret file is on tmpfs and is removed with its container", async () => {
       const files = [{ path: "/run/password", content: "hunter2\n", mode: 0o400, secret: true }] as const;
       const script = "cat /run/password; grep /run/password /proc/mounts";
       const mounts = [{ kind: "tmpfs", target: "/run", sizeBytes: 0 }] as const;
@@ -62,7 +65,7 @@ for (const program of ociPrograms()) {
       expect(readFileSync("/proc/mounts", "utf8")).not.toContain(rig.directory);
     });
 
-    test("an empty volume that others have open already is filled for them as well", async () => {
+    test("populating an empty volume is visible to containers that have already mounted it", async () => {
       const [source, layer] = ["volume", "assets"].map((name) => join(rig.directory, name));
       mkdirSync(join(layer ?? "", "assets"), { recursive: true, mode: 0o755 });
       writeFileSync(join(layer ?? "", "assets/page"), "hello\n");
@@ -80,13 +83,13 @@ for (const program of ociPrograms()) {
       expect(await reader).toBe("hello\n755\n");
     });
 
-    test("limits of processes are those that are asked for, also of one that is executed", async () => {
+    test("the requested ulimits apply, also to exec processes", async () => {
       const ulimits = { nofile: "100:200", core: "0:unlimited", fsize: "unlimited:unlimited" };
       const script = "ulimit -Sn; ulimit -Hn; ulimit -Sc; ulimit -Hc; ulimit -f";
       expect(await outputOf(script, { ulimits })).toBe("100\n200\n0\nunlimited\nunlimited\n");
       await runtime.create({ ...rig.spec("runs", ["/bin/sleep", "100000"]), ulimits });
       await runtime.start("runs");
-      // Not the soft limit: runc before 1.2 makes it the hard one at times.
+      // The soft limit is not checked, because runc before 1.2 sometimes sets it to the hard limit.
       const session = await runtime.exec("runs", {
         args: ["/bin/sh", "-c", "ulimit -Hn; ulimit -Hc"],
         env: [],
@@ -96,34 +99,28 @@ for (const program of ociPrograms()) {
       expect(text).toBe("200\nunlimited\n");
     });
 
-    test.if(!isSandbox)(
-      "settings of the kernel are the container's, and one that is not there is refused",
-      async () => {
-        const sysctls = { "net.core.somaxconn": "1234", "kernel.msgmax": "9000" };
-        const script = "cat /proc/sys/net/core/somaxconn /proc/sys/kernel/msgmax";
-        expect(await outputOf(script, { sysctls })).toBe("1234\n9000\n");
-        expect(await outputOf(script, { sysctls, sandbox: "replica-1" })).toBe("1234\n9000\n");
-        for (const wrong of [{ "net.core.none": "1" }, { "net.core.somaxconn": "many" }]) {
-          const creating = runtime.create({ ...rig.spec("wrong", ["/bin/true"]), sysctls: wrong });
-          expect(await creating.catch((error: unknown) => error)).toMatchObject({
-            info: { code: "bad-spec", detail: expect.stringContaining("net/core") },
-          });
-        }
-      },
-    );
-
-    test.if(isSandbox)(
-      "settings of the kernel are refused where the container has one of its own",
-      async () => {
-        const creating = runtime.create({
-          ...rig.spec("x", ["/bin/true"]),
-          sysctls: { "net.core.somaxconn": "1" },
+    test.if(!isSandbox)("sysctls apply to the container, and an unknown sysctl is rejected", async () => {
+      const sysctls = { "net.core.somaxconn": "1234", "kernel.msgmax": "9000" };
+      const script = "cat /proc/sys/net/core/somaxconn /proc/sys/kernel/msgmax";
+      expect(await outputOf(script, { sysctls })).toBe("1234\n9000\n");
+      expect(await outputOf(script, { sysctls, sandbox: "replica-1" })).toBe("1234\n9000\n");
+      for (const wrong of [{ "net.core.none": "1" }, { "net.core.somaxconn": "many" }]) {
+        const creating = runtime.create({ ...rig.spec("wrong", ["/bin/true"]), sysctls: wrong });
+        expect(await creating.catch((error: unknown) => error)).toMatchObject({
+          info: { code: "bad-spec", detail: expect.stringContaining("net/core") },
         });
-        expect(await creating.catch((error: unknown) => error)).toMatchObject({ info: { code: "bad-spec" } });
-      },
-    );
+      }
+    });
 
-    test.if(!isSandbox)("devices of the machine are there with the access that is given", async () => {
+    test.if(isSandbox)("sysctls are rejected when the container has its own kernel", async () => {
+      const creating = runtime.create({
+        ...rig.spec("x", ["/bin/true"]),
+        sysctls: { "net.core.somaxconn": "1" },
+      });
+      expect(await creating.catch((error: unknown) => error)).toMatchObject({ info: { code: "bad-spec" } });
+    });
+
+    test.if(!isSandbox)("host devices are available with the given permissions", async () => {
       const script = ": < /dev/inside && echo read; (: > /dev/inside) || echo refused";
       const output = await outputOf(script, { devices: ["/dev/loop-control:/dev/inside:r"] });
       expect(output).toMatch(/^read\n[^]*refused\n$/);
@@ -133,7 +130,7 @@ for (const program of ociPrograms()) {
     });
 
     test.if(!isSandbox)(
-      "a privileged container has the machine's devices, settings and system calls",
+      "a privileged container gets the host's devices, sysctls and system calls",
       async () => {
         const script =
           ": < /dev/loop-control && echo device; busybox grep -q ' /proc/' /proc/self/mounts || echo unmasked; " +
@@ -147,7 +144,7 @@ for (const program of ociPrograms()) {
       },
     );
 
-    test.if(!isSandbox)("namespaces of the machine are shared where that is asked for", async () => {
+    test.if(!isSandbox)("host namespaces are shared on request", async () => {
       const own = (["net", "pid", "ipc"] as const).map((name) => readlinkSync(`/proc/self/ns/${name}`));
       const script = "for one in net pid ipc; do busybox readlink /proc/self/ns/$one; done";
       const namesOf = async (changes?: Partial<ContainerSpec>) =>
@@ -157,7 +154,7 @@ for (const program of ociPrograms()) {
     });
 
     test.if(!isSandbox)(
-      "in the machine's network /etc/hosts is the machine's, and has the own name",
+      "with host networking, /etc/hosts is the host's file plus the container's hostname",
       async () => {
         const text = await outputOf("cat /etc/hosts", {
           machineNamespaces: ["network"],
@@ -168,12 +165,12 @@ for (const program of ociPrograms()) {
       },
     );
 
-    test.if(isSandbox)("namespaces of the machine are refused", async () => {
+    test.if(isSandbox)("host namespaces are rejected", async () => {
       const creating = runtime.create({ ...rig.spec("x", ["/bin/true"]), machineNamespaces: ["pid"] });
       expect(await creating.catch((error: unknown) => error)).toMatchObject({ info: { code: "bad-spec" } });
     });
 
-    test("more groups of the user, and all system calls", async () => {
+    test("supplementary groups can be added, and seccomp can be disabled", async () => {
       const script = "id -G; (busybox unshare -U true && echo made) || echo refused";
       const groups = { user: "alice", groups: ["audio", "4242"] };
       expect(await outputOf(script, groups)).toMatch(/^1001 29 4242\n[^]*(refused|made)\n$/);
@@ -182,12 +179,12 @@ for (const program of ociPrograms()) {
       expect(await outputOf(script)).toContain("refused");
     });
 
-    test("a device that the machine lacks is its failure", async () => {
+    test("a missing host device fails with bad-spec", async () => {
       const creating = runtime.create({ ...rig.spec("x", ["/bin/true"]), devices: ["/dev/none"] });
       expect(await creating.catch((error: unknown) => error)).toMatchObject({ info: { code: "bad-spec" } });
     });
 
-    test("/etc/hosts has the lines that are asked for, and the node at its address inside", async () => {
+    test("/etc/hosts contains the extra hosts, and host-gateway is the node's internal address", async () => {
       const extraHosts = ["db.example.com:192.0.2.7", "db.example.com:2001:db8::7", "up:host-gateway"];
       expect(await outputOf("cat /etc/hosts", { extraHosts })).toEndWith(
         "rig\n192.0.2.7 db.example.com\n2001:db8::7 db.example.com\n169.254.1.1 up\n",

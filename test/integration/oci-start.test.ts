@@ -9,7 +9,7 @@ import { makeOciRig, type OciRig } from "./oci-rig.ts";
 const runsHere = canRun("starts through runc's gate", containerPrograms);
 const forever = ["/bin/sleep", "100000"];
 
-describe.if(runsHere)("starts through runc's gate", () => {
+describe.if(runsHere)("starting through runc's exec.fifo", () => {
   let rig: OciRig;
   let runtime: ContainerRuntime;
 
@@ -32,14 +32,14 @@ describe.if(runsHere)("starts through runc's gate", () => {
     return typeof answer === "object" && answer !== null && "status" in answer ? answer.status : answer;
   };
 
-  test("the program begins, and runc knows", async () => {
+  test("the program starts, and runc reports it as running", async () => {
     expect(await runcSays()).toBe("created");
     await runtime.start("one");
     await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
-  test("an agent that dies once the program has begun leaves the rest to the next one", async () => {
+  test("the next agent completes a start that was interrupted after the program began", async () => {
     const reader = openSync(gate(), "r");
     expect(readSync(reader, new Uint8Array(1))).toBe(1);
     closeSync(reader);
@@ -53,7 +53,7 @@ describe.if(runsHere)("starts through runc's gate", () => {
     expect([pid(), program()]).toEqual([before, "/bin/sleep"]);
   });
 
-  /** Those that wait to read this container's FIFO. */
+  /** Returns the processes that wait to read this container's FIFO. */
   const readers = (): readonly number[] =>
     readdirSync("/proc")
       .filter((name) => /^\d+$/.test(name))
@@ -67,20 +67,20 @@ describe.if(runsHere)("starts through runc's gate", () => {
     }
   };
 
-  test("without the process that was to read the gate it begins all the same", async () => {
+  test("the program starts even if the FIFO's reader was killed", async () => {
     for (const id of readers()) process.kill(id, "SIGKILL");
     await runtime.start("one");
     await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
-  test("one that is removed before its start leaves nobody who waits for it", async () => {
+  test("removing a container before its start also stops the FIFO's reader", async () => {
     await waitFor("somebody waits", async () => readers().length === 1 || undefined);
     await runtime.remove("one");
     await waitFor("nobody waits", async () => readers().length === 0 || undefined);
   });
 
-  test("one that was killed before its start has ended", async () => {
+  test("a container killed before its start is reported as exited", async () => {
     process.kill(pid(), "SIGKILL");
     await runtime.start("one").catch(() => {});
     const status = await waitFor("its end is known", async () =>

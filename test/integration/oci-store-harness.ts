@@ -24,7 +24,7 @@ export interface OciStoreHarness {
   dispose(): Promise<void>;
 }
 
-/** A root that is given stays its owner's to remove. */
+/** Opens a store. If `options.root` is given, the caller must remove that directory. */
 export async function openOciStore(options: Partial<OciImageStoreOptions> = {}): Promise<OciStoreHarness> {
   const own = options.root === undefined ? await mkdtemp(join(tmpdir(), "muster-images-")) : undefined;
   const root = options.root ?? join(own ?? "", "store");

@@ -1,4 +1,4 @@
-/** REAL: what is unpacked, mounted by overlayfs, is what `umoci unpack` makes of the same image. */
+/** Tests that real unpacked layers, mounted with overlayfs, match the result of `umoci unpack`. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import {
   chmodSync,
@@ -64,8 +64,8 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   }
 
   /**
-   * Our layers, as a container sees them, beside umoci's unpacking;
-   * `timeless` directories are changed by it at another time.
+   * Asserts that the mounted layers match umoci's tree. Timestamps are ignored for the `timeless`
+   * directories, which umoci modifies at another time.
    */
   async function expectSameTree(pulled: Image, timeless: readonly string[] = []): Promise<void> {
     const bundle = join(directory, "bundle");
@@ -87,12 +87,12 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     }
   }
 
-  test("busybox", async () => {
+  test("match umoci for busybox", async () => {
     await buildBusyboxImage(directory, layout, "1");
     await expectSameTree(await pull());
   });
 
-  test("every kind of entry with all its metadata", async () => {
+  test("match umoci for every entry type and all metadata", async () => {
     await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
@@ -100,13 +100,13 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("devices become empty files while the node says so, except those that everybody may open", async () => {
+  test("devices become empty files when the node requires it, except universally accessible devices", async () => {
     await buildSmallImage(directory, layout, "1");
     const owned = { mode: 0o640, uid: 12, gid: 34, mtime: 1_000 };
     await addLayers([
       [
         { path: "disk", type: "4", device: [8, 0], ...owned },
-        // The numbers of null, but a block device.
+        // A block device with the device numbers of /dev/null.
         { path: "ram", type: "4", device: [1, 3], ...owned },
         { path: "mem", type: "3", device: [1, 1], ...owned },
         { path: "null", type: "3", device: [1, 3] },
@@ -129,7 +129,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     expect(lstatSync(join(lower, "etc")).isCharacterDevice()).toBe(true);
   });
 
-  test.each(["gnu", "pax", "ustar"])("archives of GNU tar: %s", async (format) => {
+  test.each(["gnu", "pax", "ustar"])("match umoci for GNU tar archives: %s", async (format) => {
     await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree, format === "ustar" ? 80 : 220);
@@ -140,7 +140,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("whiteouts and opaque directories hide what is below", async () => {
+  test("whiteouts and opaque directories hide lower layers", async () => {
     await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
@@ -154,7 +154,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("whiteouts are not seen themselves, whether or not there is something to hide", async () => {
+  test("whiteouts are invisible, whether or not they hide anything", async () => {
     await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
@@ -169,7 +169,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("what a directory held is taken away, also after a file took the directory's place", async () => {
+  test("whiteouts inside a directory work after a file has replaced it", async () => {
     await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
@@ -182,7 +182,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("of two entries of one name the later one counts, whatever they are", async () => {
+  test("the later of two entries with the same name wins, whatever their types", async () => {
     await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
@@ -199,7 +199,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     await expectSameTree(await pull());
   });
 
-  test("a layer that hides all below it, and takes a name away of which it has another", async () => {
+  test("an opaque root hides all lower layers, and a hard link survives the whiteout of its target", async () => {
     await buildSmallImage(directory, layout, "1");
     await addLayers([
       [{ path: "secret", data: "to be hidden" }],
@@ -223,7 +223,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     }
   }
 
-  test("a layer that names what only layers below hold", async () => {
+  test("a layer can refer to paths that exist only in lower layers", async () => {
     await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
@@ -244,7 +244,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
       ],
       [
         { path: "rich/gone/again", data: "in a directory of its own" },
-        // What nobody describes has the time of its unpacking.
+        // A directory without its own entry would get the time of unpacking.
         { path: "rich/gone", type: "5", mode: 0o700 },
         { path: "rich", type: "5", mode: 0o755 },
         { path: "through", type: "1", link: "rich/link/new" },
@@ -289,10 +289,10 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 });
 
-test.skipIf(isSkipped)("the unpacking child ends with the agent that started it", async () => {
+test.skipIf(isSkipped)("the unpack process exits with the agent that started it", async () => {
   const directory = await mkdtemp(join(tmpdir(), "muster-orphan-"));
   try {
-    // Nobody writes to the pipe, so the child waits in it for ever.
+    // The pipe has no writer, so the child blocks forever.
     const blobPath = join(directory, "blob");
     await run("mkfifo", blobPath);
     const request = { blobPath, directory, diffId: "", bytesMax: 1, entriesMax: 1 };
@@ -302,7 +302,7 @@ test.skipIf(isSkipped)("the unpacking child ends with the agent that started it"
     const { value } = await agent.stdout.getReader().read();
     const pid = Number(new TextDecoder().decode(value).trim());
     const status = () => readFile(`/proc/${pid}/stat`, "utf8").catch(() => "");
-    // Its niceness is set after its tie to the agent.
+    // The child sets its niceness after it has tied its lifetime to the agent.
     await waitFor("the child is on its way", async () =>
       (await status()).split(" ")[18] === "5" ? true : undefined,
     );
@@ -316,7 +316,7 @@ test.skipIf(isSkipped)("the unpacking child ends with the agent that started it"
 
 function makeRichTree(root: string, longNameBytes = 220): void {
   const libc = new TreeCalls();
-  // Setting attributes changes the working directory, which goes away with the tree.
+  // Setting attributes changes the working directory to one that is deleted with the tree.
   const here = process.cwd();
   mkdirSync(join(root, "dir/sub"), { recursive: true });
   const fd = libc.openAt(-1, root, openFlags.directoryOnly, 0);
@@ -331,7 +331,7 @@ function makeRichTree(root: string, longNameBytes = 220): void {
   file("setgid", "#!", 0o2711);
   file("dir/owned", "someone else's", 0o440);
   file("capable", "#!", 0o755);
-  // cap_net_bind_service in effect; its bytes are no UTF-8.
+  // cap_net_bind_service, effective. These bytes are not valid UTF-8.
   const capability = Buffer.from("0100000200040000000000000000000000000000", "hex");
   libc.setAttribute(fd, "capable", { name: "security.capability", value: capability });
   const bytes = Buffer.from([0xff, 0x3d, 0x0a, 0xfe]);

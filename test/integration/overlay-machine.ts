@@ -1,7 +1,7 @@
 /**
- * What of an agent makes the network of one machine, in the network namespace that it is started in. Carries out the calls that
- * it reads, one a line: `{ "on": "fabric" or "overlay", "call": NAME, "with": ARGUMENTS }`, and answers each with a line.
- * Run as `bun overlay-machine.ts KEY STATE_PATH [ENCRYPTION]`.
+ * A child process that runs one machine's fabric and overlay in the network namespace where it starts. It
+ * reads one call per line, `{ "on": "fabric" or "overlay", "call": NAME, "with": ARGUMENTS }`, and responds
+ * with one line each. Run as `bun overlay-machine.ts KEY STATE_PATH [ENCRYPTION]`.
  */
 import { createInterface } from "node:readline";
 import { hostFabricDefaults } from "../../src/adapters/fabrics/host/host-fabric.ts";

@@ -1,4 +1,7 @@
-/** Three machines on one switch and somebody outside, each a network namespace; on each machine what an agent makes of its network. */
+/**
+ * A test rig with three machines and an external client on one switch, each in a network namespace. Each
+ * machine runs an agent's fabric and overlay.
+ */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,7 +28,7 @@ export const serviceOf = (replicas: readonly OverlayReplica[]): OverlayService =
 });
 
 export interface Asker {
-  /** What a line to `service-caller.ts` comes to: each answer with its number. */
+  /** Sends a command line to `service-caller.ts`. Returns each distinct response with its count. */
   ask(line: string): Promise<Readonly<Record<string, number>>>;
 }
 
@@ -102,7 +105,7 @@ export class OverlayMachine {
     this.#agent?.child.kill(signal);
   }
 
-  /** The next call starts another agent. */
+  /** Kills the agent. The next call starts a new one. */
   async kill(): Promise<void> {
     this.#agent?.child.kill("SIGKILL");
     await this.#agent?.child.exited;
@@ -124,7 +127,7 @@ export class OverlayRig {
   readonly #namespaces: string[] = [];
   readonly #programs: Program[] = [];
   readonly machines: OverlayMachine[] = [];
-  /** A namespace on the same switch. */
+  /** The external client's namespace, on the same switch. */
   outside = "";
 
   static async make(encryption: "auto" | "on" = "auto"): Promise<OverlayRig> {
@@ -155,7 +158,7 @@ export class OverlayRig {
     return rig;
   }
 
-  /** Runs `ip` or another program in a namespace, by its name or its file. */
+  /** Runs a program in a namespace, given by name or by path. */
   async in(namespace: string, ...command: readonly string[]): Promise<string> {
     return run(
       "nsenter",
@@ -164,7 +167,7 @@ export class OverlayRig {
     );
   }
 
-  /** All machines know each other, and the replicas. */
+  /** Gives every machine all peers and replicas. */
   async connect(replicas: readonly OverlayReplica[]): Promise<readonly string[]> {
     const service = serviceOf(replicas);
     return Promise.all(

@@ -1,4 +1,4 @@
-/** Whole machines reach each other's replicas, by every way there is. */
+/** Tests that replicas on different machines are reachable over every supported path. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { anyPort } from "../../src/model/spec.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -22,7 +22,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
 
   beforeAll(async () => {
     rig = await OverlayRig.make();
-    // One replica ran before its machine had a part in the network.
+    // One replica starts before its machine joins the overlay.
     const [first, ...others] = rig.machines;
     endpoints.push(await defined(first, "a machine").attach(0));
     await Promise.all(rig.machines.map((machine) => machine.join()));
@@ -50,7 +50,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await rig?.dispose();
   });
 
-  /** Each namespace has one program that asks. */
+  /** One client process per namespace. */
   const programs = new Map<string, Asker>();
   const askers = async (line: string, from: string): Promise<readonly string[]> => {
     const program = programs.get(from) ?? rig.asker(from);
@@ -61,7 +61,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
   const all = ["r0", "r1", "r2", "r3", "r4", "r5"];
 
   for (const protocol of ["tcp", "udp"])
-    test(`a replica reaches those of other machines, services and published ports by ${protocol}`, async () => {
+    test(`a replica reaches remote replicas, services and published ports over ${protocol}`, async () => {
       const [from, third] = [defined(endpoints[0], "a replica"), defined(endpoints[2], "a replica")];
       expect(await askers(`${protocol} ${third.ipv4} 80 1`, from.networkNamespace)).toEqual(["r2"]);
       expect(await askers(`${protocol} ${third.ipv6} 80 1`, from.networkNamespace)).toEqual(["r2"]);
@@ -71,7 +71,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
         expect(await askers(`${protocol} ${address} 8080 ${times}`, from.networkNamespace)).toEqual(all);
     });
 
-  test("a program asks from one port by all addresses there are, and each answers", async () => {
+  test("one UDP source port gets responses from the service address and every published address", async () => {
     const from = defined(endpoints[0], "a replica").networkNamespace;
     const places = [`${services[0]} 80`, "10.77.0.1 8080", "10.77.0.2 8080", "10.77.0.3 8080"];
     for (let port = 40_000; port < 40_020; port += 1)
@@ -79,7 +79,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
         expect(all).toEqual(expect.arrayContaining([...(await askers(`udp-from ${port} ${place}`, from))]));
   });
 
-  test("from outside each machine leads to all replicas, which see who asks", async () => {
+  test("every machine forwards external traffic to all replicas and preserves the client's address", async () => {
     const outside = rig.asker(rig.outside);
     for (const address of ["10.77.0.1", "fd77::2"]) {
       const answers = Object.keys(await outside.ask(`tcp ${address} 8080 ${times}`)).toSorted();
@@ -89,7 +89,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     }
   });
 
-  test("from a machine all is reached, by loopback too", async () => {
+  test("a machine reaches all replicas through every address, including loopback", async () => {
     const { namespace } = defined(rig.machines[0], "a machine");
     for (const line of [
       "127.0.0.1 8080",
@@ -104,7 +104,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       });
   });
 
-  test("by published ports of their own node replicas are seen as themselves", async () => {
+  test("a replica keeps its source address through its own node's published ports", async () => {
     const [machine, from] = [defined(rig.machines[0], "a machine"), defined(endpoints[1], "a replica")];
     const own = await machine.attach(9, [{ container: 80, published: anyPort, protocol: "tcp" }]);
     await rig.serve(own.networkNamespace, 80, "own");
@@ -115,7 +115,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.fabricCall("detach", "web-9");
   });
 
-  test("an address of no member's block is somebody else's, and a machine keeps its own network", async () => {
+  test("addresses outside the members' blocks are routed externally, and a machine keeps its own network", async () => {
     const [machine, from] = [defined(rig.machines[0], "a machine"), defined(endpoints[1], "a replica")];
     const peers = rig.machines.map(({ peer }) => peer);
     for (const host of ["10.208.6.200", "10.208.9.9"])
@@ -133,7 +133,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setPeers", peers);
   });
 
-  test("large answers on open connections go on when the way between machines narrows", async () => {
+  test("large responses on open connections continue when the path MTU shrinks", async () => {
     const [from, to] = [defined(endpoints[0], "a replica"), defined(endpoints[2], "a replica")];
     const machine = defined(rig.machines[1], "a machine");
     const parties = new NetworkParties();
@@ -170,7 +170,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     }
   });
 
-  test("who was connecting to a machine that died reaches another one with the next attempt", async () => {
+  test("a connection attempt to a dead machine reaches another replica on retransmission", async () => {
     const [machine, dead] = [defined(rig.machines[0], "a machine"), defined(rig.machines[2], "a machine")];
     const peers = rig.machines.map(({ peer }) => peer);
     const isOfDead = ({ node }: OverlayReplica): boolean => node === dead.node;
@@ -193,12 +193,12 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setService", serviceOf(replicas));
   });
 
-  test("packets of replicas fit the tunnel", async () => {
+  test("a replica's MTU fits the tunnel", async () => {
     const { networkNamespace } = defined(endpoints[1], "a replica");
     expect(await rig.in(networkNamespace, "ip", "link", "show", "eth0")).toContain("mtu 1430");
   });
 
-  test("what an agent set up goes on when it is killed, and goes when the machine leaves", async () => {
+  test("forwarding continues when the agent is killed, and is removed when the machine leaves", async () => {
     const machine = defined(rig.machines[0], "a machine");
     const outside = rig.asker(rig.outside);
     const ask = async () => Object.keys(await outside.ask(`tcp 10.77.0.1 8080 ${times}`)).toSorted();

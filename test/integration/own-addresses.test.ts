@@ -1,4 +1,4 @@
-/** Where an agent that listens on all addresses says that others find it. */
+/** Tests of the addresses that an agent advertises when it listens on a wildcard address. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { reachableAt } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { interfacePrefix, machineLink } from "../../src/adapters/fabrics/host/own-names.ts";
@@ -19,7 +19,7 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
   };
   const told = (): readonly string[] => reachableAt("[::]:7440", interfacePrefix);
 
-  test("are those of the machine, and none by which it is reached through its own tunnel only", async () => {
+  test("are the machine's addresses, except those reachable only through its own tunnel", async () => {
     await addLink(machineLink("01234567"), "10.208.2.2/32", "fd12:3456:1::1/128");
     expect(told()).toEqual(["127.0.0.1:7440", "[::1]:7440"]);
     await addLink("eth0", "10.99.0.1/24", "fd99::1/64");

@@ -1,4 +1,4 @@
-/** A packet's way is followed on the real kernel, and each thing that stops it is found where it is. */
+/** Tests of packet tracing on the real kernel: the trace locates whatever blocks a packet. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
@@ -10,7 +10,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, type OverlayMachine } from "./overlay-rig.ts";
 
-describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
+describe.if(canRun("a packet's way", networkPrograms))("a packet trace", () => {
   let rig: OverlayRig;
   let [near, far]: readonly OverlayMachine[] = [];
   let [sender, receiver]: readonly Endpoint[] = [];
@@ -36,7 +36,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
     await rig?.dispose();
   });
 
-  /** Where it comes to, and what stops it there. */
+  /** Returns the steps that the packet reaches, with the reason if one blocks it. */
   const follow = async (machine: OverlayMachine | undefined, question: PacketQuestion): Promise<string[]> => {
     const steps = await machine?.overlayCall("trace", question);
     if (!Array.isArray(steps)) throw new Error("no steps");
@@ -56,7 +56,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
       port: { number, protocol: "tcp" },
     });
 
-  test("is followed to the program, and a real one gets there", async () => {
+  test("reaches the program, as does a real packet", async () => {
     expect(await leaving()).toEqual(["interface", "service", "fabric", "tunnel"]);
     expect(await arriving(80)).toEqual(["fabric", "interface", "program"]);
     for (const protocol of ["tcp", "udp"] as const)
@@ -71,7 +71,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
     expect(await arriving(81)).toEqual(["fabric", "interface", "program: nothing listens on port 81/tcp"]);
   });
 
-  test("ends at a firewall between the machines, and the other one knows whether anything arrives", async () => {
+  test("stops at a firewall between machines, and the receiver reports whether packets arrive", async () => {
     const machine = far?.namespace ?? "";
     const rules = `table inet shut { chain in { type filter hook input priority 0; udp dport ${tunnelDefaults.port} drop; }; }`;
     const heard = async (by: OverlayMachine | undefined, from: OverlayMachine | undefined) => {
@@ -96,7 +96,7 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
     expect(await leaving()).toHaveLength(4);
   });
 
-  test("ends at a rule that only a real packet meets, and at an interface that is down", async () => {
+  test("stops at a rule that only a real packet hits, and at an interface that is down", async () => {
     const inside = receiver?.networkNamespace ?? "";
     const whole = {
       part: "whole",

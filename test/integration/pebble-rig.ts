@@ -1,4 +1,7 @@
-/** A certificate authority (Pebble) and its DNS on the loopback. A name has only the records that a test gives it. */
+/**
+ * A certificate authority (Pebble) and its DNS server on loopback. A name has only the records that a test
+ * adds.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -50,7 +53,7 @@ export async function startPebble(proofPort: number) {
       stderr: "ignore",
     }),
     Bun.spawn(["pebble", "-config", file("config"), "-dnsserver", `${dns}`], {
-      // It refuses some nonces, as by default.
+      // Pebble keeps its default of rejecting some nonces.
       env: { PATH: process.env["PATH"], PEBBLE_VA_NOSLEEP: "1", PEBBLE_AUTHZREUSE: "0" },
       stdout: Bun.file(file("log")),
       stderr: "ignore",

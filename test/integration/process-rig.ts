@@ -1,4 +1,4 @@
-/** A real process runtime over a temporary directory and a control group of its own. */
+/** A real process runtime with its own temporary directory and cgroup. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";

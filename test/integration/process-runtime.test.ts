@@ -1,4 +1,4 @@
-/** What only the process runtime does, on the real machine. The contract it shares is in test/contract. */
+/** Tests specific to the process runtime, on the real machine. The shared contract is in test/contract. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -37,7 +37,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       await runtime.create(spec);
       await runtime.start(spec.id);
     };
-    /** What a script prints until it ends. */
+    /** Runs a script to completion and returns its output. */
     const printed = async (
       script: string,
       changes: Partial<ContainerSpec> = {},
@@ -50,8 +50,8 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       return lines;
     };
 
-    test("a launcher that has only just begun goes with its container", async () => {
-      // Some of them are caught while they become their program, when the system does not know their arguments.
+    test("a launcher that has just started is killed with its container", async () => {
+      // Some rounds catch the launcher during exec, when /proc shows no arguments for it.
       for (let round = 0; round < rounds(15, 60); round += 1) {
         await runtime.create(rig.spec(`early-${round}`, ["/bin/sleep", "1000"]));
         await runtime.remove(`early-${round}`);
@@ -62,7 +62,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(left).toEqual([]);
     });
 
-    test("environment, directory and user are what was asked for, and nothing of the agent's", async () => {
+    test("environment, directory and user are as requested, and nothing is inherited from the agent", async () => {
       const lines = await printed("env; pwd; id -u; id -g; umask", {
         env: ["GREETING=hello world", "PATH=/usr/bin:/bin"],
         workingDirectory: "/usr",
@@ -75,7 +75,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(lines.slice(-4)).toEqual(["/usr", "1", "1", "0022"]);
     });
 
-    test("signals, descriptors, session and input are those of a fresh program", async () => {
+    test("signals, descriptors, session and stdin start in a clean state", async () => {
       const lines = await printed(
         "ulimit -Sn; grep -E '^(SigIgn|SigBlk|NoNewPrivs|CapBnd|CapEff)' /proc/self/status; readlink /proc/self/fd/0; " +
           "ls /proc/self/fd | wc -l; cut -d' ' -f1,6 /proc/$$/stat; cat | wc -c; cat /proc/self/oom_score_adj",
@@ -94,7 +94,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(lines.slice(-2)).toEqual(["0", "0"]);
     });
 
-    test("limits reach the kernel, and a death for want of memory is told apart", async () => {
+    test("limits are applied to the cgroup, and an OOM kill is detected", async () => {
       await runtime.create({
         ...rig.spec("hungry", ["awk", 'BEGIN { for (;;) s = s s "xxxxxxxx" }']),
         cpuMillis: 250,
@@ -109,7 +109,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(await ended("hungry")).toMatchObject({ exitCode: 137, oomKilled: true });
     });
 
-    test("the network that is given is the program's, and exec's beside it", async () => {
+    test("the program and its exec sessions use the given network namespace", async () => {
       const name = basename(rig.directory);
       await Bun.$`ip netns add ${name}`.quiet();
       try {
@@ -144,13 +144,13 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(await session.exitCode).toBe(0);
     });
 
-    test("SIGINT ends what does not catch it, and the code says so", async () => {
+    test("an uncaught SIGINT kills the program with exit code 130", async () => {
       await run(rig.spec("plain", ["sleep", "1000"]));
       await runtime.signal("plain", 2);
       expect((await ended("plain")).exitCode).toBe(130);
     });
 
-    test("what takes a file tree of its own is refused by name", async () => {
+    test("settings that need a root filesystem are rejected by name", async () => {
       const spec = rig.spec("x", ["sleep", "1"]);
       const files = [{ path: "/etc/x", content: "", mode: 0o644 }];
       expect((await refusal(runtime.create({ ...spec, files }))).message).toContain("files cannot be given");
@@ -161,7 +161,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       for (const { info } of [missing, nobody]) expect(info.code).toBe("bad-command");
     });
 
-    test("a group that was taken away while nothing ran in it is made again", async () => {
+    test("a cgroup that was deleted while empty is recreated", async () => {
       await runtime.create({ ...rig.spec("late", ["sleep", "1000"]), pids: 9 });
       for (const path of groupsLeft(rig)) await Bun.$`rmdir ${path}/late`.quiet();
       await runtime.start("late");
@@ -177,7 +177,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect((await refusal(runtime.create(spec))).message).toContain("NO_SUCH");
     });
 
-    test("limits of its processes are those that are asked for, and more than there is is refused", async () => {
+    test("the requested ulimits apply, and a limit above the maximum is rejected", async () => {
       const lines = await printed("ulimit -Sn; ulimit -Hn; ulimit -Sc; ulimit -Hc", {
         ulimits: { nofile: "100:200", core: "0:unlimited" },
       });
@@ -186,7 +186,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       await expect(runtime.create(spec)).rejects.toThrow("the limit nofile can be");
     });
 
-    test("output is kept in as many files as were asked for", async () => {
+    test("the log keeps the requested number of files", async () => {
       const directory = join(rig.options.root, "containers/printer");
       // A file that is full before the runtime has seen it is lost, so the program waits for the runtime.
       const seen = 'until grep -q "line $i$" "$LOG" && [ "$LOG" -ef "$LOG.kept" ]; do sleep 0.02; done';
@@ -201,7 +201,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
       expect(kept).toEqual(kept.map((_line, at) => `line ${6_000 - kept.length + at + 1}`));
     });
 
-    test("its keeper weighs little, and the launcher is gone", async () => {
+    test("conmon uses little memory, and the launcher has exited", async () => {
       await run(rig.spec("light", ["sleep", "1000"]));
       const directory = join(rig.options.root, "containers/light");
       const monitor = Number(readFileSync(join(directory, "conmon.pid"), "utf8"));
@@ -232,7 +232,7 @@ async function refusal(attempt: Promise<unknown>): Promise<RuntimeError> {
   throw new Error("expected a RuntimeError, and it succeeded");
 }
 
-/** A control group's file: version 1 keeps it in a controller's own tree. */
+/** Reads a cgroup file. cgroup v1 keeps it in the controller's own hierarchy. */
 function limit(v1: string, v2: string, group: string): string {
   const [tree = "", file = ""] = v1.split("/");
   const path = existsSync("/sys/fs/cgroup/memory")

@@ -1,4 +1,4 @@
-/** Debian's HAProxy on loopback, started as the entrance's replica starts it, with replicas and visitors. */
+/** Debian's HAProxy on loopback, started as in an ingress replica, with test replicas and clients. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { request as plainRequest, type Agent, type IncomingHttpHeaders } from "node:http";
@@ -51,7 +51,7 @@ export function routeOf(
   return { settings, ports, replicas: ready.map(replicaAt), draining: draining.map(replicaAt) };
 }
 
-/** Answers with its number and the request, and echoes on WebSockets. */
+/** Starts a replica that responds with its number and the request, and echoes on WebSockets. */
 export function startReplica(n: number, port: number, pem?: string) {
   return Bun.serve({
     hostname: `127.0.0.${n}`,
@@ -59,7 +59,7 @@ export function startReplica(n: number, port: number, pem?: string) {
     ...(pem === undefined ? {} : { tls: { key: pem, cert: pem } }),
     async fetch(request, server) {
       if (server.upgrade(request)) return undefined;
-      // Until the proxy gives up.
+      // `/slow` hangs until the proxy times out.
       if (request.url.endsWith("/slow")) await once(request.signal, "abort");
       const bytes = (await request.arrayBuffer()).byteLength;
       return Response.json({
@@ -87,7 +87,7 @@ export interface Answer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly text: string;
-  /** What the replica has seen. */
+  /** The request as the replica saw it. */
   readonly seen?: {
     n: number;
     path: string;
@@ -97,7 +97,7 @@ export interface Answer {
   };
 }
 
-/** `address` is a host and a path, which is sent as it is. */
+/** Sends a request. `address` is a host and a path; the path is not normalised. */
 export function visitAt(
   port: number,
   address: string,

@@ -1,4 +1,4 @@
-/** What speaks to registries, in the process of the test: nothing is unpacked, and root is not needed. */
+/** A registry client inside the test process. It unpacks nothing and does not need root. */
 import { DockerCredentials } from "../../src/adapters/images/registry/credentials.ts";
 import { RegistryCertificates } from "../../src/adapters/images/registry/registry-certificates.ts";
 import { RegistryClient } from "../../src/adapters/images/registry/registry-client.ts";

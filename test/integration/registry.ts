@@ -1,4 +1,6 @@
-/** A real registry (Debian's docker-registry) on loopback, and images made without a network (umoci, busybox). */
+/**
+ * A real registry (Debian's docker-registry) on loopback, and images built offline with umoci and busybox.
+ */
 import { existsSync } from "node:fs";
 import { copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -10,7 +12,7 @@ import { waitFor } from "../wait-for.ts";
 export interface TestRegistry {
   /** `127.0.0.1:port`, as references name it. */
   readonly host: string;
-  /** Ends the registry and removes its storage. Twice is harmless. */
+  /** Stops the registry and removes its storage. Idempotent. */
   stop(): Promise<void>;
 }
 
@@ -33,7 +35,7 @@ interface Descriptor {
 
 const busyboxPath = "/bin/busybox";
 
-/** The programs named that are not here; images cannot be made or served without them. */
+/** Returns the missing programs among those needed to build and serve images. */
 export function missingImageTools(): readonly string[] {
   const tools = ["docker-registry", "umoci", "skopeo"];
   const missing = tools.filter((tool) => Bun.which(tool) === null);
@@ -42,7 +44,7 @@ export function missingImageTools(): readonly string[] {
   return missing;
 }
 
-/** Runs a program to its end; rejects with what it printed when it fails. */
+/** Runs a program to completion. Rejects with its output if it fails. */
 export async function run(...command: readonly string[]): Promise<string> {
   const child = Bun.spawn([...command], { stdin: "ignore", stdout: "pipe", stderr: "pipe" });
   const [output, complaint] = await Promise.all([child.stdout.text(), child.stderr.text()]);
@@ -51,7 +53,7 @@ export async function run(...command: readonly string[]): Promise<string> {
   return output;
 }
 
-/** Serves until stopped. `address` is where it listens: another than loopback for a fleet of network namespaces. */
+/** Starts a registry on `address`. A fleet of network namespaces needs an address other than loopback. */
 export async function startRegistry(address = "127.0.0.1"): Promise<TestRegistry> {
   const directory = await mkdtemp(join(tmpdir(), "muster-registry-"));
   const port = freePort(address);
@@ -64,7 +66,7 @@ export async function startRegistry(address = "127.0.0.1"): Promise<TestRegistry
     http: { addr: host },
   };
   const configPath = join(directory, "registry.yml");
-  // JSON is YAML.
+  // JSON is valid YAML.
   await writeFile(configPath, JSON.stringify(config));
   const child = Bun.spawn(["docker-registry", "serve", configPath], {
     stdin: "ignore",
@@ -90,8 +92,8 @@ export async function startRegistry(address = "127.0.0.1"): Promise<TestRegistry
 }
 
 /**
- * Builds an image around busybox and pushes it; the answer is its reference. `files` is a directory whose
- * content goes into a second layer.
+ * Builds and pushes a busybox image, and returns its reference. The content of the directory `files` becomes
+ * a second layer.
  */
 export async function pushBusyboxImage(
   registry: TestRegistry,
@@ -155,7 +157,7 @@ export async function uploadLayout(layout: string, tag: string, reference: strin
   });
 }
 
-/** Pushes an image with skopeo, which `flags` are for. */
+/** Pushes an image with skopeo, passing it `flags`. */
 export async function pushLayout(
   layout: string,
   tag: string,
@@ -173,7 +175,7 @@ export async function pushLayout(
   );
 }
 
-/** A layout with one image of one layer: /bin/busybox and links to it by every name it goes by. */
+/** Builds a layout with a one-layer image: /bin/busybox and a link for each of its applets. */
 export async function buildBusyboxImage(directory: string, layout: string, tag: string): Promise<void> {
   const rootfs = join(directory, "rootfs");
   await mkdir(join(rootfs, "bin"), { recursive: true });

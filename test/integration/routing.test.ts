@@ -1,4 +1,4 @@
-/** Addresses, routes and rules as the kernel takes them, tells them, and gives them up. */
+/** Tests of adding, listing and deleting addresses, routes and rules in the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
@@ -53,7 +53,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     { to: "::1/128", link, type: "local", metric: 4_096 },
   ];
 
-  test("a route is found again by its key, and goes with its value", async () => {
+  test("an added route is found by its key and can be deleted", async () => {
     const known = () =>
       new Set([4, 6].flatMap((version) => listRoutes(socket, version === 4 ? 4 : 6).map(listedKey)));
     for (const route of routes()) {
@@ -73,7 +73,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     expect(routes().filter((route) => known().has(routeKey(route)))).toEqual([]);
   });
 
-  test("the routes of one link are listed alone, and go as they are listed", async () => {
+  test("routes can be listed per link, and deleted as listed", async () => {
     for (const route of routes()) addRoute(socket, route);
     socket.beExact();
     for (const version of [4, 6] as const) {
@@ -86,7 +86,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     }
   });
 
-  test("what somebody else made is read, and goes with the value that was read", async () => {
+  test("a route added by another program can be read and deleted", async () => {
     await run("ip", "address", "add", "fd34:0:0:0::1/64", "dev", "one");
     await run("ip", "route", "add", "10.4.0.0/24", "dev", "one", "table", "1000");
     expect(listAddresses(socket)).toContainEqual({ address: "fd34::1/64", link });
@@ -96,7 +96,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     expect(made()).toEqual([]);
   });
 
-  test("a rule is there once, and goes with its value", async () => {
+  test("adding and deleting a rule are idempotent", async () => {
     for (const version of [4, 6] as const) {
       const rule = { version, preference: 100, mark: 0x100, table: 1_000 };
       const list = () => run("ip", `-${version}`, "rule");

@@ -1,4 +1,4 @@
-/** Images of any number of layers, and a registry on loopback that serves them as the test wants. */
+/** Images with any number of layers, and a loopback registry whose responses a test controls. */
 import { goArchitecture } from "./oci-store-harness.ts";
 import { type ArchiveEntry, tarArchive } from "./tar-archive.ts";
 
@@ -51,12 +51,12 @@ export function serveImage(layers: readonly (readonly ArchiveEntry[])[]): Served
 export interface ImageServer {
   /** `127.0.0.1:port` */
   readonly host: string;
-  /** Paths asked for, in order. */
+  /** The requested paths, in order. */
   readonly asked: string[];
   stop(): Promise<void>;
 }
 
-/** Serves `image` under every repository and tag; `answer` is asked first. */
+/** Serves `image` under every repository and tag. `answer` can override any response. */
 export function startImageServer(
   image: ServedImage,
   answer: (path: string, request: Request) => Response | Promise<Response> | undefined = () => undefined,
@@ -66,7 +66,7 @@ export function startImageServer(
     hostname: "127.0.0.1",
     port: 0,
     idleTimeout: 0,
-    // Answers that break off on purpose.
+    // Some tests abort a response on purpose.
     error: () => new Response(null, { status: 500 }),
     fetch: (request) => {
       const path = new URL(request.url).pathname;

@@ -1,10 +1,14 @@
 /**
- * Asks replicas and says what came of it, a line of JSON for each line that it reads: `tcp|udp HOST PORT TIMES` asks as often, each
- * time from another port. `open HOST PORT [LOCAL_PORT]` opens a connection over TCP and keeps it, `again` asks over it once more, and
- * `drop` closes it. `much` asks over it for a long answer, of which nothing is read before `read`. `udp-from LOCAL_PORT HOST PORT` sends
- * a datagram from that port. `later HOST PORT` says over TCP that this was all, and waits for an answer.
- * An answer is the replica's, or the error's code, or `silence`. A line that may get no answer begins with `briefly`; all
- * others wait as long as a busy machine needs.
+ * A test client for replicas. It reads one command per line and prints one line of JSON for each:
+ * - `tcp|udp HOST PORT TIMES` sends TIMES requests, each from a new port.
+ * - `open HOST PORT [LOCAL_PORT]` opens a TCP connection and keeps it. `again` sends another request on it,
+ *   and `drop` closes it.
+ * - `much` requests a large response on that connection, which is not read until `read`.
+ * - `udp-from LOCAL_PORT HOST PORT` sends a datagram from that port.
+ * - `later HOST PORT` half-closes a TCP connection and waits for the response.
+ *
+ * A result is the replica's response, an error code or `silence`. Prefix a command with `briefly` if it may
+ * get no response. Other commands wait as long as a busy machine needs.
  */
 import { createSocket } from "node:dgram";
 import { connect, type Socket } from "node:net";
@@ -30,7 +34,7 @@ function answerOf(listen: (answer: (text: string) => void) => void): Promise<str
 
 const codeOf = (error: Error): string => ("code" in error ? String(error.code) : error.message);
 
-/** An error may come between two questions. */
+/** Errors that arrived between two requests. */
 const endings = new WeakMap<Socket, string>();
 
 function over(socket: Socket): Promise<string> {
@@ -71,7 +75,7 @@ function readAll(socket: Socket): Promise<string> {
 async function byTcp(host: string, port: number): Promise<string> {
   const socket = connect({ host, port });
   const giveUp = (): void => void (socket.connecting && socket.destroy(new Error("silence")));
-  // A handshake that ended while this process did not run is seen first.
+  // `setImmediate` lets a handshake that completed while this process was stalled be seen first.
   const timer = setTimeout(() => setImmediate(giveUp), handshakeMs);
   const answer = await over(socket);
   clearTimeout(timer);
@@ -86,7 +90,7 @@ async function byUdp(host: string, port: number, localPort = 0): Promise<string>
   const answer = await answerOf((answer) => {
     socket.on("message", (data) => answer(data.toString()));
     socket.on("error", (error) => answer(codeOf(error)));
-    // Only a connected socket hears that it was refused.
+    // Only a connected UDP socket receives ECONNREFUSED.
     socket.bind(localPort, () => socket.connect(port, host, () => socket.send("?")));
   });
   socket.close();

@@ -1,7 +1,7 @@
 /**
- * Serves TCP and UDP on a port, and answers whatever it is asked with a name and the address that it sees the caller under.
- * Connections stay open; who asks for it `later` is answered a while after he has said that he will ask no more.
- * Who asks for `much` gets more than the kernel holds for him. Run as `bun service-replica.ts PORT NAME`.
+ * A test server for TCP and UDP. It responds to every request with its name and the client's address, and
+ * keeps connections open. The request `later` gets its response some time after the client half-closes. The
+ * request `much` gets more data than the kernel buffers. Run as `bun service-replica.ts PORT NAME`.
  */
 import { createSocket } from "node:dgram";
 import { createServer } from "node:net";
@@ -30,7 +30,7 @@ const server = createServer({ allowHalfOpen: true }, (socket) => {
 await new Promise<void>((resolve) => server.listen(port, "::", resolve));
 for (const type of ["udp4", "udp6"] as const) {
   const socket = createSocket({ type, ipv6Only: true });
-  // Who asked may be gone by now.
+  // The client may be gone already.
   socket.on("error", () => {});
   socket.on("message", (_, from) => socket.send(`${name} ${plain(from.address)}`, from.port, from.address));
   await new Promise<void>((resolve) => socket.bind(port, type === "udp4" ? "0.0.0.0" : "::", resolve));

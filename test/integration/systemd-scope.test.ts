@@ -1,4 +1,7 @@
-/** Control groups where systemd hands some over. Needs root; scripts that make the same groups stand in for systemd. */
+/**
+ * Tests of cgroups delegated by systemd. They need root. Scripts that create the same cgroups stand in for
+ * systemd.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,7 +28,7 @@ let slice: string;
 let options: GroupPlaceOptions;
 
 if (canRun("scope of systemd", ["sh", "sleep"]))
-  describe("groups in a scope of systemd", () => {
+  describe("cgroups in a systemd scope", () => {
     beforeEach(() => {
       directory = mkdtempSync(join(tmpdir(), "muster-scope-"));
       slice = `/${basename(directory)}.slice`;
@@ -34,7 +37,7 @@ if (canRun("scope of systemd", ["sh", "sleep"]))
         node: "abc",
         chosen: undefined,
         systemdMark: directory,
-        // In version 1, systemd has no groups in the hierarchies that it does not know, such as cpuset.
+        // With cgroup v1, systemd creates no cgroups in hierarchies that it does not manage, such as cpuset.
         runProgram: program(
           "systemd-run",
           `while [ "\${1#--}" != "$1" ]; do case $1 in --unit=*) unit=\${1#--unit=};; esac; shift; done
@@ -60,7 +63,7 @@ exec "$@"`,
     const keepers = () => cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`);
     const open = () => openGroupPlace({ log: silentLogger }, options);
 
-    test("containers have their groups in a scope that outlives the agent", async () => {
+    test("container cgroups are in a scope that outlives the agent", async () => {
       const first = await open();
       expect(first.group).toBe(`${slice}/muster-abc.scope/containers`);
       const keeper = defined(keepers()[0], "a process in the scope");
@@ -76,12 +79,12 @@ exec "$@"`,
       await waitFor("the scope is empty", async () => keepers().length === 0 || undefined);
     });
 
-    test("no process is left above the groups of containers", async () => {
+    test("no process stays in the parent of the container cgroups", async () => {
       await open();
       expect(cgroupProcesses(tree, `${slice}/muster-abc.scope`)).toEqual([]);
     });
 
-    test("another place is taken where the settings name one, without systemd, and when it refuses", async () => {
+    test("another parent is used if configured, if systemd is absent, or if systemd fails", async () => {
       const place = async (changed: Partial<GroupPlaceOptions>): Promise<string> =>
         (await openGroupPlace({ log: silentLogger }, { ...options, ...changed })).group;
       expect(await place({ chosen: "/mine" })).toBe("/mine");

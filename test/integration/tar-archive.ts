@@ -1,7 +1,7 @@
-/** Writes tar archives byte by byte, broken and hostile ones too, which no honest tool would make. */
+/** A byte-level tar writer that can also produce broken and hostile archives. */
 
 export interface ArchiveEntry {
-  /** Byte string; longer than 100 bytes only by way of `pax`. */
+  /** A byte string. Paths longer than 100 bytes require `pax`. */
   readonly path: string;
   /** Type flag: "0" file, "1" hard link, "2" symlink, "3" character device, "4" block device, "5" directory, "6" fifo. */
   readonly type?: string;
@@ -14,7 +14,7 @@ export interface ArchiveEntry {
   readonly device?: readonly [major: number, minor: number];
   /** Extended header records before the entry. */
   readonly pax?: Readonly<Record<string, string | Uint8Array>>;
-  /** What the header says instead of the length of `data`. */
+  /** A size for the header that overrides the length of `data`. */
   readonly claimedSize?: number;
 }
 
@@ -33,7 +33,7 @@ export function tarArchive(
   return Buffer.concat(parts);
 }
 
-/** Header, data, padding. */
+/** Returns an entry's header, data and padding. */
 function blocksOf(entry: ArchiveEntry): readonly [Buffer, Buffer, Buffer] {
   const data = Buffer.from(entry.data ?? "");
   const padding = (blockBytes - (data.length % blockBytes)) % blockBytes;

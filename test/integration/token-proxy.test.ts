@@ -1,4 +1,4 @@
-/** The program `ui` between an entrance that the test plays and the agent that ships. */
+/** Tests of the `ui` add-on between a simulated ingress and the real agent. */
 import { afterAll, afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -87,7 +87,7 @@ async function openSession(token: string, path: string, request: object) {
   return session;
 }
 
-/** In the agent's place, where a test has to see or to hold up what arrives. It takes the token `editor`. */
+/** Starts a fake agent, for tests that inspect or delay requests. It accepts the token `editor`. */
 function playAgent(
   answer: (request: Request) => Response | Promise<Response>,
   websocket: Bun.WebSocketHandler<undefined> = { message: quiet },
@@ -121,7 +121,7 @@ function settled(read: () => number): Promise<number> {
   });
 }
 
-test("a request has the rights of its token, whatever else it claims", async () => {
+test("a request has its token's permissions, whatever other headers claim", async () => {
   const claims = { "muster-as": "wall", "muster-token": viewer };
   const self = await ask(editor, "/v1/self", { headers: claims });
   expect(await self.json()).toMatchObject({ caller: "ci", role: "editor", namespaces: ["shop"] });
@@ -136,7 +136,7 @@ test("a request has the rights of its token, whatever else it claims", async () 
   expect(await statusOf(unknown(0), "/v1/self")).toBe(401);
 });
 
-test("the headers that the API documents are passed on, both ways, and no others", async () => {
+test("only the API's documented headers are forwarded, in both directions", async () => {
   const document = await (await ask(editor, "/v1/openapi.json")).text();
   const documented = [...document.matchAll(/"name":"([\w-]+)","in":"header"/g)].map(([, name = ""]) => name);
   expect(documented).toContain("Muster-Pins");
@@ -159,7 +159,7 @@ test("the headers that the API documents are passed on, both ways, and no others
   ]);
 });
 
-test("the agent hears nothing of a request without a token, by plain HTTP, for another name or of another page", async () => {
+test("requests without a token, over plain HTTP, or with a foreign host or origin never reach the agent", async () => {
   const asked = playAgent(() => new Response());
   for (const path of [
     "/v1/status",
@@ -182,7 +182,7 @@ test("the agent hears nothing of a request without a token, by plain HTTP, for a
   expect(asked).toEqual([]);
 });
 
-test("unknown tokens of one network are soon not asked about, and hold up nobody else", async () => {
+test("unknown tokens from one network are rate-limited without affecting valid tokens", async () => {
   const asked = playAgent(() => new Response());
   const from = (address: string) => ({ headers: { "x-forwarded-for": address } });
   const statuses: number[] = [];
@@ -195,7 +195,7 @@ test("unknown tokens of one network are soon not asked about, and hold up nobody
   expect(await statusOf(editor, "/v1/nodes", from("2001:db8::1"))).toBe(200);
 });
 
-test("each visitor's picture is their own, and its commands are aimed at the name", async () => {
+test("each client sees only its own state, with commands that target the public host name", async () => {
   const [shop, blog] = await Promise.all([editor, viewer].map((token) => openPage(token).first("whole")));
   expect([shop?.includes("shop/web"), shop?.includes("diary")]).toEqual([true, false]);
   expect([blog?.includes("shop/web"), blog?.includes("diary")]).toEqual([false, true]);
@@ -205,7 +205,7 @@ test("each visitor's picture is their own, and its commands are aimed at the nam
   expect(aimedBy(onlooker.aims, "muster volume rm data")).toBe("muster --host ssh://MACHINE volume rm data");
 });
 
-test("a token that is taken back ends its page, stream and session, and those of no other", async () => {
+test("revoking a token closes its page, stream and session, and no others", async () => {
   const token = await tokenOf("leaver --role editor");
   const [page, other] = [openPage(token), openPage(viewer)];
   await Promise.all([page.first("whole"), other.first("whole")]);
@@ -218,14 +218,14 @@ test("a token that is taken back ends its page, stream and session, and those of
   expect(other.messages.filter((one) => /^closed$|"lost"/.test(one))).toEqual([]);
 });
 
-test("a refused session is answered with the reason", async () => {
+test("a rejected session gets a response with the reason", async () => {
   const key = "dGhlIHNhbXBsZSBub25jZQ==";
   const upgrade = { upgrade: "websocket", "sec-websocket-key": key, "sec-websocket-version": "13" };
   const answer = await ask(viewer, "/v1/deployments/blog/diary/exec", { headers: upgrade });
   expect([answer.status, await answer.text()]).toEqual([403, expect.stringContaining("wall is viewer")]);
 });
 
-test("a silent stream carries empty lines, never within a line, and a broken one breaks", async () => {
+test("an idle stream gets keepalive lines, never inside a line, and a failure is propagated", async () => {
   const { promise, resolve } = Promise.withResolvers<ReadableStreamDefaultController<string>>();
   const headers = { "content-type": "application/x-ndjson" };
   playAgent(
@@ -233,7 +233,7 @@ test("a silent stream carries empty lines, never within a line, and a broken one
   );
   const { body } = await ask(editor, "/v1/deployments/shop/web/logs?follow=true");
   const lines = textLines(defined(body ?? undefined, "a body"));
-  // The agent falls silent within a line, for the time of several beats.
+  // The agent pauses in the middle of a line for several keepalive intervals.
   await Bun.sleep(200);
   (await promise).enqueue("}\n");
   for (const line of ["{}", "", ""]) expect((await lines.next()).value).toBe(line);
@@ -244,7 +244,7 @@ test("a silent stream carries empty lines, never within a line, and a broken one
 test.each([
   ["logs?follow=true&tail=0", ""],
   ["events?follow=true&since=99999", ":"],
-])("%s is kept open although the agent has said nothing yet", async (path, beat) => {
+])("%s is kept open before the agent has sent anything", async (path, beat) => {
   const { body } = await ask(editor, `/v1/deployments/shop/web/${path}`);
   expect((await textLines(defined(body ?? undefined, "a body")).next()).value).toBe(beat);
 });
@@ -252,7 +252,7 @@ test.each([
 const piece = new Uint8Array(60_000);
 const heldPiecesMax = 1_000;
 
-test("an upload and a session's output go at the pace of their readers", async () => {
+test("uploads and session output are subject to backpressure", async () => {
   let [uploaded, printed] = [0, 0];
   const print = (socket: Bun.ServerWebSocket): void => {
     while (printed < 2 * heldPiecesMax && (printed++, socket.send(piece)) > 0);
@@ -282,7 +282,7 @@ test("an upload and a session's output go at the pace of their readers", async (
   await waitFor("all output", async () => got === 2 * heldPiecesMax || undefined);
 });
 
-test("a token has so many requests under way, and gets the places of ended ones back", async () => {
+test("concurrent requests per token are limited, and finished requests free their slots", async () => {
   const over = new AbortController();
   const path = "/v1/deployments/shop/web/events?follow=true";
   const held: Response[] = [];
@@ -293,7 +293,7 @@ test("a token has so many requests under way, and gets the places of ended ones 
   await waitFor("a place", async () => (await statusOf(editor, "/v1/self")) === 200 || undefined);
 });
 
-test("an agent that answers as the program, or not at all, lets nobody in", async () => {
+test("all requests are denied if the agent is down or responds with the program's own identity", async () => {
   await must("run web --name reader -n muster --api read --wait");
   serve(socketOf("reader"));
   expect(await statusOf(unknown(1), "/v1/deployments")).toBeOneOf([401, 403]);
@@ -302,7 +302,7 @@ test("an agent that answers as the program, or not at all, lets nobody in", asyn
   expect([answer.status, await answer.text()]).toEqual([502, expect.not.stringContaining(directory)]);
 });
 
-test("muster add ui declares a deployment that only the entrance reaches, and says what is left to do", async () => {
+test("muster add ui declares a deployment that only the ingress can reach, and prints the next steps", async () => {
   const { errors, code } = await node.muster(
     "add ui host=Fleet.Example.org. addresses=192.0.2.0/24 --no-wait",
   );

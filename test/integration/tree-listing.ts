@@ -1,9 +1,9 @@
-/** A directory tree as lines of text, one per entry, with all that an unpacked image must get right. */
+/** Lists a directory tree as one line per entry, with all metadata that an unpacked image must preserve. */
 import { createHash } from "node:crypto";
 import { lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { openLibc } from "../../src/linux/libc.ts";
 
-/** Sorted by name. Hard links show as the first name of the same inode. */
+/** Returns the lines sorted by name. A hard link appears as the first name of its inode. */
 export function listTree(root: string): readonly string[] {
   const libc = openLibc({
     llistxattr: { args: ["ptr", "ptr", "u64"], returns: "i64" },
@@ -42,7 +42,7 @@ export function listTree(root: string): readonly string[] {
       `${status.uid}:${status.gid}`,
       attributes(path),
     ];
-    // The top's time is that of the unpacking when the archive has no entry for it.
+    // The root's mtime is skipped: it is the time of unpacking if the archive has no entry for the root.
     if (relative.length > 0) fields.push(String(status.mtimeMs));
     if (status.isSymbolicLink()) fields.push(readlinkSync(path, "buffer").toString("latin1"));
     if (status.isCharacterDevice() || status.isBlockDevice()) fields.push(String(status.rdev));

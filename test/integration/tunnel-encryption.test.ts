@@ -1,4 +1,4 @@
-/** The tunnel by WireGuard: the kernel's where it has one, else the program wireguard-go. */
+/** Tests of the WireGuard tunnel. They use the kernel module if available, and wireguard-go otherwise. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
 describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wireguard-go"]))(
-  "the tunnel by WireGuard",
+  "the WireGuard tunnel",
   () => {
     let rig: TunnelRig;
     let directory = "";
@@ -20,20 +20,23 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       directory = mkdtempSync(join(tmpdir(), "muster-wireguard-"));
     });
     afterEach(async () => {
-      // The program of a device ends with it, and removes what it has in /var/run.
+      // Removing a device makes its wireguard-go process exit and clean up /var/run.
       for (const tunnel of opened) await tunnel.remove();
       opened = [];
       await rig.dispose();
       rmSync(directory, { recursive: true });
     });
 
-    /** A busy machine answers late, and late is not lost. */
+    /** The long timeout keeps a late reply on a busy machine from counting as lost. */
     const ping = (from: RigNode, address: string, waitSeconds = 120): Promise<boolean> =>
       inside(from.inside, "busybox", "ping", "-c", "1", "-W", `${waitSeconds}`, address).then(
         () => true,
         () => false,
       );
-    /** The numbers of the pings that never came back. Each is sent when the last one is back, so that no queue overflows. */
+    /**
+     * Returns the sequence numbers of lost pings. Each ping waits for the previous reply, so that no queue
+     * overflows.
+     */
     const lostDuring = async (from: RigNode, address: string, work: () => Promise<void>) => {
       const words = ["nsenter", `--net=/run/netns/${from.inside}`, "busybox", "ping", "-A", address];
       const output = Bun.file(join(directory, "pings"));
@@ -61,7 +64,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       (await inside(node.fabric, "wg", "show", `${node.machine.slice(0, 6)}w${node.number}`, "endpoints"))
         .trim()
         .split("\n");
-    /** The agent of a node starts again, and can encrypt. */
+    /** Restarts a node's agent with encryption support. */
     const upgrade = async (node: RigNode): Promise<Tunnel> => {
       node.tunnel.close();
       const tunnel = rig.reopen(node, undefined, {
@@ -89,8 +92,9 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     };
 
     /**
-     * Until the condition holds of all. Meanwhile they do what agents do every few seconds: ask again who has not answered, as one
-     * does not that is told of the other's key later, and tell of a device that could not be made before.
+     * Waits until the condition holds for all tunnels. Meanwhile they do an agent's periodic work: they probe
+     * unresponsive peers again (a peer that learns a key late does not respond at first), and report a device
+     * that could not be created earlier.
      */
     const untilAll = (what: string, tunnels: readonly Tunnel[], isSo: (tunnel: Tunnel) => boolean) =>
       waitFor(what, async () => {
@@ -103,7 +107,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     const allEncrypted = (tunnels: readonly Tunnel[]): Promise<true> =>
       untilAll("all is encrypted", tunnels, (tunnel) => tunnel.state().encryption === "wireguard");
 
-    test("machines go over to it one after the other, and nothing is lost", async () => {
+    test("machines switch to WireGuard one by one without packet loss", async () => {
       rig = await makeTunnelRig(6);
       await rig.connect();
       const [first, second, third] = rig.nodes;
@@ -125,7 +129,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       await watching;
       expect(lost).toEqual([]);
 
-      // Nothing goes without it any more.
+      // Block plain traffic, to prove that everything uses WireGuard.
       for (const { machine } of rig.nodes)
         await nft(
           machine,
@@ -140,7 +144,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       expect(statSync(join(directory, "key-1")).mode & 0o777).toBe(0o600);
     });
 
-    test("no packet between two machines is lost while a third comes and goes, and their agents start again", async () => {
+    test("no packet between two machines is lost while a third joins and leaves, and their agents restart", async () => {
       rig = await makeTunnelRig(6);
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
       await tell(tunnels);
@@ -168,7 +172,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       expect(lost).toEqual([]);
     });
 
-    test("a device is given the key that its node has now, and the address that a peer has now", async () => {
+    test("a device is updated with its node's current key and a peer's current address", async () => {
       rig = await makeTunnelRig(4);
       const before = await Promise.all(rig.nodes.map(upgrade));
       await tell(before);
@@ -183,27 +187,27 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       expect(await ping(first, second.replica.ipv6)).toBe(true);
 
       const key = after[2]?.state().key ?? "";
-      // Its packets would teach the device the old address again.
+      // The third node's packets would make WireGuard roam back to the old address.
       await after[2]?.remove();
       await after[0]?.setPeers([{ ...third.peer, key, address: "10.77.0.33" }]);
       const { publicKey, port } = readToldKey(key) ?? {};
       expect(await wireguardPeers(first)).toEqual([`${publicKey}\t10.77.0.33:${port}`]);
     });
 
-    test("a link in the middle that loses large packets is found", async () => {
+    test("an intermediate link that drops large packets is detected", async () => {
       rig = await makeTunnelRig(6);
-      // Enough for plain packets of the size that fits to links of 1,500 bytes with WireGuard.
+      // This MTU passes unencrypted packets of the size that WireGuard can carry over a 1,500-byte link.
       await ip(rig.ground, "link set p2 mtu 1450");
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
       await tell(tunnels);
-      // WireGuard fills up to sixteen bytes.
+      // WireGuard pads to a multiple of 16 bytes.
       await untilAll("the tunnel's packets fit", tunnels, (tunnel) => {
         const { encryption, mtuBytes } = tunnel.state();
         return encryption === "wireguard" && mtuBytes <= 1_300 && mtuBytes > 1_284;
       });
     });
 
-    test("where its port is closed, that one is named", async () => {
+    test("a blocked WireGuard port is reported", async () => {
       rig = await makeTunnelRig(4);
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
       await tell(tunnels);
@@ -223,7 +227,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
     });
 
-    test("an agent that starts again goes on with it, and a device that is gone is back", async () => {
+    test("a restarted agent keeps encryption, and a deleted device is restored", async () => {
       rig = await makeTunnelRig(4);
       const start = () => Promise.all(rig.nodes.map(upgrade));
       const before = await start();

@@ -1,4 +1,4 @@
-/** Agents that die while they set up the tunnel, and those that come after them. */
+/** Tests of recovery after an agent dies while setting up the tunnel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { createRng } from "../../src/core/rng.ts";
@@ -24,7 +24,7 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
     );
     tunnel.settled();
   };
-  /** All that the kernel has of it, in words. */
+  /** Returns the tunnel's complete kernel state as text. */
   const remains = async ({ fabric, machine }: RigNode): Promise<string> => {
     const looks = [
       "ip -o -d link show type vxlan",
@@ -41,14 +41,14 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
       ...looks.map((look) => inside(fabric, ...look.split(" "))),
       inside(machine, "nft", "list", "ruleset"),
     ]);
-    // A device that was made again has another number, and the kernel says how long it keeps some entries.
+    // Strip what varies: the index of a recreated device, and the expiry times of entries.
     return said
       .join("\n")
       .replace(/^\d+: |@if\d+/gm, "")
       .replace(/\bexpires \S+/g, "");
   };
 
-  test("whatever an agent had done when it died, the next one is whole and leaves nothing of it", async () => {
+  test("the next agent reaches a clean state, at whichever step its predecessor died", async () => {
     const [own, second, third] = rig.nodes;
     await own.tunnel.remove();
     const clean = rig.reopen(own);
@@ -57,7 +57,7 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
     await clean.remove();
     const before = await remains(own);
 
-    // The setup makes some eighty changes. The seed chooses before which of them the agent dies.
+    // The setup makes about eighty changes. The seed chooses the changes before which the agent dies.
     const stride = 10;
     let steps = createRng(runSeed).int(stride);
     for (let isKilled = true; isKilled; steps += stride) {

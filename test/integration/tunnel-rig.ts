@@ -1,6 +1,6 @@
 /**
- * Machines on one switch, each with a fabric's namespace and one replica, all of it network namespaces of this machine:
- * what the tunnel is given by the fabric, and nothing of this machine's own network.
+ * A test rig with machines on one switch, each with a fabric namespace and one replica. It provides what the
+ * tunnel needs from the fabric, entirely in network namespaces, and leaves the host's network alone.
  */
 import { writeSetting } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
@@ -28,7 +28,7 @@ const fabricSettings = {
   "ipv4/conf/default/send_redirects": "0",
 };
 
-/** Of machine, fabric and replica of one node. */
+/** The machine, fabric and replica of one node. */
 export interface RigNode {
   readonly number: number;
   readonly place: OverlayPlace;
@@ -45,11 +45,14 @@ export interface TunnelRig {
   readonly nodes: readonly [RigNode, RigNode, RigNode];
   /** The namespace of the switch. */
   readonly ground: string;
-  /** Tells all of all. */
+  /** Gives every node all peers and replicas. */
   connect(): Promise<void>;
-  /** An agent that starts beside what an earlier one has left. With `changesMax`, it dies before the next change. */
+  /**
+   * Opens a tunnel as a restarted agent would, over the existing kernel state. With `changesMax`, it dies
+   * after that many changes.
+   */
   reopen(node: RigNode, changesMax?: number, encryption?: EncryptionOptions): Tunnel;
-  /** How many changes to the kernel's tables all agents have made. */
+  /** Returns the total number of kernel changes made by all agents. */
   changes(): number;
   dispose(): Promise<void>;
 }
@@ -59,7 +62,7 @@ interface Life {
   spend(): void;
 }
 
-/** Makes as many changes as its owner has left to live. */
+/** A netlink socket that fails once its simulated agent has used up its budget of changes. */
 class MortalSocket extends NetlinkSocket {
   readonly #life: Life;
 
@@ -88,7 +91,7 @@ class MortalSocket extends NetlinkSocket {
 export const inside = (namespace: string, ...command: readonly string[]): Promise<string> =>
   run("nsenter", `--net=/run/netns/${namespace}`, ...command);
 
-/** Lines for `ip`, all in one process. */
+/** Runs the lines as `ip` commands in one process. */
 export async function ip(namespace: string, ...lines: readonly string[]): Promise<void> {
   await feed(["ip", "-n", namespace, "-batch", "-"], lines.join("\n"));
 }
@@ -104,7 +107,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // The process has ended since it was listed.
+    // The process has exited since it was listed.
   }
 }
 
@@ -225,7 +228,10 @@ async function wireMachine(ground: string, machine: string, number: number): Pro
   await ip(ground, `link set p${number} master br0 up`);
 }
 
-/** As the fabric has it: forwarding, and a link to the machine by which all leaves that is not the fleet's. */
+/**
+ * Sets up what the real fabric has: forwarding, and a link to the machine for all traffic that leaves the
+ * fleet.
+ */
 async function wireFabric(machine: string, fabric: string, place: OverlayPlace): Promise<void> {
   await ip(
     fabric,

@@ -1,4 +1,4 @@
-/** A firewall between machines that lets the tunnel's packets through no more, on the real kernel. */
+/** Tests of a firewall that starts to block tunnel packets between machines, on the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import type { OverlayWay } from "../../src/ports/overlay.ts";
@@ -17,14 +17,14 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     await rig.dispose();
   });
 
-  /** What `from` knows of its way to `to`, after a look like those that an agent takes all the time. */
+  /** Returns the state of the path from `from` to `to`, after one round of an agent's periodic checks. */
   const wayOf = async (from: RigNode, to: RigNode): Promise<OverlayWay | undefined> => {
     for (const { tunnel } of rig.nodes) await tunnel.repair();
     await from.tunnel.measure();
     return from.tunnel.state().ways.find(({ node }) => node === to.place.node);
   };
 
-  test("both ends notice it, and one of them hears that only one way is closed", async () => {
+  test("both ends detect the block, and one learns that only one direction is blocked", async () => {
     await rig.connect();
     const [first, second, third] = rig.nodes;
     for (const to of [second, third])

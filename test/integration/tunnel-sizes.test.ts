@@ -1,4 +1,4 @@
-/** Packet sizes of the tunnel, over links that carry less than usual and say nothing of it. */
+/** Tests of the tunnel's MTU over links that silently drop large packets. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ import { inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./
 
 const megabyte = 1_000_000;
 
-/** Replicas never hear that a packet was too large, as behind many a firewall. */
+/** Replicas never receive "packet too big" errors, as behind many firewalls. */
 const deaf = `table inet deaf {
   chain in { type filter hook input priority filter; policy accept;
     icmp type destination-unreachable drop
@@ -20,7 +20,7 @@ const deaf = `table inet deaf {
   }
 }`;
 
-describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes of the tunnel", () => {
+describe.if(canRun("packet sizes of the tunnel", networkPrograms))("the tunnel's MTU", () => {
   let rig: TunnelRig;
   let directory = "";
   let data = "";
@@ -38,10 +38,10 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     rig = await makeTunnelRig(family, clock);
     for (const { inside: replica, fabric, machine } of rig.nodes) {
       await nft(replica, deaf);
-      // Larger than the tunnel carries: as a replica has it that speaks to the outside, too.
+      // The replica's MTU exceeds the tunnel's, as for a replica that also has external traffic.
       await ip(replica, "link set eth0 mtu 1500");
       await ip(fabric, "link set r0 mtu 1500");
-      // Packets of many segments in one would pass a virtual link of any size.
+      // GSO packets would pass a virtual link regardless of its MTU.
       await ip(machine, "link set eth0 gso_max_segs 1");
       const server = ["busybox", "nc", "-ll", "-p", "80", "-e", "/bin/cat", data];
       Bun.spawn(["nsenter", `--net=/run/netns/${replica}`, ...server], {
@@ -63,7 +63,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
 
   for (const family of [6, 4] as const)
     for (const bytes of isLong ? [1_500, 1_450, 1_400] : [1_500, 1_400])
-      test(`a megabyte both ways over links of ${bytes} bytes by IPv${family}`, async () => {
+      test(`a megabyte passes in both directions over links with MTU ${bytes} on IPv${family}`, async () => {
         await setUp(family);
         for (const { machine, number } of rig.nodes) {
           await ip(machine, `link set eth0 mtu ${bytes}`);
@@ -79,7 +79,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
         await fetchFrom(second, first);
       });
 
-  test("the card that reaches the others counts, and not that of the way out", async () => {
+  test("the MTU comes from the NIC that reaches the peers, not from the default route", async () => {
     await setUp(6);
     const [first, second, third] = rig.nodes;
     await ip(
@@ -97,13 +97,13 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     expect(third.tunnel.state()).toMatchObject({ mtuBytes: 1_330, problems: [] });
   });
 
-  test("a link in the middle that loses large packets is found", async () => {
+  test("an intermediate link that drops large packets is detected", async () => {
     await setUp(6, shortTimerClock(150));
     await ip(rig.ground, "link set p2 mtu 1400");
     await rig.connect();
     const [first, second, third] = rig.nodes;
     await waitFor("the tunnel's packets fit", async () => {
-      // A peer that missed the first greeting is asked again.
+      // A peer that missed the first probe is probed again.
       for (const { tunnel } of rig.nodes) await tunnel.repair();
       return rig.nodes.every(({ tunnel }) => tunnel.state().mtuBytes === 1_330);
     });
@@ -111,7 +111,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     await fetchFrom(second, third);
   });
 
-  test("a link in the middle that gets smaller while all goes on is found", async () => {
+  test("an intermediate link whose MTU shrinks later is detected", async () => {
     await setUp(6, shortTimerClock(150));
     await rig.connect();
     const [first, second] = rig.nodes;
@@ -124,7 +124,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     await fetchFrom(first, second);
   });
 
-  test("a link that is too small is refused in words, and the others work", async () => {
+  test("a link with too small an MTU is reported, and other links still work", async () => {
     await setUp(6);
     const [first, second, third] = rig.nodes;
     await ip(second.machine, "link set eth0 mtu 1340");

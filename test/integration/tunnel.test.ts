@@ -1,4 +1,4 @@
-/** The tunnel between machines, on the real kernel: three of them on one switch. */
+/** Tests of the tunnel on the real kernel, with three machines on one switch. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -13,7 +13,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     await rig.dispose();
   });
 
-  /** A busy machine answers late, and late is not lost. */
+  /** The long timeout keeps a late reply on a busy machine from counting as lost. */
   const ping = async (from: RigNode, address: string, waitSeconds = 120): Promise<boolean> => {
     const program = ["busybox", "ping", "-c", "1", "-W", `${waitSeconds}`, address];
     return inside(from.inside, ...program).then(
@@ -35,13 +35,14 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     }
   });
 
-  test("whoever was quiet for long is reached, and reaches others", async () => {
+  test("traffic works in both directions after a long idle period", async () => {
     await rig.connect();
     const [first, second] = rig.nodes;
     expect(await ping(first, second.replica.ipv6)).toBe(true);
     expect(await ping(first, second.replica.ipv4)).toBe(true);
     for (const { fabric, inside: replica } of rig.nodes) {
-      // All that the kernel has learned from traffic, and forgets without it: what it was told is permanent.
+      // Flush the entries that the kernel learned from traffic, which expire when idle. Configured entries
+      // are permanent.
       for (const namespace of [fabric, replica])
         for (const family of ["-4", "-6"]) await inside(namespace, "ip", family, "neigh", "flush", "all");
       const entries = await inside(fabric, "bridge", "fdb", "show", "dev", "vx6");
@@ -57,7 +58,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     for (const { tunnel } of rig.nodes) expect(await tunnel.repair()).toEqual([]);
   });
 
-  test("a machine that has another address is reached there, and one that was removed is cut off", async () => {
+  test("a machine is reached at its new address, and a removed machine is cut off", async () => {
     await rig.connect();
     const [first, second, third] = rig.nodes;
     await ip(second.machine, "addr add fd77::22/64 dev eth0 nodad", "addr del fd77::2/64 dev eth0");
@@ -67,7 +68,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect(await ping(second, third.replica.ipv4)).toBe(true);
 
     await first.tunnel.setPeers(peers.slice(0, 2));
-    // It still sends, as one that nobody could tell.
+    // The removed machine keeps sending, as if it had never learned of its removal.
     const pings = [
       ping(third, first.replica.ipv6, 1),
       ping(third, first.replica.ipv4, 1),
@@ -79,7 +80,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect(await ping(third, first.replica.ipv6)).toBe(true);
   });
 
-  test("no way to a machine leads through the tunnel, whatever is said of its address", async () => {
+  test("a peer address inside the fleet's network is never routed through the tunnel", async () => {
     await rig.connect();
     const [first, second, third] = rig.nodes;
     for (const address of ["fd12:3456:1::5", "10.208.4.2"]) {
@@ -93,10 +94,10 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect(await ping(first, second.replica.ipv4)).toBe(true);
   });
 
-  test("of the addresses that a machine tells, one is taken that can lead to it", async () => {
+  test("a usable address is selected from those that a machine advertises", async () => {
     await rig.connect();
     const [first, second] = rig.nodes;
-    // As Docker has the same one on every machine.
+    // Docker uses the same bridge address on every machine.
     for (const { machine } of [first, second])
       await ip(
         machine,
@@ -111,7 +112,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
       expect(first.tunnel.state().problems).toEqual([]);
       expect(await ping(first, second.replica.ipv6)).toBe(true);
     }
-    // Nobody is there, which only silence tells.
+    // This address is unused, which only a timeout reveals.
     await first.tunnel.setPeers([{ ...second.peer, address: "10.77.0.99", otherAddresses: ["fd77::2"] }]);
     expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
     await waitFor("it is looked for at the next address", async () => {
@@ -120,7 +121,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     });
   });
 
-  test("machines that are reached by IPv4 and by IPv6 are of one fleet", async () => {
+  test("IPv4 and IPv6 machines work together in one fleet", async () => {
     const [first, second, third] = rig.nodes;
     const peers = [
       { ...first.peer, otherAddresses: ["10.77.0.1"] },
@@ -139,7 +140,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
       }
   });
 
-  test("one machine more is the same work among 10 and among 200, and an answer finds back to it", async () => {
+  test("adding a machine costs the same with 10 or 200 peers, and replies reach it", async () => {
     const [first, second] = rig.nodes;
     await second.tunnel.setPeers([first.peer]);
     second.tunnel.setReplicas(deployment, [first.replica]);
@@ -157,16 +158,16 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     };
     const few = await changesFor(10);
     expect(await changesFor(200)).toBe(few);
-    // It was not told of that replica: the connection's mark alone leads back.
+    // The first node does not know that replica, so the reply is routed by the connection mark alone.
     expect(await ping(second, first.replica.ipv6)).toBe(true);
     expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
   });
 
-  test("what the fleet does not have is refused at once", async () => {
+  test("connections to unused fleet addresses are refused immediately", async () => {
     await rig.connect();
     const [{ inside: replica, tunnel }] = rig.nodes;
     await tunnel.setPeers([], [rig.nodes[1].place.block]);
-    /** Segments that TCP has sent more than once from there. */
+    /** Returns the replica's count of retransmitted TCP segments. */
     const repeated = async (): Promise<string | undefined> => {
       const [names = [], values = []] = (await inside(replica, "cat", "/proc/net/snmp"))
         .split("\n")
@@ -186,7 +187,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     }
   });
 
-  test("a replica cannot speak to the tunnel in its machine's name", async () => {
+  test("a replica cannot inject tunnel packets with its machine's address", async () => {
     await rig.connect();
     const [first, second] = rig.nodes;
     await inside(first.machine, "sysctl", "-qw", "net.ipv4.ip_forward=1");
@@ -221,9 +222,9 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect([await packets("ours"), await packets("other")]).toEqual(["0", "1"]);
   });
 
-  test("told again what it was told, it leaves the packet filter alone", async () => {
+  test("repeating join does not rewrite the nftables rules", async () => {
     const { machine, fabric, place, tunnel } = rig.nodes[0];
-    // A rule that is written again has another handle.
+    // A rewritten rule gets a new handle.
     const rules = () =>
       Promise.all([machine, fabric].map((side) => inside(side, "nft", "--handle", "list", "ruleset")));
     const before = await rules();
@@ -234,13 +235,13 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     expect((await rules())[0]?.split("\n").length).toBe(before[0]?.split("\n").length);
   });
 
-  test("what was deleted by hand is back, and is told of", async () => {
+  test("manually deleted state is restored and reported", async () => {
     await rig.connect();
     const [{ tunnel, fabric, machine }, second] = rig.nodes;
     const losses: readonly (readonly [string, string, ...string[]])[] = [
       [fabric, "link vx6 was gone", "ip", "link", "del", "vx6"],
       [fabric, "link vx6 was down", "ip", "link", "set", "vx6", "down"],
-      // Others have been told the one that follows from the node.
+      // Peers expect the MAC address that is derived from the node ID.
       [fabric, "link vx6 was another", "ip", "link", "set", "vx6", "address", "02:00:00:00:00:01"],
       [fabric, "link vx6 had MTU 1000", "ip", "link", "set", "vx6", "mtu", "1000"],
       [fabric, "route to 10.208.4.0/23 was gone", "ip", "route", "flush", "dev", "vx6"],

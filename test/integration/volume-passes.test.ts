@@ -1,4 +1,7 @@
-/** The copier's children on real file systems: after the last pass the copy is the volume, whatever happened before. */
+/**
+ * Tests of the copier's child processes on real filesystems. After the last pass the copy must equal the
+ * volume, whatever happened before.
+ */
 import { describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +24,7 @@ const data = {
   volume: "data",
 };
 const mebibyte = 1024 * 1024;
-// The copier trusts times only when they are a second old.
+// The copier trusts a timestamp only once it is a second old.
 const settle = (): Promise<void> => Bun.sleep(1_050);
 const bytes = (path: string): Buffer => Buffer.from(path, "latin1");
 const tree = new TreeCalls();
@@ -38,14 +41,14 @@ function within<T>(directory: string, use: (fd: number) => T): T {
   }
 }
 
-/** Byte strings, the root first; no link is followed. */
+/** Returns all paths as byte strings, root first, without following symlinks. */
 function pathsIn(root: string): string[] {
   if (!fs.lstatSync(bytes(root)).isDirectory()) return [root];
   const names = fs.readdirSync(bytes(root), "buffer").map((name) => name.toString("latin1"));
   return [root, ...names.toSorted().flatMap((name) => pathsIn(`${root}/${name}`))];
 }
 
-/** All that has to be equal, a line for each name. */
+/** Returns one line per path, with everything that must match. */
 function linesOf(root: string): string[] {
   const firstNames = new Map<bigint, string>();
   return pathsIn(root).map((path) => {
@@ -74,13 +77,13 @@ function linesOf(root: string): string[] {
   });
 }
 
-/** An access list that gives user 7 all rights, as the kernel has it. */
+/** An ACL in the kernel's format that gives UID 7 all permissions. */
 const accessList = Buffer.from(
   "0200000001000700ffffffff020007000700000004000500ffffffff10000700ffffffff20000500ffffffff",
   "hex",
 );
 
-/** One change by dice. Few names, so that they come back as something else. */
+/** Makes one random change. There are few names, so that they get reused for other file types. */
 function change(root: string, rng: Rng): void {
   const below = (count: number): number => Math.floor(rng.next() * count);
   const pick = <T>(items: readonly T[], none: T): T => items[below(items.length)] ?? none;
@@ -158,7 +161,7 @@ function change(root: string, rng: Rng): void {
   try {
     pick(changes, () => {})();
   } catch (error) {
-    // Not every change fits what is there.
+    // Not every change is valid for the current tree.
     if (!/ENOENT|EISDIR|ENOTDIR|ENOTEMPTY|EINVAL|EPERM|ENODATA/.test(String(error))) throw error;
   }
 }
@@ -169,7 +172,7 @@ async function run(...words: string[]): Promise<string> {
   return stdout;
 }
 
-/** Two machines, and the volume on its way from one to the other. */
+/** Sets up two machines and a volume move between them. */
 async function moving(target: LocalMachine = localMachine()) {
   const source = localMachine();
   await source.write(data, {});
@@ -196,7 +199,7 @@ async function moving(target: LocalMachine = localMachine()) {
 
 describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
   test.concurrent.each(seeds(3, 60))(
-    "changes by dice between passes and during them, seed %i",
+    "the copy matches after random changes between and during passes, seed %i",
     async (seed) => {
       await using move = await moving();
       const rng = createRng(seed);
@@ -215,7 +218,7 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     },
   );
 
-  test("a link keeps its own attributes when a directory takes its name during the pass", () => {
+  test("a symlink keeps its own attributes when a directory replaces it during the pass", () => {
     const root = fs.mkdtempSync(join(tmpdir(), "muster-pass-"));
     const mark = (fd: number, name: string) => tree.setAttribute(fd, "b", { name, value: bytes("1") });
     const changing = new TreeCalls();
@@ -242,7 +245,7 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     }
   });
 
-  test.concurrent("files at rest are not read again, and a write through a map shows", async () => {
+  test.concurrent("unchanged files are not reread, and a write through mmap is detected", async () => {
     await using move = await moving();
     for (const name of ["still", "mapped"])
       fs.writeFileSync(join(move.from, name), Buffer.alloc(mebibyte, name));
@@ -250,16 +253,16 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     map[0] = 1;
     await settle();
     expect((await move.pass()).readBytes).toBe(2 * mebibyte);
-    // The page was written to before: by itself the kernel would set no time.
+    // The page is already dirty, so the kernel would not update the mtime on its own.
     map[1] = 2;
     const { readBytes, sentBytes } = await move.finish();
     expect(linesOf(move.to)).toEqual(linesOf(move.from));
     expect(sentBytes).toBeLessThan(17_000);
-    // In memory no write through a map shows, so all is read.
+    // On tmpfs, mmap writes cannot be detected, so everything is reread.
     expect(readBytes).toBe(fs.statfsSync(move.from).type === 0x01021994 ? 2 * mebibyte : mebibyte);
   });
 
-  test.concurrent("holes stay holes, and a tree may be deeper than the longest path", async () => {
+  test.concurrent("sparse files stay sparse, and a tree may be deeper than PATH_MAX", async () => {
     await using move = await moving();
     const fd = fs.openSync(join(move.from, "sparse"), "w");
     for (const at of [0, 2 ** 39]) fs.writeSync(fd, Buffer.alloc(mebibyte, 1), 0, mebibyte, at);
@@ -271,40 +274,43 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     expect(fs.statSync(join(move.to, "sparse")).blocks * 512).toBeLessThan(1.5 * mebibyte);
   });
 
-  test.concurrent("a link leads the sender nowhere", async () => {
+  test.concurrent("the sender does not follow symlinks", async () => {
     await using move = await moving();
     fs.writeFileSync(join(move.from, "../outside"), "the machine's");
     fs.symlinkSync("..", join(move.from, "up"));
     expect(await move.finish()).toMatchObject({ files: 1, readBytes: 0 });
   });
 
-  test.concurrent("the receiver refuses paths, writes through links, and a copy that differs", async () => {
-    const target = localMachine();
-    const frame = (record: object): Buffer => {
-      const text = jsonLine(record);
-      const lengths = Buffer.alloc(8);
-      lengths.writeUInt32BE(text.length);
-      return Buffer.concat([lengths, text]);
-    };
-    const link = { op: "symlink", name: "up", target: "../.." };
-    const refusals: readonly (readonly [string, ...object[]])[] = [
-      ["Invalid format", { op: "open", name: "../outside" }],
-      ["cannot leave the volume's root", { op: "leave" }],
-      ["ENOTDIR", link, { op: "enter", name: "up" }],
-      ["not a regular file", link, { op: "open", name: "up" }],
-      ["the copy has 1 files", link, { op: "end", isLast: true, files: 2, bytes: 0 }],
-    ];
-    for (const [reason, ...records] of refusals) {
-      const [near, far] = streamPair();
-      await near.write(Buffer.concat(records.map(frame)));
-      expect(await target.copier.receive(data, far).catch(String)).toContain(reason);
-    }
-    expect(await target.copier.incoming()).toEqual([]);
-    await target.dispose();
-  });
+  test.concurrent(
+    "the receiver rejects path traversal, writes through symlinks, and a copy that differs",
+    async () => {
+      const target = localMachine();
+      const frame = (record: object): Buffer => {
+        const text = jsonLine(record);
+        const lengths = Buffer.alloc(8);
+        lengths.writeUInt32BE(text.length);
+        return Buffer.concat([lengths, text]);
+      };
+      const link = { op: "symlink", name: "up", target: "../.." };
+      const refusals: readonly (readonly [string, ...object[]])[] = [
+        ["Invalid format", { op: "open", name: "../outside" }],
+        ["cannot leave the volume's root", { op: "leave" }],
+        ["ENOTDIR", link, { op: "enter", name: "up" }],
+        ["not a regular file", link, { op: "open", name: "up" }],
+        ["the copy has 1 files", link, { op: "end", isLast: true, files: 2, bytes: 0 }],
+      ];
+      for (const [reason, ...records] of refusals) {
+        const [near, far] = streamPair();
+        await near.write(Buffer.concat(records.map(frame)));
+        expect(await target.copier.receive(data, far).catch(String)).toContain(reason);
+      }
+      expect(await target.copier.incoming()).toEqual([]);
+      await target.dispose();
+    },
+  );
 
-  test.concurrent("a full disk at the target is said, and gets its room back", async () => {
-    // The disk is mounted for one process, and reached through its root.
+  test.concurrent("a full disk on the target is reported, and the space is freed", async () => {
+    // The disk is mounted in one process's mount namespace, and accessed through /proc/PID/root.
     const top = fs.mkdtempSync(join(tmpdir(), "muster-small-disk-"));
     const script = 'mount -t tmpfs -o size=1m tmpfs "$0" && echo && read -r end';
     const holder = Bun.spawn(["unshare", "--mount", "sh", "-c", script, top], { stdin: "pipe" });
@@ -323,7 +329,7 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     }
   });
 
-  test.skipIf(!isLong)("many small files", async () => {
+  test.skipIf(!isLong)("many small files are copied without being reread", async () => {
     await using move = await moving();
     const count = rounds(0, 100_000);
     for (let at = 0; at < count; at += 1) {
