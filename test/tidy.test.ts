@@ -1,6 +1,6 @@
 /**
- * The house rules that no compiler or lint checks. Each test collects every breach before it fails, so that one run shows
- * all of them. Where code goes and why is in CONTRIBUTING.md.
+ * Project rules that neither the compiler nor the linter checks. Each test collects all violations before it fails, so
+ * one run shows them all. CONTRIBUTING.md explains where code goes.
  */
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { code, documents, isTest, linesWith, list, root, textOf, texts } from ".
 
 const self = "test/tidy.test.ts";
 
-/** All but this file, which has to name what it looks for. */
+/** All files except this one, which contains the patterns that it searches for. */
 const others = [...texts.keys()].filter((path) => path !== self);
 
 /** Files that a file imports by a relative path, types and lazy imports included. */
@@ -26,7 +26,7 @@ function filesNamedBy(path: string): readonly string[] {
     .filter((one) => texts.has(one));
 }
 
-test("file names say what is inside", () => {
+test("no file or folder has a generic name", () => {
   const forbidden = /^(utils?|helpers?|common|misc|shared|managers?|index|types|constants)$/;
   const breaches = code.filter((path) => {
     const parts = path.replace(/(\.\w+)*\.tsx?$/, "").split("/");
@@ -39,7 +39,7 @@ test("src is at most three folders deep below a layer's own", () => {
   expect(code.filter((path) => path.startsWith("src/") && path.split("/").length > 6)).toEqual([]);
 });
 
-/** The part of the tree a file belongs to: what the arrows connect. */
+/** Returns the layer that a file belongs to. */
 function layerOf(path: string): string {
   const [top, layer, name, ...rest] = path.split("/");
   if (top !== "src" || layer === undefined) return top ?? "";
@@ -48,7 +48,7 @@ function layerOf(path: string): string {
   return layer === "adapters" ? `adapters/${name}` : layer;
 }
 
-/** What each layer may import besides itself; `core` is what all cores share (machine.ts, rng.ts), `core/*` any core. */
+/** The layers that each layer may import. `core` is the shared machine.ts and rng.ts, and `core/*` is any core. */
 const arrows: Readonly<Record<string, readonly string[]>> = {
   model: [],
   linux: ["model"],
@@ -84,7 +84,7 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   main: ["cli", "backup"],
 };
 
-/** The places that reach further than their layer, and why. */
+/** Imports that are allowed although the layer rules forbid them, each with its reason. */
 const exceptions: readonly { readonly from: string; readonly to: string; readonly why: string }[] = [
   { from: "src/node/compose.ts", to: "src/adapters/", why: "the one composition root" },
   {
@@ -101,23 +101,27 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
   {
     from: "src/adapters/images/registry/registry-child.ts",
     to: "src/adapters/system/",
-    why: "a process of its own composes itself",
+    why: "a child process is its own composition root",
   },
   {
     from: "src/cli/replicas/harmless-archive.ts",
     to: "src/linux/tar-",
-    why: "what a container made is looked at before the caller's machine has it",
+    why: "an archive from a container is checked before it is unpacked",
   },
   ...["cli", "doctor", "backup", "server/people", "lab"].map((folder) => ({
     from: `src/${folder}/`,
     to: "src/linux/run-program.ts",
     why: "it runs the machine's tools",
   })),
-  { from: "src/server/people/", to: "src/linux/file-lock.ts", why: "one agent has the sockets of people" },
+  {
+    from: "src/server/people/",
+    to: "src/linux/file-lock.ts",
+    why: "only one agent may own the users' sockets",
+  },
   {
     from: "src/cli/locks/",
     to: "src/linux/",
-    why: "a command under a lock is ended with all its processes",
+    why: "a command under a lock is killed with all its descendants",
   },
   {
     from: "src/doctor/gather-network.ts",
@@ -125,7 +129,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     why: "it inspects the network with the agent's adapters",
   },
   { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
-  { from: "src/cli/program.ts", to: "src/lab/", why: "the table of commands holds theirs" },
+  { from: "src/cli/program.ts", to: "src/lab/", why: "the command table includes the lab's commands" },
 ];
 
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");
@@ -137,7 +141,7 @@ function isAllowed(path: string, target: string): boolean {
   const from = layerOf(path);
   const to = layerOf(target);
   if (from === to) return true;
-  // A test may wire what it tests to other cores and to the parsers of test data; the arrows of adapters hold for it too.
+  // A test may also import other cores and test support. The rules for adapters still apply to it.
   const isOfTests = isTest(path) || path.includes("/testing/");
   if (isOfTests && (to === "test" || to === "format" || wildcard(to) === "core/*")) return true;
   if (isOfTests && aboveNode.includes(from) && [...aboveNode, "node", "ports", "wire"].includes(to))
@@ -146,7 +150,7 @@ function isAllowed(path: string, target: string): boolean {
   return exceptions.some((one) => path.startsWith(one.from) && target.startsWith(one.to));
 }
 
-test("imports follow the arrows", () => {
+test("imports follow the layer rules", () => {
   const breaches = code
     .filter((path) => path.startsWith("src/"))
     .flatMap((path) => importsOf(path).map((target) => ({ path, target })))
@@ -184,20 +188,23 @@ test("cores do not depend on the node's time zone database", () => {
   expect(importChains(/^src\/core\/(?!.*\/testing\/)/, /^src\/model\/jobs\/calendar\.ts$/)).toEqual([]);
 });
 
-test("an add-on imports nothing of the agent, and a small one has 900 lines at most", () => {
+test("an add-on imports nothing of the agent, and a small one has at most 800 lines without comments", () => {
   const folderOf = (path: string): string | undefined => /^src\/addons\/([^/]+)\//.exec(path)?.[1];
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
     const allowed = /^src\/((model|format|api|client|applying)\/|addons\/shipped\.ts$)/;
-    const lines = files.reduce((sum, path) => sum + textOf(path).split("\n").length, 0);
+    const lines = files.reduce(
+      (sum, path) => sum + (textOf(path).match(/^(?! *(\/?\*|\/\/)).*\n/gm)?.length ?? 0),
+      0,
+    );
     return [
       ...files.flatMap((path) =>
         importsOf(path)
           .filter((target) => folderOf(target) !== folder && !allowed.test(target))
           .map((target) => `${path} imports ${target}`),
       ),
-      ...(lines > 900 && !["entrance", "ui"].includes(folder)
+      ...(lines > 800 && !["entrance", "ui"].includes(folder)
         ? [`src/addons/${folder} has ${lines} lines`]
         : []),
     ];
@@ -205,7 +212,7 @@ test("an add-on imports nothing of the agent, and a small one has 900 lines at m
   expect(breaches).toEqual([]);
 });
 
-test("applying knows no command line, and nothing of the agent", () => {
+test("applying uses neither the CLI nor the agent", () => {
   const files = code.filter((path) => path.startsWith("src/applying/"));
   const imports = files.flatMap((path) =>
     importsOf(path)
@@ -217,7 +224,7 @@ test("applying knows no command line, and nothing of the agent", () => {
   expect([...imports, ...linesWith(files, ofCommandLine)]).toEqual([]);
 });
 
-test("the picture of a fleet needs no package and no runtime, so that a browser can have it", () => {
+test("the dashboards' state needs no package and no runtime API, so it runs in a browser", () => {
   const needed = new Set(code.filter((path) => path.startsWith("src/addons/ui/picture/") && !isTest(path)));
   for (const path of needed) for (const next of importsOf(path)) needed.add(next);
   expect(linesWith([...needed], /^(import|\}).* from "[^.]|^[^*/]*\b(Bun|Buffer|process)\.\w/)).toEqual([]);
@@ -253,7 +260,7 @@ Look a member up by its id. After you remove a call, lower its count in ${listed
   expect(today, advice).toEqual(lines.filter((line) => line !== "" && !line.startsWith("#")));
 });
 
-test("the simulator and benchmarks are imported by nobody in src", () => {
+test("src imports neither the simulator nor the benchmarks", () => {
   expect(
     linesWith(
       code.filter((path) => path.startsWith("src/")),
@@ -262,7 +269,7 @@ test("the simulator and benchmarks are imported by nobody in src", () => {
   ).toEqual([]);
 });
 
-test("what is never shipped says so by its place: a core's testing/, an adapter named memory-", () => {
+test("unshipped code of cores and adapters is in testing/ or named memory-*", () => {
   const shipped = transitiveImports(["src/main.ts"]);
   const says = /^src\/core\/.*\/testing\/|^src\/adapters\/.*\/memory-/;
   const breaches = code
@@ -286,17 +293,17 @@ test("the program imports nothing from a testing/ folder", () => {
   expect(importChains(/^src\/main\.ts$/, /\/testing\//)).toEqual([]);
 });
 
-test("one file opens libraries", () => {
-  // What the system does not find, Bun looks for in the working directory, and agents are root.
+test("only libc.ts calls dlopen", () => {
+  // Bun falls back to the working directory when it cannot find a library, and agents run as root.
   const opened = linesWith(others, /\bdlopen\(/).map((line) => line.split(":", 1)[0]);
   expect(new Set(opened)).toEqual(new Set(["src/linux/libc.ts"]));
 });
 
-test("below the edge one file names commands", () => {
+test("only one file of the agent names CLI commands", () => {
   const below = code.filter(
     (path) => /^src\/(core|node|adapters|ports|wire|model|linux)\//.test(path) && !isTest(path),
   );
-  // What keys are derived from and signatures are made over ends with its version, and is no command.
+  // These are labels for key derivation and signatures, not commands.
   const marks = /"muster (invite|join) \d"|`muster (secret file|datagram) \d |"muster memory images\\n"/;
   const named = linesWith(below, /^(?!\s*(\/\/|\/?\*)).*\bmuster (?!=)/).filter((line) => !marks.test(line));
   expect(named.filter((line) => !line.startsWith("src/model/advice-words.ts:"))).toEqual([]);
@@ -308,7 +315,7 @@ test("cores have no asynchronous code", () => {
 });
 
 test("every port has a contract suite that runs over at least two adapters", () => {
-  // What has one verb and no failure needs no suite: its memory twin is the simulator's.
+  // These ports are trivial and cannot fail. Their fakes are in the simulator.
   const plain = new Set(["clock", "entropy", "logger"]);
   const breaches = list("src/ports/*.ts").flatMap((port) => {
     const name = basename(port, ".ts");
@@ -346,12 +353,12 @@ test("every file is reached from the program, a test, a simulation, a benchmark 
   expect(code.filter((path) => !reached.has(path))).toEqual([]);
 });
 
-test("what is unfinished is not left as a note", () => {
+test("no file has a note about unfinished work", () => {
   const marks = /FIXME|XXX\b|TODO(?!\(#\d+\))/;
   expect(linesWith(others, marks)).toEqual([]);
 });
 
-test("nothing names the machine it was made on", () => {
+test("no file names a developer's paths or registry", () => {
   const places = /\/work\/|\/tmp\/brief|registry\.npmjs/;
   expect(linesWith(others, places)).toEqual([]);
 });
@@ -376,7 +383,7 @@ function hasAnchor(path: string, anchor: string): boolean {
   return [...text.matchAll(/^#+ (.*)$/gm)].some((match) => anchorOf(match[1] ?? "") === anchor);
 }
 
-test("links in documents lead somewhere", () => {
+test("no link in the docs is broken", () => {
   const breaches = documents.flatMap((path) =>
     [...proseOf(path).matchAll(/\]\(([^)\s]+)\)/g)].flatMap((match) => {
       const link = match[1] ?? "";
@@ -393,14 +400,14 @@ test("links in documents lead somewhere", () => {
 });
 
 test("files that documents name exist", () => {
-  // What a build or a run makes is named before it is there.
+  // The docs may name build output, which does not exist in a fresh clone.
   const made = /^(dist|node_modules|\.tools)\//;
   const breaches = documents
     .filter((path) => path !== "CHANGELOG.md")
     .flatMap((path) =>
       [...textOf(path).matchAll(/`((?:src|test|sim|bench|docs|examples|scripts)\/[\w./-]*)`/g)]
         .map((match) => match[1] ?? "")
-        // Capital letters stand for any name.
+        // Capital letters mark a placeholder.
         .filter((named) => !/[A-Z]{3}/.test(named))
         .filter((named) => !made.test(named) && !existsSync(join(root, named)))
         .map((named) => `${path}: ${named}`),
@@ -435,7 +442,7 @@ test("decisions are numbered, each number once", () => {
   expect(numbers.filter((number, index) => numbers.indexOf(number) !== index)).toEqual([]);
 });
 
-test("every package is used, and what only tests use is not shipped", () => {
+test("every dependency is used by shipped code, and pinned", () => {
   const manifest: {
     packageManager: string;
     scripts: object;
@@ -451,7 +458,7 @@ test("every package is used, and what only tests use is not shipped", () => {
   expect(Object.keys(manifest.dependencies).filter((name) => !isImported(name, shipped))).toEqual([]);
   const versions = [...Object.values(manifest.dependencies), ...Object.values(manifest.devDependencies)];
   expect(versions.filter((version) => !/^\d+\.\d+\.\d+$/.test(String(version)))).toEqual([]);
-  // npm takes a package from git that has one of these for one to be prepared, and then links what it has removed.
+  // With one of these scripts, npm prepares a git package in a temporary directory, and then links to it after deleting it.
   const preparing = ["build", "install", "postinstall", "preinstall", "prepack", "prepare"];
   expect(Object.keys(manifest.scripts).filter((name) => preparing.includes(name))).toEqual([]);
   // An installation by npm runs on the Bun that the project is tested with.
