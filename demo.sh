@@ -46,12 +46,12 @@ bun run --silent build
 started=$SECONDS
 muster lab down >/dev/null
 
-say "three equal machines: the first founds the fleet, the others join with an invite"
+say "starting three machines: the first creates the fleet, and the others join with an invite"
 show muster lab up 3 --plain-http-registry "$registry"
 on n2 nodes
 mkdir "$work"
 
-say "a registry, and an image built here: busybox, serving a page that says which replica answers"
+say "starting a registry, and pushing a busybox image that serves the name of its replica"
 cat >"$work/registry.yml" <<YAML
 version: 0.1
 log: {level: error}
@@ -92,36 +92,36 @@ for _ in $(seq 100); do
 done
 show muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "oci:$work/image:1" "docker://$registry/page:1"
 
-say "three replicas of it, asked for on one node, seen from another"
+say "running three replicas through n1, and listing them on n3"
 on n1 run "$registry/page:1" --name web --replicas 3 --cpu 100m --memory 32Mi --wait
 on n3 ps
 on n3 logs web
 
-say "a visitor asks them by their name, five times a second, wherever they run"
-on n2 run "$registry/page:1" --name visitor --wait -- visit
+say "running a client that calls the service by name five times a second"
+on n2 run "$registry/page:1" --name client --wait -- visit
 sleep 2
-on n1 logs visitor --tail 5
+on n1 logs client --tail 5
 
-say "one more with a published port: every machine leads there"
+say "publishing a port, which every machine serves"
 on n2 run "$registry/page:1" --name site --publish 8080:80 --wait
 on n2 inspect site
 for address in 10.99.0.1 10.99.0.2 10.99.0.3; do
   show muster lab exec switch -- curl -sS -m 2 "http://$address:8080/" || true
 done
 
-say "a machine loses power: agent and containers die at once, and no packet says goodbye"
+say "cutting the power of a machine that runs a replica"
 show muster chaos web --kill holder | tee "$work/holder"
 
-say "the machine of the node that leads the deployment loses power"
-show muster chaos web --kill steward | tee "$work/steward"
+say "cutting the power of the deployment's leader"
+show muster chaos web --kill leader | tee "$work/leader"
 
-say "a container's process is killed"
+say "killing a container's process"
 show muster chaos web --kill replica | tee "$work/replica"
 
-say "the visitor meanwhile: who answered, and how often nobody did"
-muster lab exec n1 -- muster logs visitor | sort | uniq -c
+say "counting the client's responses and failures so far"
+muster lab exec n1 -- muster logs client | sort | uniq -c
 
-say "the best part: two of the three machines lose power at once, and no majority is left"
+say "cutting the power of two machines at once, which leaves no quorum"
 # Prints a command for n1 and n2, and then runs it for both concurrently.
 both() {
   printf '%s$ muster lab %s n1 & muster lab %s n2%s\n' "$cyan" "$1" "$1" "$plain"
@@ -131,25 +131,25 @@ both() {
 }
 microseconds() { echo "${EPOCHREALTIME/[.,]/}"; }
 # Succeeds if n3 sees both peers as dead and runs all replicas of all three deployments. The status may still mention the earlier restart.
-is_whole() {
+is_recovered() {
   [ "$(muster lab exec n3 -- muster nodes | grep -c ' dead ')" = 2 ] &&
     [ "$(muster lab exec n3 -- muster ps | grep -cE ' ([0-9]+)/\1 +[^ ]+ +n3 .* (ok|restarted [^;]*)$')" = 3 ]
 }
 lost_at=$(microseconds)
 both kill
-until is_whole; do
+until is_recovered; do
   [ $(($(microseconds) - lost_at)) -lt 60000000 ] || fail "n3 does not run everything after a minute"
   sleep 0.1
 done
-alone="n1, n2 without power at once: all runs on n3 after $((($(microseconds) - lost_at) / 1000)) ms"
-say "$alone, the 5 s included in which they could have come back (--recover-after)"
+alone="n1, n2 without power: all replicas run on n3 after $((($(microseconds) - lost_at) / 1000)) ms"
+say "$alone, including the configured wait of 5 s (--recover-after)"
 on n3 nodes
 on n3 ps
 
-say "alone it takes changes, too"
+say "scaling the deployment on the only remaining machine"
 on n3 scale web 4 --wait
 
-say "the others are back, and know of it"
+say "powering the other machines on, which catch up with the change"
 both start
 for _ in $(seq 100); do
   # Wait until the returning machines have dropped their old replicas, which leaves six promises.
@@ -158,11 +158,11 @@ for _ in $(seq 100); do
 done
 on n1 ps
 
-say "the history of the deployment since then, as its own replicated log has it"
+say "showing the deployment's events since the recovery"
 muster lab exec n1 -- muster events web | sed -n '/recovered after quorum loss/,$p'
 
 say "done in $((SECONDS - started)) s; times until all three replicas ran again"
-for what in replica holder steward; do
+for what in replica holder leader; do
   grep ': recovered after' "$work/$what" | sed 's/^/  /'
 done
 echo "  $alone"
@@ -170,13 +170,13 @@ if [ "$stay" = yes ]; then
   trap - EXIT INT TERM
   # Print absolute paths without variables, so that the lines work in any shell. The dashboard runs on the host, where a browser can reach it.
   program="${SUDO_USER:+sudo }$(printf %q "$root/dist/muster")"
-  say "the machines go on; this cuts the power of one, and start in place of kill brings it back"
+  say "the machines keep running. To cut the power of one (use start instead of kill to boot it again):"
   echo "  $program lab kill n1 --name $MUSTER_LAB"
-  say "this prints a link to the page, as n3 sees the fleet; without --web it shows the fleet in the terminal"
+  say "to open the web dashboard (omit --web for the terminal dashboard):"
   echo "  $program --socket $lab/n3/muster.sock ui --web"
-  say "this removes everything"
+  say "to remove everything:"
   echo "  $program lab down --name $MUSTER_LAB"
   exit 0
 fi
 cleanup
-say "nothing is left: $(ip netns list | grep -c '^muster-demo' || true) namespaces, $(find /sys/fs/cgroup -maxdepth 2 -name muster-demo | wc -l) control groups"
+say "cleaned up; remaining: $(ip netns list | grep -c '^muster-demo' || true) namespaces, $(find /sys/fs/cgroup -maxdepth 2 -name muster-demo | wc -l) control groups"

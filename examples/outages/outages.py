@@ -47,7 +47,7 @@ def follow():
                 since[name] = time.time()
                 print(f"{name} has {state['running']} of {state['desired']} replicas", flush=True)
             elif state["running"] >= state["desired"] and name in since:
-                print(f"{name} is whole after {time.time() - since.pop(name):.0f} s", flush=True)
+                print(f"{name} recovered after {time.time() - since.pop(name):.0f} s", flush=True)
         if since != before:
             ask("PUT", value, json.dumps(since))
 

@@ -89,7 +89,7 @@ function optionWords(option: Option): string {
   const { description, flags, defaultValue, defaultValueDescription, argChoices } = option;
   const typed = (): string =>
     defaultValueDescription ??
-    (flags.endsWith("<span>") ? formatSpan(Number(defaultValue)) : String(defaultValue));
+    (flags.endsWith("<duration>") ? formatSpan(Number(defaultValue)) : String(defaultValue));
   const notes = [
     ...(argChoices === undefined ? [] : [`one of ${argChoices.join(", ")}`]),
     ...(defaultValue === undefined || typeof defaultValue === "boolean" || isNothing(defaultValue)

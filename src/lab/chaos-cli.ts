@@ -39,7 +39,7 @@ export function registerChaos(program: Program, context: CliContext): void {
         .default(singleVictims, "replica, holder and leader in turn"),
     )
     .option(
-      "--timeout <span>",
+      "--timeout <duration>",
       "how long to wait for the deployment to recover",
       flag(parseSpan),
       timeoutMsDefault,

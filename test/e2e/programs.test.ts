@@ -171,7 +171,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
       const { code, errors } = await fleet.on("n1", "exec", "ill", "--", "touch", "/well");
       return code === 0 || notYet(errors);
     });
-    await untilSaid(name, "default/ill is whole after");
+    await untilSaid(name, "default/ill recovered after");
     expect(await muster("logs", name)).not.toContain("default/ill has");
   });
 

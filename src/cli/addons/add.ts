@@ -40,7 +40,7 @@ export function registerAdd(program: Program, context: CliContext): void {
       "use the existing values in the add-on's store, even if an editor may have written them",
     )
     .option("--no-wait", "do not wait until the add-on is running")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .addHelpText("after", ({ command }) => {
       const named = findAddOn(command.args[0]);
       return named === undefined

@@ -25,7 +25,7 @@ export function registerGitops(program: Program, context: CliContext): void {
     .description(
       "stop applying commits and reverting manual changes in the namespace; waits for a running apply to finish",
     )
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

@@ -29,7 +29,7 @@ export function registerRemove(program: Program, context: CliContext): void {
     .command("remove")
     .argument("<name>", "NAME or NAMESPACE/NAME, as listed by muster add")
     .option("--data", "also delete the add-on's store")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const target = deploymentTarget(given, flags.namespace);

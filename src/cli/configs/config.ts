@@ -158,7 +158,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, file, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);
@@ -186,7 +186,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);

@@ -37,7 +37,7 @@ export function registerApply(program: Program, context: CliContext): void {
     .option("--manifest", "print the equivalent manifests without applying them")
     .option("--wait", "wait until all replicas are running and unscheduled jobs have succeeded")
     .option(
-      "--timeout <span>",
+      "--timeout <duration>",
       "how long to wait; also limits the wait before pruning",
       flag(parseSpan),
       waitTimeoutMsDefault,

@@ -20,7 +20,7 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...allOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
     .option("--wait", "wait until the deployment is completely removed")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

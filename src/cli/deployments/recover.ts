@@ -14,7 +14,7 @@ export function registerRecover(program: Program, context: CliContext): void {
       "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy",
     )
     .option("--wait", "wait until all replicas are running and ready")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

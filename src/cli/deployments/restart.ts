@@ -43,7 +43,7 @@ export function registerRestart(program: Program, context: CliContext): void {
     .addOption(pullOption())
     .option(...discardOption)
     .option("--wait", "wait until the restarted replicas are running and ready")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, _options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

@@ -87,7 +87,7 @@ export function registerRollout(program: Program, context: CliContext): void {
       flag(parseVersion),
     )
     .option("--wait", "wait until all replicas run that version")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action((name, { to }, command) =>
       steer(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
     );
@@ -111,7 +111,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .description("resume a paused rollout, or retry a failed version")
     .argument(...nameWords)
     .option("--wait", "wait until all replicas run the declared version")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action((name, _options, command) => steer(name, command.optsWithGlobals(), { kind: "resume" }));
 }
 

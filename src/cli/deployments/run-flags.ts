@@ -92,7 +92,7 @@ export function runCommand(program: Program) {
     .option("--container <name>", "with --from: the container to copy (default: the first)", flag(parseName))
     .option("--manifest", "print the equivalent manifest without running it")
     .option("--wait", "wait until all replicas are running")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault);
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault);
 }
 
 /**

@@ -21,7 +21,11 @@ import { tellLastWordsOfRun } from "./last-words.ts";
 import { watchedWait } from "./watched-wait.ts";
 
 const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
-const timeoutOption = ["--timeout <span>", "how long to wait (default: no limit)", flag(parseSpan)] as const;
+const timeoutOption = [
+  "--timeout <duration>",
+  "how long to wait (default: no limit)",
+  flag(parseSpan),
+] as const;
 const headings = ["RUN", "DUE", "BEGUN", "TOOK", "TRIES", "NODE", "RESULT"];
 
 export function registerRuns(program: Program, context: CliContext): void {

@@ -13,7 +13,7 @@ export function registerScale(program: Program, context: CliContext): void {
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .argument("<replicas>", "the desired number of replicas", flag(parseReplicas))
     .option("--wait", "wait until exactly that many replicas are running")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, replicas, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

@@ -18,7 +18,7 @@ export function registerStop(program: Program, context: CliContext): void {
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
     .option("--wait", "wait until all replicas have stopped")
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

@@ -55,10 +55,10 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     .option("--to <node>", "target machine (default: any machine that fits)", flag(parseMachine))
     .option("--from <node>", "move only the data on this machine", flag(parseMachine))
     .option("--shared", "treat the name as a shared volume, even if a deployment has the same name")
-    .option("--within <span>", withinHelp, flag(parseWithin))
+    .option("--within <duration>", withinHelp, flag(parseWithin))
     .option(...discardOption)
     .option(
-      "--timeout <span>",
+      "--timeout <duration>",
       "how long to wait for the replicas to run again",
       flag(parseSpan),
       readyTimeoutMs,

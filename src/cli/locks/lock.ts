@@ -21,7 +21,7 @@ export function registerLock(program: Program, context: CliContext): void {
     .command("lock")
     .argument("<name>", "LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK")
     .argument("<command...>", "the command to run; options after it are passed to the command")
-    .option("--timeout <span>", "how long to wait for the lock (default: forever)", flag(parseSpan))
+    .option("--timeout <duration>", "how long to wait for the lock (default: forever)", flag(parseSpan))
     .option("--no-wait", "fail immediately if the lock is already held")
     .action(async (name, words, { timeout, wait }, command) => {
       const flags = command.optsWithGlobals();

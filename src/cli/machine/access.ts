@@ -32,7 +32,7 @@ export function registerAccess(program: Program, context: CliContext): void {
       "--token",
       "create a token for a user without an account; it is printed once and revokes the previous token",
     )
-    .option("--expires <span>", "lifetime of the token, such as 90d", flag(parseTtl))
+    .option("--expires <duration>", "lifetime of the token, such as 90d", flag(parseTtl))
     .action(async (name, { role, allNamespaces, token, expires }, command) => {
       const flags = command.optsWithGlobals();
       if (allNamespaces === true && typed.length > 0)

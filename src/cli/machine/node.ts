@@ -36,9 +36,9 @@ export function registerNode(program: Program, context: CliContext): void {
     .argument("<node>", "node name or id prefix")
     .option("--no-wait", "do not wait for the replicas to move")
     .option("--move-data", "also move the volumes, one at a time, each to a machine that fits")
-    .option("--within <span>", `with --move-data: ${withinHelp}`, flag(parseWithin))
+    .option("--within <duration>", `with --move-data: ${withinHelp}`, flag(parseWithin))
     .option(...discardOption)
-    .option("--timeout <span>", "how long to wait", flag(parseSpan), drainTimeoutMs)
+    .option("--timeout <duration>", "how long to wait", flag(parseSpan), drainTimeoutMs)
     .action(async (wanted, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

@@ -15,7 +15,7 @@ export function registerTop(program: Program, context: CliContext): void {
   program
     .command("top")
     .option("--once", "print one reading and exit (the default when the output is not a terminal)")
-    .option("--interval <span>", "refresh interval", flag(parseSpan), intervalMsDefault)
+    .option("--interval <duration>", "refresh interval", flag(parseSpan), intervalMsDefault)
     .action(async (options, command) => {
       const given = command.optsWithGlobals();
       const { terminal } = context.console;

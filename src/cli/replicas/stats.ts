@@ -17,7 +17,7 @@ export function registerStats(program: Program, context: CliContext): void {
     .option("-A, --all-namespaces", "show all namespaces")
     .option("--node", "show only replicas on the node that serves the request")
     .option("-f, --follow", "keep refreshing until interrupted")
-    .option("--interval <span>", "refresh interval", flag(parseSpan), intervalMsDefault)
+    .option("--interval <duration>", "refresh interval", flag(parseSpan), intervalMsDefault)
     .action(async (name, options, command) => {
       const given = command.optsWithGlobals();
       const target = name === undefined ? undefined : replicaTarget(name, given.namespace);

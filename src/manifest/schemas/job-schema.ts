@@ -188,7 +188,7 @@ export const jobFlags: readonly Flag[] = [
     choices: overlaps,
   },
   {
-    usage: "--start-within <span>",
+    usage: "--start-within <duration>",
     help: "with --schedule: how late a missed run may still start",
     member: "startWithin",
     check: parseJobSpan,
@@ -200,7 +200,7 @@ export const jobFlags: readonly Flag[] = [
     check: upTo(triesMax),
   },
   {
-    usage: "--time-limit <span>",
+    usage: "--time-limit <duration>",
     help: "run as a job, and stop each attempt after this time",
     member: "timeLimit",
     check: parseJobSpan,

@@ -81,7 +81,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     example: "30s",
     flags: [
       {
-        usage: "--stop-timeout <span>",
+        usage: "--stop-timeout <duration>",
         help: "time between the stop signal and SIGKILL",
         check: parseStopTimeout,
         default: formatSpan(stopTimeoutMsDefault),
