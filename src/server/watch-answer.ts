@@ -37,6 +37,7 @@ function watchLineOf(is: {
   const route = v.strictObject({
     settings: jsonSchema,
     ports: v.array(is.port),
+    hasApi: v.exactOptional(yes),
     replicas,
     draining: replicas,
   });

@@ -89,3 +89,9 @@ test.each([
     problem: { code: "invalid-request", places: [{ path }] },
   });
 });
+
+test("the response schema accepts the route of a deployment with the field api", () => {
+  const is = { settings: {}, ports: [], hasApi: true, replicas: [], draining: [] } as const;
+  const line: WatchLine = { route: "shop/web", n: 1, version: "1", is };
+  expect(v.parse(answers.watchLine, line)).toEqual(line);
+});

@@ -69,7 +69,6 @@ export function ownLines(caller: Caller, lines: readonly WatchLine[]): readonly 
     if ("value" in line) return line.value.startsWith(`${own}/`) ? [line] : [];
     if ("deployment" in line) return line.deployment === own ? [line] : [];
     if ("event" in line) return line.event === own ? [line] : [];
-    if ("value" in line) return String(line.value).startsWith(`${own}/`) ? [line] : [];
     return "beat" in line || "problem" in line || "route" in line ? [line] : [];
   });
 }
