@@ -216,7 +216,7 @@ test("moving a shared volume moves all deployments that mount it, even stopped o
   const move = await fleet.begun({ volume: "files", to: to.name });
   await fleet.world.run(5_000);
   expect((await fleet.ask((agent) => agent.moves.list())).moves).toMatchObject([
-    { stage: "waiting", reason: "a run of shop/once is at work" },
+    { stage: "waiting", reason: "a run of shop/once is active" },
   ]);
   const run = defined(
     from.machine.all().find(({ spec }) => spec.labels["muster.deployment"] === "shop/once"),

@@ -44,11 +44,12 @@ export function givenUp(departure: Departure, reason: string, now: Instant): Dep
  */
 export function withTarget(departure: Departure, standing: Standing, now: Instant): Departure {
   const target = standing(departure.move.to);
-  if (target !== "up" && isRevocable(departure)) return givenUp(departure, "the target is lost", now);
+  if (target !== "up" && isRevocable(departure))
+    return givenUp(departure, "the target node is unreachable", now);
   // The target may have run the replicas in the meantime. Return their promises, so that their cohorts decide
   // whether the local data is still valid.
   if (target === "forgotten" && departure.step === "decide")
-    return { ...departure, step: "let-go", dueAt: now, reason: "the fleet has forgotten the target" };
+    return { ...departure, step: "let-go", dueAt: now, reason: "the target node was removed from the fleet" };
   return departure;
 }
 
@@ -92,7 +93,7 @@ function afterPass(departure: Departure, tookMs: number, now: Instant): Departur
   const passed = { ...departure, passes, dueAt: now };
   if (isWorthAnother) return passed;
   if (tookMs <= withinMs) return { ...passed, step: "check" };
-  const reason = `the last pass took ${passWords(tookMs)}, more than the ${passWords(withinMs)} that were allowed`;
+  const reason = `the last pass took ${passWords(tookMs)}, over the limit of ${passWords(withinMs)}`;
   return givenUp(passed, reason, now);
 }
 
@@ -104,7 +105,7 @@ function afterCheck(departure: Departure, result: StepResult, now: Instant): Dep
     return { ...departure, dueAt: now + retryMs, waiting: { since, reason: result.reason } };
   }
   if (result.kind !== "fit" || !haveSameVolumes(move.cargo, result.cargo))
-    return givenUp(departure, "its deployments have other volumes by now", now);
+    return givenUp(departure, "the deployments' volumes changed during the move", now);
   // Copy again after a wait, because much may have been written in the meantime.
   const step = waiting === undefined ? "stop" : "pass";
   return { ...departure, move: { ...move, cargo: result.cargo }, step, dueAt: now, waiting: undefined };

@@ -132,7 +132,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     for (const one of ledger.arrivals) this.#arrivals.set(one.move.id, { ...one, dueAt: now });
     for (const one of ledger.departures) {
       const departure = { ...one, dueAt: now, passes: [] };
-      const reason = "the agent that had the data was started anew";
+      const reason = "the source node's agent restarted";
       this.#departures.set(one.move.id, isRevocable(departure) ? givenUp(departure, reason, now) : departure);
     }
   }

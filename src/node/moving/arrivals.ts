@@ -95,9 +95,9 @@ export class Arrivals {
     for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, lookMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
       if (step === "tell" || step === "outlast") return undefined;
-      if (step !== "install") return "has dropped its copy";
+      if (step !== "install") return "discarded its copy of the data";
     }
-    throw new Error("its copy is not in place yet");
+    throw new Error("its copy is not installed yet");
   }
 
   async perform(step: ArrivalStep, move: Move): Promise<StepResult> {
@@ -107,7 +107,7 @@ export class Arrivals {
       case "outlast": {
         const { moves } = await peers.call(move.from, methods.moves, {}, askTimeoutMs);
         const goesOn = moves.some((one) => one.id === move.id && !isOver(one));
-        return goesOn ? { kind: "wait", reason: "the source is at it" } : done;
+        return goesOn ? { kind: "wait", reason: "the source node is still working on the move" } : done;
       }
       case "install": {
         const atMs = clock.wallMs();

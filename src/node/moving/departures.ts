@@ -145,7 +145,7 @@ export class Departures {
       .map(({ terms: { template } }) => template.stopTimeoutMs * template.containers.length);
     const until = clock.now() + Math.max(0, ...stopsMs) + stopGraceMs;
     while (!signal.aborted && !(await book.isStill(isMeant))) {
-      if (clock.now() > until) return { kind: "failed", reason: "a replica does not stop" };
+      if (clock.now() > until) return { kind: "failed", reason: "a replica did not stop in time" };
       await pause(clock, lookMs, signal);
     }
     return done;
@@ -161,7 +161,7 @@ export class Departures {
     } catch (error) {
       return {
         kind: "failed",
-        reason: `${target} has yet to say whether it has taken the data: ${errorMessage(error)}`,
+        reason: `${target} has not confirmed that it accepted the data: ${errorMessage(error)}`,
       };
     }
   }

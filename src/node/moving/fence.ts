@@ -155,7 +155,7 @@ export class Fence {
     const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
     // Another lineage or a lagging member may know less than the leader that sent the award.
     if (freshness?.source !== "steward" || !replicas.some(({ promise }) => promise === terms.id))
-      throw new ProblemError({ code: "no-steward", message: "its steward has not answered" });
+      throw new ProblemError({ code: "no-steward", message: "the deployment's leader did not respond" });
     return homes.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
   }
 }
@@ -163,7 +163,7 @@ export class Fence {
 function splitData(terms: PromiseTerms, left: string, to: string): string {
   const deployment = deploymentName({ namespace: terms.namespace, name: dataHolderOf(terms).name });
   const move = commandOf({ kind: "move-data", deployment, to });
-  return `its volume ${left} is here, but its shared volume has moved to ${to}; ${move} brings them together`;
+  return `its volume ${left} is here, but its shared volume has moved to ${to}; run ${move} to put both on one node`;
 }
 
 export function placesOf(terms: PromiseTerms): readonly VolumePlace[] {

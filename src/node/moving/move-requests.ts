@@ -244,7 +244,7 @@ export class MoveRequests implements MovesApi {
 
   async #cancel(id: string, by: string | undefined): Promise<MoveView> {
     const { ledger, viewOf } = this.#ports;
-    await ledger.take({ kind: "cancel", id, reason: `${by ?? "a user"} has given it up` });
+    await ledger.take({ kind: "cancel", id, reason: `cancelled by ${by ?? "a user"}` });
     const departure = ledger.machine.departures.get(id);
     if (departure === undefined) throw new ProblemError(noMove(id));
     if (departure.reason !== undefined && !isRevocable(departure)) return viewOf(departure);

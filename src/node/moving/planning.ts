@@ -149,12 +149,12 @@ export function reasonToWait({ book }: PlanningPorts, { cargo, views }: Plan): s
   const updated = views.find(({ replicas, templateHash }) =>
     replicas.some((one) => one.phase !== "broken" && one.templateHash !== templateHash),
   );
-  if (updated !== undefined) return `an update of ${deploymentName(updated)} is under way`;
+  if (updated !== undefined) return `an update of ${deploymentName(updated)} is in progress`;
   const users = unfinished(book).filter((terms) => mounts(terms, cargo));
   const run = users.find(runsOnce);
-  if (run !== undefined) return `a run of ${deploymentName(run)} is at work`;
+  if (run !== undefined) return `a run of ${deploymentName(run)} is active`;
   const newcomer = users.find((terms) => !isAboard(terms, cargo));
-  return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is just starting`;
+  return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is still starting`;
 }
 
 /** Returns whether stopping the replica would interrupt work that is not restarted. */

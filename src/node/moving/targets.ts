@@ -43,12 +43,13 @@ export async function offersOf(
     if (typeof answer === "string") return refused(answer);
     if (answer.kind === "refusal") return refused(`${whose}${answer.refusal.detail}`);
     const { slots: room, free } = answer.offer;
-    if (room < request.count) return refused(`${whose}has room for ${room} of ${request.count} replicas`);
+    if (room < request.count)
+      return refused(`${whose}has capacity for only ${room} of ${request.count} replicas`);
     needed.cpuMillis += request.resources.cpuMillis * running.length;
     needed.memoryBytes += request.resources.memoryBytes * running.length;
-    if (needed.cpuMillis > free.cpuMillis) return refused("has too little CPU free for all of them together");
+    if (needed.cpuMillis > free.cpuMillis) return refused("has too little free CPU for all the replicas");
     if (needed.memoryBytes > free.memoryBytes)
-      return refused("has too little memory free for all of them together");
+      return refused("has too little free memory for all the replicas");
     offers.push(answer.offer);
   }
   return ok(offers);
@@ -102,7 +103,7 @@ export async function bringImages(
       if (answer.kind === "ready") break;
       if (answer.kind === "refusal") return answer.refusal.detail;
       if (answer.kind === "fault")
-        return `${answer.detail}; ${commandName("load-image")} there brings an image without a registry`;
+        return `${answer.detail}; without a registry, run ${commandName("load-image")} on that node`;
       await pause(clock, pullPauseMs, signal);
     }
   }

@@ -31,9 +31,9 @@ export async function tellParties(
 ): Promise<void> {
   const [source, target] = [nodeNameOf(view, from), nodeNameOf(view, to)];
   const what = {
-    moving: `is copied from ${source} to ${target}`,
+    moving: `is being copied from ${source} to ${target}`,
     moved: `moved from ${source} to ${target}`,
-    stayed: `stays on ${source}, and does not move to ${target}: ${reason}`,
+    stayed: `stays on ${source} and was not moved to ${target}: ${reason}`,
   }[stage];
   const outcomes = cargo.parties.map(({ slots, ...key }) => {
     const cause = `the data of ${slots.length === 1 ? "replica" : "replicas"} ${joined(slots.map(String))} ${what}`;
