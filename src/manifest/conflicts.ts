@@ -247,7 +247,7 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
   if (asksImage === true && probes.readiness !== undefined)
     conflicts.push({
       path: ["probes"],
-      message: "has both the image's health check and a readiness probe: set only one",
+      message: "has both the image's health check and a readiness probe; set only one",
     });
   for (const [name, probe] of Object.entries(probes)) {
     if (probe.timeoutMs > probe.periodMs && !isHealthCheck(name, probe))

@@ -319,6 +319,7 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     const wasEnding = part.ending !== undefined;
     probed(instance, part, input, now);
     const { promise, container } = input;
+    // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
     const cause = `${input.purpose} probe: ${input.detail}`;
     const { ready } = entryOf(instance, part);
     if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });

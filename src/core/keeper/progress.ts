@@ -162,6 +162,7 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   amendPart(instance, part, { startedAttempt: attempt, starts: starts + 1 });
 }
 
+/** Do not reword these or "cannot ...: ": agents of every release redact by this text (model/rights/withheld.ts). */
 const doing: Readonly<Record<StepName, string>> = {
   "ensure-image": "get the image",
   attach: "prepare the network",

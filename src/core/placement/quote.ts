@@ -2,8 +2,7 @@
  * The node's side of scheduling. `quote` makes an offer and reserves nothing, and `admit` accepts an award
  * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
  *
- * The API's redaction finds other namespaces' names in refusals by the text around them, so a detail that names a deployment must not
- * be reworded here. `formatCause` rewords such details for display.
+ * A refusal that names a deployment keeps its text for the API's redaction. `formatCause` rewords it for display.
  */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -133,6 +132,7 @@ function placeRefusal(book: BookSummary, need: Need): Refusal | undefined {
   const why = misfit(place, siteOf(book));
   if (why !== undefined) return refuse(why);
   const other = book.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
+  // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
   if (other !== undefined) return refuse(`with ${other.holder}, which is to be apart from ${name}`);
   const most = mostPerNode(place, name);
   return heldOf(book, need) < most ? undefined : refuse("at the limit of replicas per node");
@@ -207,6 +207,7 @@ function portRefusal(book: BookSummary, need: Need): Refusal | undefined {
       return {
         node: book.node,
         reason: "port-taken",
+        // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
         detail: `port ${placeWords(taken)} is taken by ${taken.holder}`,
       };
   }
@@ -216,6 +217,7 @@ function portRefusal(book: BookSummary, need: Need): Refusal | undefined {
     ? {
         node: book.node,
         reason: "port-taken",
+        // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
         detail: `${twin.holder} has ports of the machine for itself already`,
       }
     : undefined;

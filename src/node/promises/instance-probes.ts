@@ -42,6 +42,7 @@ export class InstanceProbes {
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
     const late = new Promise<ProbeAnswer>((resolve) => {
+      // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
       const give = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
       abort.signal.addEventListener("abort", give, { once: true });
     });
@@ -71,6 +72,7 @@ export class InstanceProbes {
       if (said.length < detailMax) said += decoder.decode(data, { stream: true });
     const code = await session.exitCode;
     signal.removeEventListener("abort", kill);
+    // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
     const words = said.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(said)}`;
     return { isWell: code === 0, detail: words };
   }

@@ -92,6 +92,7 @@ export class KeptRooms {
     });
     if (promises.length === 0) return true;
     for (const { deployment } of displaced) this.#madeRoom.set(deployment, holder);
+    // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
     const reason = `made room for ${holder}, which is more important`;
     withdraw(promises, reason);
     clock.at(now + withdrawnMs, () => giveBack(promises, reason));

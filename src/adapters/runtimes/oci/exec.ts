@@ -126,6 +126,7 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   let said = "";
   for await (const chunk of local.output) said += decoder.decode(chunk.data);
   // When gVisor cannot load a program it closes the streams, and so loses its own error message.
+  // Do not reword "exec: ": agents of every release redact by this text (model/rights/withheld.ts).
   if (said === "" && (await local.exited) === endedBySigpipe)
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
   const failure = describeFailure(id, "exec", said.trim());

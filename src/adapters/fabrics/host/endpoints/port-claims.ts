@@ -42,6 +42,7 @@ export class PortClaims {
   refuseClashes(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
     const twin = others.find((other) => other.ipv6 === spec.ipv6);
+    // Do not reword "taken by": agents of every release redact by this text (server/rights/redact.ts).
     if (twin !== undefined)
       throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${twin.owner}`, {
         code: "address-taken",
