@@ -156,3 +156,20 @@ test.each(["a: ", "a ", "restart 1: ", "may have run halfway: ", "version 1 has 
     expect(performance.now() - startMs).toBeLessThan(5_000);
   },
 );
+
+test.each([
+  [
+    "app: cannot create the container: its deployment has no copy of db: declare it anew",
+    "app: cannot create the container: its deployment has no copy of db: apply the deployment again",
+  ],
+  ["liveness probe failed: no answer in 500 ms", "liveness probe failed: no response within 500 ms"],
+  ["this machine cannot run it: no space left", "the node cannot run the replica: no space left"],
+])("the replica status %p is reworded", (stored, shown) => {
+  expect(formatReason(stored)).toBe(shown);
+});
+
+test("a node's refusal of host access is reworded", () => {
+  expect(formatSchedulingReasons(["2 nodes: takes no program of the machine"])).toBe(
+    "2 nodes: does not accept a host process",
+  );
+});

@@ -3,16 +3,8 @@
  * identically, so they are never reworded where they are written. JSON output keeps the stored text.
  */
 import type { HistoryEvent, HistoryKind } from "../model/event.ts";
-
-/**
- * Maps stored text to displayed text. The first pattern that matches the whole text applies. Patterns have placeholders:
- * - `{*name}` matches any text and copies it unchanged. Use it for text from users and programs.
- * - `{name}` with the name of a table in `nested` matches any text and rewords it with that table.
- * - Any other `{name}` matches one word.
- *
- * A placeholder ends at the first occurrence of the text after it. Matching never backtracks, so it takes linear time.
- */
-type Table = Readonly<Record<string, string>>;
+import { hostAccess } from "./refusal.ts";
+import { createRewording, lookUp, type Table } from "./rewording.ts";
 
 /** Why a replica, a run or a version started, stopped or failed. */
 const cause: Table = {
@@ -61,6 +53,7 @@ const cause: Table = {
     "exited with an unknown status (the machine or its monitor stopped)",
   "ended when its machine left the fleet, and nobody saw how":
     "exited with an unknown status when its machine left the fleet",
+  "stopped because the other containers have ended": "stopped because the other containers exited",
   "a restart was asked for": "a restart was requested",
   "the machine has another build": "the machine runs a different Muster build",
   "its lease ended: no majority of its deployment's voters could be asked whether it may run on":
@@ -80,6 +73,12 @@ const cause: Table = {
     "its deployment has no copy of {name}: apply the deployment again",
   "the registry no longer has the {image} of this version ({digest}); {*command} takes what the tag means now":
     "the registry no longer has the {image} of this version ({digest}); {*command} uses the tag's current image",
+  "{purpose} probe failed: no answer in {timeout} ms":
+    "{purpose} probe failed: no response within {timeout} ms",
+  "{purpose} probe failed: no answer in time": "{purpose} probe failed: timed out",
+  "cannot run the hook before the stop: {cause}": "cannot run the preStop hook: {cause}",
+  "cannot {*step}: {cause}": "cannot {*step}: {cause}",
+  "this machine cannot run it: {cause}": "the node cannot run the replica: {cause}",
   // Jobs.
   "the job is deleted": "the job was deleted",
   "it is no job any more": "the deployment is no longer a job",
@@ -136,6 +135,8 @@ const reasons: Table = {
   "takes nothing new until {*command}": "is cordoned until {*command}",
   "takes nothing of the namespace {name}": "does not accept the namespace {name}",
   "takes no image {image}": "does not accept the image {image}",
+  "takes no {access}": "does not accept {access}",
+  "this machine cannot run it: {cause}": "cannot run the replica: {cause}",
   "still has to stop what was replaced while it was lost":
     "must first stop replicas that were replaced while it was down",
   "runs an earlier release, which does not know all of the spec":
@@ -168,6 +169,7 @@ const reasons: Table = {
   "be ready: {reasons}": "be ready: {reasons}",
   "be started: {reasons}": "be started: {reasons}",
   "{name} has ended well": "{name} has completed",
+  "it has ended": "it has exited",
   "it is not declared yet": "it has not been created yet",
   "its steward runs an earlier release": "its leader runs an older release",
   "{node}: {reasons}": "{node}: {reasons}",
@@ -192,6 +194,7 @@ const merges: Table = Object.fromEntries(
 );
 
 const nested = {
+  access: hostAccess,
   cause,
   reasons,
   exit: { ...cause, "{container} {cause}": "{container} {cause}" },
@@ -284,72 +287,24 @@ const kindLabels: Readonly<Partial<Record<HistoryKind, string>>> = {
   placeable: "schedulable",
 };
 
+const reword = createRewording(nested, [reasons]);
+
 /** Returns an event's cause in plain English. Unknown text, such as a newer release's, is returned unchanged. */
 export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string {
-  return reword(event.cause, lookUp(byKind, event.kind) ?? cause, depthMax);
+  return reword(event.cause, lookUp(byKind, event.kind) ?? cause);
 }
 
 /** Like `formatCause`, for a cause that is stored outside the history: that of a failed version, a run or a replica's exit. */
 export function formatReason(text: string): string {
-  return reword(text, cause, depthMax);
+  return reword(text, cause);
 }
 
 /** Joins and rewords the stored reasons why a deployment or its update is not scheduled. */
 export function formatSchedulingReasons(lines: readonly string[]): string {
-  return reword(lines.join("; "), reasons, depthMax);
+  return reword(lines.join("; "), reasons);
 }
 
 /** Returns the label of an event's kind in text output. */
 export function formatKind(kind: HistoryEvent["kind"]): string {
   return lookUp(kindLabels, kind) ?? kind;
-}
-
-/** Causes quote each other only a few levels deep. The limit keeps the time linear for any text. */
-const depthMax = 8;
-
-function lookUp<Value>(record: Readonly<Partial<Record<string, Value>>>, key: string): Value | undefined {
-  return Object.hasOwn(record, key) ? record[key] : undefined;
-}
-
-function reword(text: string, table: Table, depth: number): string {
-  if (depth === 0) return text;
-  const items = table === reasons ? text.split("; ") : [text];
-  return items.map((item) => rewordItem(item, table, depth)).join("; ");
-}
-
-function rewordItem(text: string, table: Table, depth: number): string {
-  for (const [pattern, shown] of Object.entries(table)) {
-    const values = match(pattern, text);
-    if (values === undefined) continue;
-    return shown.replace(placeholder, (_whole, name: string) => {
-      const value = values.get(name) ?? "";
-      const inner = lookUp<Table>(nested, name);
-      return inner === undefined ? value : reword(value, inner, depth - 1);
-    });
-  }
-  return text;
-}
-
-const placeholder = /\{(\*?\w+)\}/g;
-
-/** Returns the placeholders' values by name, or undefined if the pattern does not match the whole text. */
-function match(pattern: string, text: string): ReadonlyMap<string, string> | undefined {
-  const brace = pattern.indexOf("{");
-  if (brace < 0) return pattern === text ? new Map() : undefined;
-  if (!text.startsWith(pattern.slice(0, brace))) return undefined;
-  // Placeholder names alternate with the literal text after them.
-  const [, ...parts] = pattern.split(placeholder);
-  const values = new Map<string, string>();
-  let start = brace;
-  for (let at = 0; at < parts.length; at += 2) {
-    const [name = "", literal = ""] = parts.slice(at, at + 2);
-    const end = at + 2 === parts.length ? text.length - literal.length : text.indexOf(literal, start);
-    if (end <= start || !text.startsWith(literal, end)) return undefined;
-    const value = text.slice(start, end);
-    const isWord = !name.startsWith("*") && !Object.hasOwn(nested, name);
-    if (isWord && value.includes(" ")) return undefined;
-    values.set(name, value);
-    start = end + literal.length;
-  }
-  return values;
 }

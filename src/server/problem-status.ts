@@ -1,4 +1,5 @@
 /** Maps problem codes to HTTP statuses. Clients should rely on the code in the body. */
+import { formatRefusal } from "../format/refusal.ts";
 import { errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem, type ProblemCode } from "../model/problem.ts";
 
@@ -32,9 +33,12 @@ export function problemResponse(problem: Problem): Response {
   );
 }
 
-/** Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`. */
+/**
+ * Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`. Stored refusals are
+ * reworded here, after the redaction, whose patterns match the stored text.
+ */
 export function problemOf(error: unknown): Problem {
-  if (error instanceof ProblemError) return error.problem;
+  if (error instanceof ProblemError) return formatRefusal(error.problem);
   return {
     code: "internal",
     message: `the agent failed: ${errorMessage(error)}`,

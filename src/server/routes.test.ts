@@ -99,7 +99,7 @@ test("a conditional write fails if programs has changed, and plan and inspect sh
     const basis = await root.client.inspect(named(next));
     await root.client.declare(named(next), { createOnly: false, basis });
     const late = root.client.declare(named("{other: {}}"), { createOnly: false, basis });
-    await expect(late).rejects.toThrow("declared otherwise in the meantime");
+    await expect(late).rejects.toThrow("was changed in the meantime");
   }
   const plan = await node.muster(
     "plan -n shop -f -",

@@ -88,7 +88,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     // At 02:30 in Berlin the scheduled run is at work, and a second one is refused.
     const begun = await waitFor("no scheduled run is at work", async () => {
       const said = await fleet.on("n2", "runs", "begin", "report", "--wait");
-      return said.errors.includes("is at work") ? notYet(said.errors) : said;
+      return said.errors.includes("is still active") ? notYet(said.errors) : said;
     });
     expect(begun.code, begun.errors).toBe(0);
     expect(await fleet.text("n3", "logs", "report")).toMatch(/report \d+, due \d+, try 1/);

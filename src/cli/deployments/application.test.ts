@@ -115,7 +115,7 @@ test("with --prune, a renamed service keeps its published port", async () => {
   expect(await names()).toEqual(["before", "mine", "other"]);
   await node.muster("delete other -n shop --wait");
   const plan = await node.muster("plan -f - --prune", publishing("after"));
-  expect(plan.out).not.toContain("new replicas get no place");
+  expect(plan.out).not.toContain("is used by");
 
   const other = `${publishing("after")}  other: { image: web }\n`;
   const { deployments } = node.agent;

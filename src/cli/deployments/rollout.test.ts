@@ -37,7 +37,7 @@ test("versions are numbered by declaration, and undo returns to a version that r
     out: "",
     errors:
       "muster: default/web has no earlier version 9\n" +
-      "next: muster rollout history web -n default lists those that are kept\n",
+      "next: muster rollout history web -n default lists the available versions\n",
   });
 });
 

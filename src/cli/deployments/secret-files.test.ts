@@ -140,7 +140,7 @@ test("a write with If-Match keeps the content of that version, or is rejected", 
   };
   await node.muster("apply -f -", manifest("second"));
   const late = client.declare({ ...basis.spec, template }, { createOnly: false, basis });
-  expect(await late.catch((error: unknown) => String(error))).toContain("declared otherwise in the meantime");
+  expect(await late.catch((error: unknown) => String(error))).toContain("was changed in the meantime");
   const now = await client.inspect({ namespace: "default", name: "db" });
   await client.declare({ ...basis.spec, template }, { createOnly: false, basis: now });
   expect((await node.muster("plan -f -", manifest("second", "env: {A: b}\n"))).code).toBe(0);

@@ -66,7 +66,7 @@ test("run, scale and undo respect the quota, and changes that add nothing pass e
     "rollout undo shop/web --to 9": "has no earlier version 9",
     "scale shop/free 2": "cpu: free would get more replicas without a limit",
     "run web -n shop --name other": "give each container, init containers too, a limit of cpu",
-    "run web -n shop --name web --cpu 1": "exists already",
+    "run web -n shop --name web --cpu 1": "already exists",
     "scale shop/nobody 2": "there is no deployment",
   };
   for (const [words, said] of Object.entries(refusals))

@@ -31,7 +31,7 @@ test("ps and inspect show a program's problems as plain text, and apply --wait s
   expect(await ps()).toMatch(/other .* ok\n.*web .* problem: mail is refused, and 1 more\n$/);
   const { out } = await viewer.muster("inspect web");
   expect(out).toMatch(
-    /problem: mail is refused\nnext:? +renew the key\n.*the queue is full\nnext:? +muster logs/,
+    /problem: +mail is refused\nnext:? +renew the key\n.*the queue is full\nnext:? +muster logs/,
   );
   expect((await root.muster("apply -f - --wait", manifest)).code).toBe(0);
 

@@ -155,7 +155,7 @@ test.each([
   const { code, errors } = await as("namespace", words);
   expect(code).not.toBe(0);
   expect(errors).toContain("shop/namespace/0 has api: namespace");
-  expect(errors).toContain("(the field api), and only an operator may");
+  expect(errors).toContain("(the field api), so only an operator may");
 });
 
 test("api: namespace can apply and prune other deployments, but cannot change its own spec", async () => {

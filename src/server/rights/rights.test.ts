@@ -220,11 +220,11 @@ test.each([
 test.each<[string, DeploymentSpec]>([
   ["privileged container", specOf("new", { privileged: true })],
   [
-    "paths of the machine",
+    "mounts host paths",
     specOf("new", { mounts: [{ kind: "bind", source: "/srv", target: "/srv", readOnly: true }] }),
   ],
-  ["machine's network", specOf("new", {}, { networkMode: "host" })],
-  ["runtime but runc", specOf("new", {}, { runtime: "/opt/runtime" })],
+  ["host networking", specOf("new", {}, { networkMode: "host" })],
+  ["runtime other than runc", specOf("new", {}, { runtime: "/opt/runtime" })],
   ["the priority critical", { ...specOf("new"), place: { priority: "critical" } }],
   ["port 22/tcp", specOf("new", { ports: [{ container: 22, published: 22, protocol: "tcp" }] })],
   ["ulimit rtprio", specOf("new", { ulimits: { rtprio: "99:99" } })],
@@ -265,13 +265,13 @@ test("only operators can change or enter a deployment with host access, or roll 
     () => client.copyIn(spec, {}, { path: "/", archive: new Blob(["x"]).stream() }),
     () => client.removeVolume(spec, "data"),
   ])
-    expect(await refusalOf(asked()), String(asked)).toMatch(/^forbidden: .*shop\/vpn reaches the machine/);
+    expect(await refusalOf(asked()), String(asked)).toMatch(/^forbidden: .*shop\/vpn has host access/);
 
   // The old replica keeps running while the update is paused.
   await root.client.steer(spec, { kind: "pause" });
   await root.client.declare(specOf("vpn"), update);
-  expect(await refusalOf(client.copyOut(spec, {}, "/"))).toContain("shop/vpn/0 reaches the machine");
-  expect(await refusalOf(client.scale(spec, 2))).toContain("version 1 of shop/vpn reaches the machine");
+  expect(await refusalOf(client.copyOut(spec, {}, "/"))).toContain("shop/vpn/0 has host access");
+  expect(await refusalOf(client.scale(spec, 2))).toContain("version 1 of shop/vpn has host access");
 
   await root.client.steer(spec, { kind: "resume" });
   const hash = templateHashOf(spec.template);
@@ -310,7 +310,7 @@ test("an editor can use a sealed file only in the deployment that it was sealed 
 test("a manifest with one forbidden deployment changes nothing", async () => {
   const file = `${manifest("plain")}---\n${manifest("strong", "privileged: true\n")}`;
   for (const words of ["plan -f -", "apply -f -"])
-    expect((await editor.muster(words, file)).errors).toContain("shop/strong reaches the machine");
+    expect((await editor.muster(words, file)).errors).toContain("shop/strong has host access");
   expect(await refusalOf(root.client.inspect(specOf("plain")))).toStartWith("not-found");
 });
 

@@ -239,7 +239,7 @@ describe("configs of an operator's deployment", () => {
     );
     await expectReserved("next", "the held update of shop/tool");
     expect((await editor.muster("exec shop/tool exit 0")).errors).toContain(
-      "the held update of shop/tool reaches the machine",
+      "the held update of shop/tool has host access",
     );
   });
 

@@ -18,6 +18,7 @@ import {
   type Page,
   type State,
 } from "./state.ts";
+import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { followsLoadWords } from "../../../model/scale.ts";
 
 export interface Stepped {
@@ -183,7 +184,8 @@ function acted(state: State, key: string, row: DeploymentRow | undefined): Stepp
     return { state, effect: { kind: "shell", key: row.key, replica: one.replica, title } };
   }
   if (key === "r") return { state: { ...state, prompt: { kind: "restart", key: row.key, label } } };
-  if (is.scale !== undefined && is.desired > 0) return refusal(`${followsLoadWords(label, is.scale)}.`);
+  if (is.scale !== undefined && is.desired > 0)
+    return refusal(`${formatRefusalMessage(followsLoadWords(label, is.scale))}.`);
   if (key === "-" && is.desired === 0) return refusal(`${label} has no replicas; + starts one.`);
   return answered(state, { kind: "scale", key: row.key, label, from: is.desired, to: is.desired }, key);
 }

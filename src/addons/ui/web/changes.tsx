@@ -4,6 +4,7 @@ import { useContext, useEffect, useState } from "preact/hooks";
 import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problem.ts";
+import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { followsLoadWords, keepingNumber } from "../../../model/scale.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
@@ -118,7 +119,7 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
             </p>
             {scale !== undefined && (
               <p class="muted">
-                {followsLoadWords(row.label, scale)}.{" "}
+                {formatRefusalMessage(followsLoadWords(row.label, scale))}.{" "}
                 {desired > 0
                   ? "Only 0 is accepted here."
                   : "It starts with the nearest number in that range."}

@@ -1,0 +1,54 @@
+import { expect, test } from "bun:test";
+import { applyCommand } from "../core/cohort/apply.ts";
+import type { UserChange } from "../core/cohort/commands.ts";
+import { World } from "../core/cohort/testing/played-fleet.ts";
+import { specOf } from "../core/cohort/testing/played-node.ts";
+import { defined } from "../model/assert.ts";
+import { machineProblem } from "../model/rights/confinement.ts";
+import { machineAccesses } from "../model/rights/machine-access.ts";
+import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
+import { formatRefusal } from "./refusal.ts";
+
+const spec = specOf(1, 1, true);
+const world = new World(1, 3, spec);
+world.hasFaults = false;
+world.run(world.now + 60_000);
+const state = defined(world.leader?.machine?.state, "the leader's state");
+const declare = { kind: "declare", spec, templateHash: "web:1", createOnly: false } as const;
+
+test.each<[string, UserChange, Partial<DeploymentSpec>]>([
+  ["NAME already exists; use apply", { ...declare, createOnly: true }, {}],
+  ["-1 is not a valid replica count; use a whole number", { kind: "scale", replicas: -1 }, {}],
+  ["NAME is not a job, so it has no runs; add the field job", { kind: "end-run" }, {}],
+  ["lists the available versions", { kind: "undo", to: 9 }, {}],
+  [
+    "cannot be set; select the machines with the field place",
+    { kind: "scale", replicas: 2 },
+    { place: { everywhere: true } },
+  ],
+  [
+    "from available to exclusive; stop it first (muster",
+    { ...declare, spec: { ...spec, guarantee: "exclusive" } },
+    {},
+  ],
+])("a refusal that a cohort stores is reworded: %s", (expected, change, current) => {
+  const command = { ...change, requestId: "r", atMs: 0, actor: "n1", proposal: 1 };
+  const applied = applyCommand({ ...state, spec: { ...spec, ...current } }, command, state.index + 1);
+  const answer = applied.state.requests.get("r");
+  if (answer?.ok !== false) throw new Error("the request was not refused");
+  const { code, message, next } = formatRefusal(answer.error);
+  expect(code).toBe(answer.error.code);
+  expect(`${message}; ${next}`).toContain(expected.replace("NAME", deploymentName(spec)));
+});
+
+test.each([...machineAccesses])("the refusal for the host access %s is reworded", (access) => {
+  const problem = defined(machineProblem("vera is an editor; shop/vpn", [access]), "a refusal");
+  expect(formatRefusal(problem).message).toMatch(
+    /^vera is an editor; shop\/vpn has (host access \(a |API access)/,
+  );
+});
+
+test("any other problem is unchanged", () => {
+  const problem = { code: "conflict", message: "the port is in use", next: "use {another} $& port" } as const;
+  expect(formatRefusal(problem)).toEqual(problem);
+});
