@@ -349,7 +349,7 @@ test("a replica whose own volume was left behind waits for it, and does not star
   await fleet.declare(spec);
   await fleet.world.run(10_000);
   expect(fleet.on("db")).toEqual([]);
-  const advice = `its volume data is here, but its shared volume has moved to ${to.name}; muster volume move db --to ${to.name} -n shop`;
+  const advice = `its volume data is here, but its shared volume has moved to ${to.name}; run muster volume move db --to ${to.name} -n shop`;
   expect(await fleet.ask((agent) => agent.deployments.inspect(db))).toMatchObject({
     value: { homes: [{ node: from.id }], unplaced: [expect.stringContaining(advice)] },
   });
