@@ -1,4 +1,7 @@
-/** A shipped program in the image that its machine makes: the requests of Orion's README, and an upgrade of the agent under it. */
+/**
+ * Tests of an add-on in the image that its machine builds: the requests from Orion's README, and an agent
+ * upgrade while it runs.
+ */
 import { afterAll, expect, test } from "bun:test";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +14,7 @@ let fleet: Fleet | undefined;
 afterAll(async () => fleet?.down());
 
 test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
-  "tasks is added, answers as Orion does, follows its agent's build, and is removed",
+  "the tasks add-on can be installed, responds like Orion, follows its agent's build, and can be removed",
   async () => {
     const lab = (fleet = await Fleet.up("add", 2));
     await lab.inSwitch(

@@ -1,6 +1,6 @@
 /**
- * One machine whose agent is killed at any moment, under load,
- * and that loses power: nothing is lost, nothing is doubled, and in the end the machine is as it was before.
+ * Tests of one machine under load whose agent is killed at random moments, or which loses power. Nothing may
+ * be lost, duplicated or left behind.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync } from "node:fs";
@@ -25,7 +25,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   let before: MachinePicture;
   beforeAll(async () => {
     fleet = await Fleet.up("kill", 1);
-    // What the first deployment makes for good (a bridge of rules, the image) is not a leftover.
+    // State that the first deployment creates permanently, such as rules and the image, is not a leftover.
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
     await fleet.text(machine, "delete", "first", "--wait");
     await untilNothingPromised();
@@ -37,7 +37,10 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** Scales, makes and deletes again and again, whatever is answered; the last acknowledged size, or -1 when nobody knows. */
+  /**
+   * Keeps scaling, creating and deleting, regardless of errors. `acknowledged` is the last acknowledged size,
+   * or -1 if unknown.
+   */
   class Load {
     readonly #over = new AbortController();
     readonly #ended: Promise<void>;
@@ -82,7 +85,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     );
   }
 
-  /** Each replica at most once, at any moment. */
+  /** Asserts that no replica runs twice. */
   function expectNoDoubles(name: string): void {
     const replicas = fleet.containers(name).map((one: Container) => one.replica);
     expect(replicas).toEqual([...new Set(replicas)]);
@@ -109,17 +112,17 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     expect(after).toEqual(before);
   }
 
-  test("its agent is killed at any moment under load: nothing is lost, doubled or left behind", async () => {
+  test("nothing is lost, duplicated or left behind when the agent is killed at random moments under load", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-r", "3", "-p", "80", "--wait");
     await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
     const rocks = fleet.containers("rock");
     const load = new Load();
     try {
       for (let round = 0; round < kills; round++) {
-        // Short waits meet a start, long ones a step of a container.
+        // Short waits hit the agent's startup, and long waits hit a container operation.
         await Bun.sleep(rng.int(round % 3 === 0 ? 40 : 400));
         await fleet.lab("kill-agent", machine);
-        // As of an agent that was killed between making a container's directory and writing what it is.
+        // Simulate an agent killed between creating a container's directory and writing its metadata.
         if (round === 0) mkdirSync(join(fleet.dataDirectory(machine), "containers/containers/lost-0"));
         expect(fleet.containers("rock")).toEqual(rocks);
         expectNoDoubles("tide");
@@ -137,7 +140,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await untilAsBefore();
   });
 
-  test("it loses power under load: what was promised returns, and nothing else", async () => {
+  test("after a power loss under load, exactly the promised replicas return", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-p", "18090:80", "--wait");
     await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
     for (let round = 0; round < rounds(3, 8); round++) {

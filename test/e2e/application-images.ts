@@ -1,7 +1,7 @@
 /**
- * The images of a small application, under the names that its Compose file has for them: a real Redis, and a shop that takes
- * orders by HTTP and works them off one after the other. They are made of busybox and of Debian's Redis, with the libraries
- * that it needs.
+ * The images of a small application, under the names in its Compose file: a real Redis, and a shop that
+ * accepts orders over HTTP and processes them in sequence. They are built from busybox and Debian's Redis
+ * with its libraries.
  */
 import { copyFile, mkdir, realpath, rm, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -9,13 +9,13 @@ import { buildBusyboxImage } from "../integration/registry.ts";
 import { mustRun } from "./binary.ts";
 import type { Fleet } from "./fleet.ts";
 
-/** One program under two names: as redis-server it serves. */
+/** This binary runs the server when it is invoked as redis-server. */
 const redisServer = "redis-check-rdb";
 const redisClient = "redis-cli";
 
 export const applicationPrograms: readonly string[] = [redisServer, redisClient];
 
-/** `QUEUE` is the host that has the orders. */
+/** `QUEUE` is the host that stores the orders. */
 const shop = {
   "www/index.html": "a shop\n",
   "www/cgi-bin/orders": `#!/bin/sh
@@ -34,7 +34,7 @@ done
 `,
 };
 
-/** Pushes both; the registry has to be a mirror of docker.io for them to be found. */
+/** Pushes both images. The registry must mirror docker.io for their names to resolve. */
 export async function pushApplicationImages(fleet: Fleet): Promise<void> {
   const directory = join(fleet.directory, "application");
   const [layout, files] = [join(directory, "images"), join(directory, "files")];
@@ -55,7 +55,7 @@ export async function pushApplicationImages(fleet: Fleet): Promise<void> {
   await rm(directory, { recursive: true });
 }
 
-/** Redis, and each library where its loader looks for it. */
+/** Copies Redis, and each library to the path where the loader expects it. */
 async function copyPrograms(files: string): Promise<void> {
   await mkdir(join(files, "bin"));
   const paths = applicationPrograms.map((name) => Bun.which(name) ?? name);

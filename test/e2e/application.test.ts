@@ -1,4 +1,4 @@
-/** An application of several services, as its Compose file declares it, through the loss of one machine after the other. */
+/** Tests of a multi-service Compose application while one machine after another is lost. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
@@ -11,7 +11,7 @@ import { Fleet } from "./fleet.ts";
 const missing = [...missingTools(), ...applicationPrograms.filter((program) => Bun.which(program) === null)];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-/** As people write it who have one machine: nothing says that there are others. */
+/** A typical single-machine Compose file, with no placement settings. */
 const composeFile = `
 services:
   web:
@@ -44,7 +44,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** Asks for a page by the port that each machine publishes; the answer may be an error of curl. */
+  /** Requests a page through a machine's published port. The result may be a curl error. */
   const ask = (machine: string, page: string, ...flags: readonly string[]): Promise<Ran> => {
     const url = `http://10.99.0.${machine.slice(1)}:8000/${page}`;
     return run([
@@ -58,7 +58,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
   };
   const holderOf = async (machine: string, service: string): Promise<string> =>
     defined((await services(machine)).get(service)?.replicas[0]?.nodeName, service);
-  /** Through the web server to the queue, to the worker and back. */
+  /** Sends an order through the web server, queue and worker, and waits for its delivery. */
   const deliver = async (machine: string, order: string): Promise<void> => {
     await waitFor(`${order} is taken`, async () => {
       const { out, errors } = await ask(machine, "cgi-bin/orders", "--data", order);
@@ -74,13 +74,13 @@ describe.skipIf(missing.length > 0)("an application", () => {
       return orders.includes(order) ? orders : notYet(out + errors);
     });
 
-  test("runs from its file as it is", async () => {
+  test("runs from its unmodified Compose file", async () => {
     await fleet.text("n1", "apply", "-f", path, "--wait");
     await deliver("n3", "first");
   });
 
-  test("goes on elsewhere without a machine that has none of its data", async () => {
-    // Where the queue's machine runs everything, another one takes the web server over.
+  test("fails over when a machine without its data is lost", async () => {
+    // If the queue's machine also runs the web server, another machine is killed instead.
     const queue = await holderOf("n1", "queue");
     const web = await holderOf("n1", "web");
     const lost =
@@ -102,7 +102,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await fleet.untilWhole();
   });
 
-  test("waits for the machine that has its data, says so, and finds them there", async () => {
+  test("waits for the machine that has its data, reports that, and keeps the data", async () => {
     const lost = await holderOf("n1", "queue");
     const alive = defined(
       fleet.machines.find((one) => one !== lost),
@@ -125,7 +125,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await fleet.untilWhole();
   });
 
-  test("is changed, deleted and applied again, and has what it had", async () => {
+  test("keeps its data when it is changed, deleted and applied again", async () => {
     await Bun.write(path, composeFile.replaceAll("worker:", "delivery:"));
     const changed = await fleet.text("n2", "apply", "-f", path, "--prune", "--wait");
     expect(changed).toContain("shop/worker: gone");
@@ -135,7 +135,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     expect(await services("n1")).toEqual(new Map());
     await fleet.text("n1", "apply", "-f", path, "--wait");
     await deliver("n2", "fifth");
-    // `deliver` posts an order again when curl times out, so the shop may have taken it twice.
+    // `deliver` posts an order again when curl times out, so the shop may have received it twice.
     const orders = new Set((await untilDelivered("n3", "fifth")).toReversed());
     expect([...orders]).toEqual(["first", "second", "third", "fourth", "fifth"]);
   });

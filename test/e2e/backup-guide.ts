@@ -1,4 +1,7 @@
-/** The guide to database backups in a lab: its image, made of Debian's packages, and its commands, typed as they stand. */
+/**
+ * Runs the database backup guide in a lab: builds its image from Debian's packages, and runs its commands
+ * verbatim.
+ */
 import { existsSync, readFileSync } from "node:fs";
 import { chown, mkdir, mkdtemp, rename, rm, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -37,7 +40,7 @@ export function exampleOf(database: Database): string {
   return readFileSync(join(root, `examples/backups/${database}.yaml`), "utf8");
 }
 
-/** Pushes what the guide's `docker build` makes, and links `examples` into the lab's directory. */
+/** Pushes the equivalent of the guide's `docker build`, and links `examples` into the lab's directory. */
 export async function prepareGuide(fleet: Fleet, database: Database): Promise<void> {
   const argument = new RegExp(`shop-${database}:1 --build-arg DATABASE=(\\S+)`).exec(page)?.[1];
   const dockerfile = readFileSync(join(root, "examples/backups/Dockerfile"), "utf8");
@@ -84,7 +87,7 @@ async function buildImage(layout: string, packages: readonly string[]): Promise<
   }
 }
 
-/** Runs lines of a shell in the lab's directory, with `muster` connected to a machine. Rejects when one fails. */
+/** Runs shell lines in the lab's directory, with `muster` connected to a machine. Rejects if a line fails. */
 export function type(fleet: Fleet, machine: string, lines: string): Promise<string> {
   return mustRun(["sh", "-ec", `cd "$0"\n${lines}`, fleet.directory], {
     ...fleet.environment(machine),
@@ -92,7 +95,7 @@ export function type(fleet: Fleet, machine: string, lines: string): Promise<stri
   });
 }
 
-/** Returns the rows of a query, which `exec` runs beside the database. */
+/** Runs a query in the database's container with `exec`, and returns the rows. */
 export async function query(fleet: Fleet, machine: string, database: Database, sql: string): Promise<string> {
   const ran = await fleet.withInput(machine, sql, "exec", "-i", "shop/db", "sh", "-c", clients[database]);
   if (ran.code !== 0) throw new Error(`${sql.slice(0, 60)}: ${ran.errors}`);

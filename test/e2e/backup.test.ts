@@ -1,4 +1,7 @@
-/** A fleet that loses every machine comes back from one file; what of it was not lost gives way. */
+/**
+ * Tests that a fleet which loses every machine is restored from one file, and that surviving parts of the old
+ * fleet yield to it.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -36,7 +39,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** Like a machine that has just been installed: no agent, nothing on its disk. */
+  /** Resets a machine to a fresh installation: no agent and an empty disk. */
   async function renew(machine: string): Promise<void> {
     const isOn = (await fleet.status()).some(({ name, power }) => name === machine && power === "on");
     if (isOn) await fleet.lab("kill", machine);
@@ -77,7 +80,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
   const fleetOf = async (machine: string): Promise<string> =>
     (await fleet.json<StatusView>(machine, "status")).fleet;
 
-  /** Everything as the manifest says, once. */
+  /** Waits until everything in the manifest runs exactly once. */
   async function untilAllRuns(machine: string): Promise<void> {
     await fleet.untilExactly(machine, "web", 3);
     await waitFor("api runs", async () => {
@@ -93,7 +96,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     return fleet.on(machine, "--data-dir", fleet.dataDirectory(machine), "backup", to, ...flags);
   }
 
-  test("holds all deployments, for its owner alone, and never takes another file's place", async () => {
+  test("contains all deployments, is readable only by its owner, and never overwrites a file", async () => {
     await fleet.text("n1", "apply", "-f", manifest, "--wait");
     prefix = await fleetOf("n1");
     oldInvite = (await fleet.text("n1", "invite", "--token")).trim();
@@ -104,9 +107,9 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect([again.code, again.errors]).toEqual([1, expect.stringContaining("already exists")]);
   });
 
-  test("brings everything back after all machines are lost, and takes invites that were made before", async () => {
+  test("restores everything after all machines are lost, and earlier invites stay valid", async () => {
     await Promise.all(fleet.machines.map(renew));
-    // It has room for nothing: what is declared waits for machines that have.
+    // This node has no capacity, so the deployments wait for other machines.
     const restored = await up("n1", "--restore", file, "--memory", "1Mi");
     expect([restored.code, restored.errors]).toEqual([0, ""]);
     expect(await fleetOf("n1")).toBe(prefix);
@@ -133,7 +136,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect(fleet.containers("web")).toEqual(before);
   });
 
-  test("is refused while its fleet lives, and on a machine that has one; nothing is touched", async () => {
+  test("cannot be restored while its fleet is alive or on a fleet member, and changes nothing", async () => {
     await renew("n3");
     const beside = await up("n3", "--restore", file);
     expect([beside.code, beside.errors]).toEqual([1, expect.stringContaining("n1 (10.99.0.1:7440)")]);
@@ -144,7 +147,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect((await up("n2")).errors).toBe("");
   });
 
-  test("restored on both sides of a cut: one of each deployment is left when they meet", async () => {
+  test("restored behind a partition leaves one copy of each deployment after the partition heals", async () => {
     await fleet.lab("cut", "n3");
     expect((await up("n3", "--restore", file)).errors).toBe("");
     await fleet.lab("heal");
@@ -159,7 +162,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     );
   });
 
-  test("restored while a part of the old fleet is out of reach: that gives way when it is back", async () => {
+  test("restored while part of the old fleet is unreachable takes precedence when that part returns", async () => {
     const second = `${file}.2`;
     expect((await backup("n2", second)).errors).toBe("");
     await fleet.lab("cut", "n3");
@@ -175,13 +178,13 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await waitFor("n3 names the restored cohort", () =>
       groupOn("n3").then((named) => named === group || notYet(named), retried),
     );
-    // All began on the first machine; new replicas go where the least runs.
+    // All replicas started on the first machine. New replicas go to the least loaded machines.
     expect(new Set(fleet.containers("web").map(({ machine }) => machine))).toEqual(new Set(["n1"]));
     await fleet.text("n1", "restart", "web", "--wait");
     expect(new Set(fleet.containers("web").map(({ machine }) => machine)).size).toBeGreaterThan(1);
   });
 
-  test("of the one machine that is left rebuilds the fleet in its place, with what its volumes hold", async () => {
+  test("from the last surviving machine rebuilds the fleet there and keeps its volumes", async () => {
     const last = `${file}.3`;
     await fleet.text("n1", "run", fleet.image, "--name", "db", "-v", "data:/data", "--wait");
     const [db] = fleet.containers("db");
@@ -192,7 +195,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       const { alive } = (await fleet.json<StatusView>(left, "status")).members;
       return alive === 1 || notYet(`${alive} alive`);
     });
-    // Until it leads them all, it has no word that is a backup.
+    // The machine cannot create a backup until it leads all deployments.
     await waitFor("a backup of what is left", async () => {
       const { code, errors } = await backup(left, last);
       return code === 0 || notYet(errors);
@@ -225,9 +228,9 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
   });
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-  // What is on the disk when the agent dies: its store alone, or the identity, before its cohorts.
+  // The state on disk when the agent dies: only the store, or the identity without cohorts.
   for (const moment of ["muster.db", "identity"])
-    test(`once there is ${moment}, is finished by the same command, or by up`, async () => {
+    test(`after ${moment} exists is completed by the same command, or by up`, async () => {
       const data = join(directory, moment);
       const words = [
         binaryPath,

@@ -1,4 +1,4 @@
-/** The compiled binary as users run it, built when it is older than its sources. */
+/** The compiled binary as users run it, rebuilt if it is older than its sources. */
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 
@@ -19,7 +19,7 @@ export interface Ran {
   readonly errors: string;
 }
 
-/** Why these tests cannot run here; empty when they can. */
+/** Returns the missing prerequisites of these tests. */
 export function missingTools(): readonly string[] {
   const tools = ["runc", "conmon", "nft", "ip", "nsenter", "unshare", "docker-registry", "umoci", "skopeo"];
   const missing = tools.filter((tool) => Bun.which(tool) === null);
@@ -32,7 +32,7 @@ export async function buildIfOld(): Promise<void> {
   await makeIfOld(binaryPath, "build.ts", []);
 }
 
-/** Makes the packages, of which `path` is one, when they are older than what they are made from. */
+/** Builds all packages if the package at `path` is older than its sources. */
 export async function packIfOld(path: string): Promise<void> {
   await makeIfOld(path, "package.ts", ["packaging"]);
 }
@@ -65,7 +65,7 @@ export async function run(
   return { code, out, errors };
 }
 
-/** Runs the binary; rejects when it does not end well. */
+/** Runs a command and returns its stdout. Rejects on a non-zero exit code. */
 export async function mustRun(
   words: readonly string[],
   env: Readonly<Record<string, string>> = {},

@@ -31,7 +31,7 @@ describe.skipIf(missing.length > 0)("broken streams", () => {
     await child.stdout.getReader().read();
     return child;
   };
-  /** A child of the shell leaves a file when it sees the end of its input. */
+  /** A child of the shell creates a file when it sees EOF on stdin. */
   const restore = (name: string) => ["sh", "-c", `(cat; touch /results/${name}); true`];
   const beginRestores = (machine: string, name: string) =>
     Promise.all([

@@ -1,4 +1,4 @@
-/** Debian's Chromium, driven by Playwright, and `muster ui --web` for it to look at. */
+/** Debian's Chromium, driven by Playwright, for testing `muster ui --web`. */
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,13 +6,13 @@ import { chromium, type Browser as Chromium, type BrowserContextOptions, type Pa
 import { textLines } from "../../src/client/text-lines.ts";
 import { deadlineMs } from "../wait-for.ts";
 
-/** For the list of what a test file lacks. */
+/** Returns the missing browser, if any, for a test file's list of prerequisites. */
 export function missingBrowser(): readonly string[] {
   return Bun.which("chromium") === null ? ["chromium"] : [];
 }
 
 export class Browser {
-  /** Uncaught errors of all pages, and what the content policy has refused. A test expects none. */
+  /** Uncaught errors and Content Security Policy violations of all pages. Tests expect none. */
   readonly faults: string[] = [];
   readonly #chromium: Chromium;
   readonly #directory: string;
@@ -22,19 +22,25 @@ export class Browser {
     this.#directory = directory;
   }
 
-  /** `network`: the path of the network namespace whose loopback it sees, such as a laptop's. `flags` are Chromium's. */
+  /**
+   * Starts Chromium with `flags`. `network` is the path of the network namespace to run in, such as a
+   * simulated laptop's.
+   */
   static async start(network?: string, flags: readonly string[] = []): Promise<Browser> {
     const directory = mkdtempSync(join(tmpdir(), "muster-browser-"));
     const executablePath = join(directory, "chromium");
     const enter = network === undefined ? "" : `nsenter --net=${network} `;
     writeFileSync(executablePath, `#!/bin/sh\nexec ${enter}chromium "$@"\n`);
     chmodSync(executablePath, 0o755);
-    // Playwright itself turns off Chromium's updates and its other traffic in the background.
+    // Playwright already disables Chromium's updates and other background traffic.
     const args = ["--disable-gpu", "--disable-quic", ...flags];
     return new Browser(await chromium.launch({ executablePath, args }), directory);
   }
 
-  /** In a profile of its own, so each call takes a new link. `options` has the viewport and the colour scheme. */
+  /**
+   * Opens a link in a fresh profile, so each call needs a new link. `options` sets the viewport and colour
+   * scheme.
+   */
   async open(link: string, options: BrowserContextOptions = {}): Promise<Page> {
     const context = await this.#chromium.newContext(options);
     context.setDefaultTimeout(deadlineMs);
@@ -53,16 +59,16 @@ export class Browser {
   }
 }
 
-/** What axe-core finds on the page as it is now, a line each. */
+/** Returns the current page's axe-core violations, one line each. */
 export async function accessibilityFaults(page: Page): Promise<readonly string[]> {
-  // The content policy does not bind what the debugger evaluates.
+  // The Content Security Policy does not apply to code that the debugger evaluates.
   await page.evaluate(readFileSync(Bun.resolveSync("axe-core/axe.min.js", import.meta.dir), "utf8"));
   return page.evaluate<readonly string[]>(
     "axe.run().then((found) => found.violations.flatMap((one) => one.nodes.map((node) => `${one.id}: ${node.html}`)))",
   );
 }
 
-/** The link that a started `muster ui --web` prints first. */
+/** Returns the link that a running `muster ui --web` prints first. */
 export async function linkOf(command: Bun.Subprocess<"ignore" | "pipe", "pipe", "pipe">): Promise<string> {
   for await (const line of textLines(command.stdout.values({ preventCancel: true }))) return line;
   throw new Error(`muster ui --web has printed no link: ${await command.stderr.text()}`);

@@ -1,4 +1,7 @@
-/** Where tests keep what takes minutes to make and is the same for every clone. It may be removed at any time between runs. */
+/**
+ * A cache for artifacts that take minutes to build and are the same for every clone. It can be deleted
+ * between runs.
+ */
 import { homedir } from "node:os";
 import { join } from "node:path";
 

@@ -1,4 +1,4 @@
-/** `muster chaos` with an agent killed, and with most machines of a deployment lost at once. */
+/** Tests of `muster chaos` that kill an agent, or most of a deployment's machines at once. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,10 +31,10 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
   });
   afterAll(async () => fleet?.down());
 
-  test("an agent alone: nothing stops, and nothing is moved", async () => {
+  test("killing only an agent stops and moves nothing", async () => {
     const said = await chaos(fleet, "--kill", "agent");
     expect([said.code, said.errors]).toEqual([0, ""]);
-    // A machine that answers the call for replicas late gets none, and another one gets two.
+    // A machine that responds late to the request for offers gets no replica, and another machine gets two.
     const count = fleet.containers("web").filter(({ machine }) => said.out.includes(machine)).length;
     const its = count === 1 ? "its container" : `its ${count} containers`;
     expect(said.out).toMatch(
@@ -43,7 +43,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     expect(await fleet.text("n1", "events", "web")).not.toMatch(/ {2}lost {2}/);
   });
 
-  test("most voters, and all machines but one: whole after the set wait, and the others come back", async () => {
+  test("after losing most voters or all machines but one, the deployment recovers after the configured delay", async () => {
     const said = await chaos(fleet, "--kill", "majority", "all-but-one", "--json");
     expect([said.code, said.errors]).toEqual([0, ""]);
     const { rounds }: ChaosAnswer = JSON.parse(said.out);
@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  test("leaves it its power, and says that none would be left", async () => {
+  test("refuses to power it off, because no machine would remain", async () => {
     for (const kind of ["majority", "all-but-one"]) {
       const said = await chaos(fleet, "--kill", kind);
       expect([said.code, said.errors]).toEqual([1, expect.stringContaining("the lab has one machine")]);
@@ -89,7 +89,7 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
     expect((await fleet.status()).map(({ power }) => power)).toEqual(["on"]);
   });
 
-  test("says so when a container ends while its agent is away, and gives the machine its agent back", async () => {
+  test("reports a container that exits while its agent is down, and restarts the agent", async () => {
     const agent = fleet.agentPids("n1");
     writeFileSync(hold, "");
     const round = chaos(fleet, "--kill", "agent");

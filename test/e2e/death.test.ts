@@ -1,4 +1,4 @@
-/** What dies and what must not: processes, agents, machines and links of a fleet of three, under load. */
+/** Tests of process, agent, machine and link failures in a fleet of three under load. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { WriteAnswer } from "../../src/api/writes.ts";
@@ -14,7 +14,10 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const rng = createRng(runSeed);
 
-/** A child that an agent has just forked looks like the agent until it becomes its program, and may have ended since. */
+/**
+ * Kills a process that may have exited already. A freshly forked child looks like the agent until it calls
+ * exec.
+ */
 function kill(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
@@ -32,7 +35,7 @@ interface ChaosAnswer {
   }[];
 }
 
-describe.skipIf(missing.length > 0)("deaths", () => {
+describe.skipIf(missing.length > 0)("failures", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("death", 3);
@@ -63,7 +66,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     await fleet.untilExactly("n2", "web", 3);
   });
 
-  test("agents die at any moment under load: what runs goes on, is adopted, and is not doubled", async () => {
+  test("replicas keep running and are adopted without duplicates when agents die at random moments under load", async () => {
     await run("rock", 3);
     await run("tide", 2);
     const before = await waitFor("each shell of rock has started its sleep", () => {
@@ -77,7 +80,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       for (let turn = 0; !over.signal.aborted; turn++) {
         const wanted = 1 + (turn % 5);
         const client = fleet.client(fleet.machines[turn % fleet.machines.length] ?? "n1");
-        // A write that failed may have been done all the same.
+        // A write that failed may still have been applied.
         acknowledged = await client.scale({ namespace: "default", name: "tide" }, wanted).then(
           () => wanted,
           () => -1,
@@ -91,7 +94,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         const machine = anyOf(fleet.machines);
         await Bun.sleep(rng.int(300));
         await fleet.lab("kill-agent", machine);
-        // What it had promised runs on without it.
+        // The promised replicas keep running without their agent.
         expect(fleet.containers("rock")).toEqual(before);
         await Bun.sleep(rng.int(200));
         await fleet.lab("start-agent", machine);
@@ -104,7 +107,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     await fleet.untilWhole();
     expect(acknowledgedWrites).toBeGreaterThan(0);
     await fleet.untilExactly("n1", "rock", 3);
-    // The very processes of the beginning: nothing was restarted or moved.
+    // These are the original processes, so nothing was restarted or moved.
     expect(fleet.containers("rock")).toEqual(before);
     const { desired } = await fleet.inspect("n1", "tide");
     if (acknowledged > 0) expect(desired).toBe(acknowledged);
@@ -115,7 +118,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     expect(addresses).toEqual([...new Set(addresses)]);
   });
 
-  test("an acknowledged write outlives the agents that have it, killed as its answer comes", async () => {
+  test("an acknowledged write survives when its agents are killed right after the response", async () => {
     await run("ledger", 1);
     let wanted = 1;
     let changes = 0;
@@ -123,7 +126,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       wanted = 1 + ((wanted + rng.int(3)) % 4);
       const steward = await stewardOf("ledger");
       const asked = anyOf(fleet.machines);
-      // Of all agents nothing is left but what is on the disks.
+      // Every fourth round kills all agents, so that only the disks have the write.
       const victims = round % 4 === 0 ? fleet.machines : [steward];
       const pids = victims.flatMap((machine) => fleet.agentPids(machine));
       expect(pids.length).toBeGreaterThanOrEqual(victims.length);
@@ -138,7 +141,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       await expectDesired(anyOf(fleet.machines), "ledger", wanted);
     }
     await fleet.untilExactly("n1", "ledger", wanted);
-    // n2 answers from its own copy of the log, and its agent may have just started.
+    // n2 responds from its own copy of the log, and its agent may have just started.
     await waitFor(`the history has ${changes} changes`, async () => {
       const events = (await fleet.text("n2", "events", "ledger", "--json")).trim().split("\n");
       const scaled = events
@@ -148,7 +151,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     });
   });
 
-  test("an acknowledged write outlives the power of the steward's machine, lost right after it", async () => {
+  test("an acknowledged write survives when the leader's machine loses power right after it", async () => {
     await run("ledger", 1);
     for (let round = 0; round < rounds(2, 8); round++) {
       const wanted = 1 + ((round + 1) % 3);
@@ -165,11 +168,11 @@ describe.skipIf(missing.length > 0)("deaths", () => {
 
   const ledger = { namespace: "default", name: "ledger" };
 
-  /** A fleet that elects may refuse for a moment; each refusal says so. */
+  /** Retries a write, because the fleet may reject it with a clear error during an election. */
   const answered = (write: () => Promise<WriteAnswer>): Promise<WriteAnswer> =>
     waitFor("a write is acknowledged", () => write().catch(retried));
 
-  /** The processes of the killed one may still be going. */
+  /** Starts an agent once the killed agent's processes have exited. */
   async function startAgent(machine: string): Promise<void> {
     await waitFor(`the agent of ${machine} is gone`, () => fleet.agentPids(machine).length === 0);
     await fleet.lab("start-agent", machine);
@@ -188,7 +191,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
   const namesOf = (containers: readonly Container[]): readonly string[] =>
     containers.map(({ container }) => container).sort();
 
-  test("a machine cut off and healed: its replicas are made elsewhere, and the doubled ones vanish", async () => {
+  test("a partitioned machine's replicas are rescheduled, and the duplicates are removed after it heals", async () => {
     await run("web", 3);
     for (let round = 0; round < rounds(1, 3); round++) {
       const holders = [...new Set(fleet.containers("web").map((one) => one.machine))];
@@ -202,7 +205,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         return there.length === 3 || notYet(`${there.length} run there`);
       });
       const movedMs = Math.round(performance.now() - cutAt);
-      // A node keeps what it promised while it is cut off from everybody.
+      // An isolated node keeps running the replicas that it promised.
       expect(fleet.containers("web").filter((one) => one.machine === victim)).toEqual(kept);
       await waitFor(`${victim} takes the others for dead`, async () => {
         const dead = (await fleet.nodes(victim)).filter(({ status }) => status === "dead");
@@ -216,21 +219,22 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         `    moved after ${movedMs} ms, single again ${Math.round(performance.now() - healedAt)} ms after healing`,
       );
       await fleet.untilWhole();
-      // After five seconds alone the victim founds the deployment anew. Its older replicas then displace their successors.
+      // After five seconds alone, the victim recovers the deployment from quorum loss. Its older replicas
+      // then displace their successors.
       const running = namesOf(fleet.containers("web"));
       const stayed = kept
         .filter(({ container }) => running.includes(container))
         .map(({ replica }) => replica);
       if (stayed.length > 0)
         expect(await fleet.text(witness, "events", "web")).toContain("an older replica has the same slot");
-      // Nobody believes what the victim thought of those that never lost each other.
+      // The victim's view of the others as dead must not affect nodes that stayed connected.
       expect(namesOf(runningBut(victim))).toEqual(
         namesOf(others.filter(({ replica }) => !stayed.includes(replica))),
       );
     }
   });
 
-  test("delete sticks when a dead machine comes back", async () => {
+  test("a deployment stays deleted when a dead machine returns", async () => {
     await run("gone", 3);
     const steward = await stewardOf("gone");
     for (const victim of [anyOf(other(steward)), steward]) {
@@ -263,7 +267,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     }
   });
 
-  test("all machines lose power at once and come back: everything runs again", async () => {
+  test("everything runs again after all machines lose power at once", async () => {
     await run("web", 3);
     const missing = fleet.containers("web").at(-1)?.machine ?? "";
     const others = other(missing);

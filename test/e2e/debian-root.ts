@@ -1,6 +1,7 @@
 /**
- * A minimal Debian without Bun, in which packages are installed as their users do it. It is made once, of Debian's packages, and kept
- * outside the clone with what apt and npm have downloaded; each test writes to a layer of its own.
+ * A minimal Debian root without Bun, for installing packages as users do. It is built once from Debian's
+ * packages and cached outside the clone, with the downloads of apt and npm. Each test writes to its own
+ * overlay layer.
  */
 import { existsSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -12,14 +13,14 @@ import { mustRun, type Ran, run } from "./binary.ts";
 import { cacheDirectory } from "./cache.ts";
 
 const release = "bookworm";
-/** Debian's npm brings hundreds of packages, so only the long run has it. */
+/** Debian's npm pulls in hundreds of packages, so only the long run includes it. */
 const packages = isLong ? ["ca-certificates", "git", "npm"] : ["ca-certificates"];
 const directory = join(cacheDirectory, [release, ...packages].join("+"));
 
-/** Programs without which there is no such root. */
+/** The programs needed to build and run the root. */
 export const rootPrograms: readonly string[] = ["mmdebstrap", "unshare", "nsenter", "mount", "ip"];
 
-/** What becomes the first process: it puts the layers together, makes them its root, and waits for whoever is left without a parent. */
+/** The script of PID 1: it mounts the overlay, makes it the root, and reaps orphans. */
 const firstProcess = `
 mount -t overlay overlay -o "lowerdir=$1/system,upperdir=$2/upper,workdir=$2/work" "$2/root"
 cd "$2/root"
@@ -58,7 +59,7 @@ export class DebianRoot implements AsyncDisposable {
       stdio: ["ignore", "ignore", "inherit"],
     });
     const started = new DebianRoot(work, outer, await childOf(outer.pid));
-    // Until then, the root is still the machine's own.
+    // Until this file exists, the process still has the machine's root.
     await waitFor(
       "the root is in place",
       async () => started.exists("/run/in-place") || notYet("its first process has not said so"),
@@ -67,22 +68,25 @@ export class DebianRoot implements AsyncDisposable {
     return started;
   }
 
-  /** Runs a program of the root, in a network of its own. */
+  /** Runs a program inside the root, in its own network namespace. */
   run(...words: readonly string[]): Promise<Ran> {
     return run([...this.#enter("--net"), ...words]);
   }
 
-  /** The same; rejects when it does not end well. */
+  /** Like `run`, but rejects on a non-zero exit code. */
   mustRun(...words: readonly string[]): Promise<string> {
     return mustRun([...this.#enter("--net"), ...words]);
   }
 
-  /** Runs what has to reach Debian or npm, in the machine's network. Standard error is in the answer. */
+  /**
+   * Runs a command that needs Debian's or npm's servers, in the machine's network. The result includes
+   * stderr.
+   */
   install(...words: readonly string[]): Promise<string> {
     return mustRun([...this.#enter(), "sh", "-c", 'exec "$@" 2>&1', "install", ...words]);
   }
 
-  /** Puts a file or directory of the machine there. */
+  /** Copies a file or directory from the machine into the root. */
   async copy(source: string, target: string): Promise<void> {
     await cp(source, this.root + target, { recursive: true });
   }
@@ -106,7 +110,7 @@ export class DebianRoot implements AsyncDisposable {
     await rm(this.#work, { recursive: true, force: true });
   }
 
-  /** Where the machine sees its files. */
+  /** The path of the root as seen from the machine. */
   get root(): string {
     return `/proc/${this.#pid}/root`;
   }
@@ -129,7 +133,7 @@ export class DebianRoot implements AsyncDisposable {
   }
 }
 
-/** The process inside, of which `unshare` is the parent. */
+/** Returns the PID of the process that `unshare` has forked. */
 async function childOf(pid: number): Promise<number> {
   let child = 0;
   await waitFor("the root has a first process", async () => {
@@ -146,7 +150,7 @@ async function make(): Promise<void> {
     const aside = `${system}.${process.pid}`;
     try {
       await bootstrapDebian(aside, packages);
-      // A package that is asked for brings what it depends on, and no more.
+      // Install only hard dependencies.
       const settings = 'APT::Install-Recommends "false";\nAcquire::Languages "none";\n';
       await writeFile(join(aside, "etc/apt/apt.conf.d/90little"), settings);
       await rename(aside, system);
@@ -160,12 +164,15 @@ async function make(): Promise<void> {
 
 /** Installs a minimal Debian with these packages into a new directory. */
 export async function bootstrapDebian(target: string, included: readonly string[]): Promise<void> {
-  // Nothing here has to outlive a power cut.
+  // Nothing here needs to survive a power loss.
   const options = ["--quiet", "--variant=minbase", "--dpkgopt=force-unsafe-io", `--include=${included}`];
   await mustRun(["mmdebstrap", ...options, release, target, ...(await debianSources())]);
 }
 
-/** Where this machine gets Debian's packages from; none where it is another distribution: then Debian's own servers are asked. */
+/**
+ * Returns this machine's Debian package sources. On other distributions the list is empty, and Debian's own
+ * servers are used.
+ */
 async function debianSources(): Promise<readonly string[]> {
   const format = "$(ORIGIN) deb $(REPO_URI) $(RELEASE) $(COMPONENT)";
   const { out } = await run(["apt-get", "indextargets", "--format", format, "Created-By: Packages"]);

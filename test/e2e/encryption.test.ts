@@ -1,4 +1,4 @@
-/** Machines begin to encrypt one after the other, under requests and with connections that stay open. */
+/** Tests that enable encryption machine by machine, under load and with long-lived connections. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,9 +14,9 @@ const wireguard = ["wg", "wireguard-go"].filter((program) => Bun.which(program) 
 const missing = [...missingTools(), ...wireguard];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-/** Answers requests, and sends back what it is told on port 7. */
+/** Serves HTTP, and echoes on port 7. */
 const server = ["/bin/sh", "-c", "httpd -p 80 -h /etc; exec nc -ll -p 7 -e /bin/cat"];
-/** More than fits into one packet, again and again over one connection, until its input ends. */
+/** Repeatedly sends more than one packet's worth over one connection, until stdin closes. */
 const talk = `line=$(printf %4000s x); exec 3<>"/dev/tcp/$0/7" || exit 1
 while read -t 0.05; [ $? -gt 128 ]; do
   echo "$line" >&3; IFS= read -r -t 20 back <&3 && [ "$back" = "$line" ] || exit 1
@@ -26,7 +26,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-e2e-encryption-"));
   const machines = ["n1", "n2", "n3"];
   let fleet: Fleet;
-  /** The program of a machine whose agent is started so. */
+  /** Returns a wrapper that starts an agent with this encryption setting. */
   const agentWith = (encryption: "on" | "off"): string => {
     const path = join(directory, encryption);
     writeFileSync(path, `#!/bin/sh\nMUSTER_ENCRYPTION=${encryption} exec ${binaryPath} "$@"\n`);
@@ -75,12 +75,13 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     rmSync(directory, { recursive: true });
   });
 
-  test("it comes to a fleet machine by machine, and nothing is lost", async () => {
+  test("can be enabled machine by machine without losing traffic", async () => {
     await untilNetwork("the machines are joined", ({ nodes }) =>
       nodes.every(({ block }) => block !== undefined),
     );
     const urls = [1, 2, 3].map((number) => `http://10.99.0.${number}:8080/hostname`);
-    // A replica without a probe counts as running before it listens, and its port comes to the machines a moment later.
+    // A replica without a probe counts as running before it listens, and the machines publish its port a
+    // moment later.
     for (const url of urls) {
       const heard = new Set<string>();
       await waitFor(`all replicas answer at ${url}`, async () => {
@@ -111,7 +112,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     }
   });
 
-  test("a machine that does not encrypt changes nothing between the others", async () => {
+  test("a machine without encryption does not affect encryption between the others", async () => {
     await restart("n3", "off");
     await untilNetwork("only what goes to it is plain", ({ nodes }) =>
       nodes.every(({ nodeName, encryption, plain }) => {

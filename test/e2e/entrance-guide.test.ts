@@ -1,6 +1,6 @@
 /**
- * docs/guides/ingress.md is followed in a lab of two: its file and its commands are read from the page.
- * The lab adds only what stands for the Internet: Pebble as the authority, its root for curl, and stand-ins for the two images.
+ * Follows docs/guides/ingress.md in a lab of two, reading the file and commands from the page. The lab only
+ * replaces the Internet: Pebble as the CA, its root certificate for curl, and stand-ins for the two images.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { dirname, join } from "node:path";
@@ -23,7 +23,7 @@ const file = defined(blocks("yaml")[0], "the page's Compose file");
 const [host, second] = ["wiki.example.org", "notes.example.org"];
 const wikiPage = "the database wiki\n";
 
-describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () => {
+describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
   let lab: EntranceLab;
 
   function type(machine: string, line: string): Promise<Ran> {
@@ -52,7 +52,7 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
   });
   afterAll(async () => lab?.down());
 
-  test("a wiki gets a name and HTTPS by one line of its Compose file", async () => {
+  test("one line in its Compose file gives a wiki a host name and HTTPS", async () => {
     expect(unused).toEqual([]);
     await lab.point(host);
     await mustType("n1", [add, ...lab.authorityParameters].join(" "));
@@ -71,12 +71,12 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
     expect((await lab.curl("--location", `http://${host}`)).out).toBe(wikiPage);
   });
 
-  test("the voter dies: visitors notice nothing, and the command that is named brings certificates back", async () => {
+  test("when the voter dies, clients are unaffected and the suggested command restores certificate issuance", async () => {
     const { fleet } = lab;
     const stores = await fleet.json<readonly StoreView[]>("n1", "store", "ls");
     const voter = defined(stores.find(({ name }) => name === "entrance")?.voters[0], "the store's voter");
     const other = voter === "n1" ? "n2" : "n1";
-    // A volume is on one machine, as the page says: the wiki outlives only the other one.
+    // As the page says, a volume is on one machine, so the wiki survives only the loss of the other.
     if (fleet.containers("db")[0]?.machine === voter)
       await fleet.text(other, "volume", "move", "wiki/db", "--to", other);
     const serial = await lab.untilServed(host);
@@ -92,13 +92,14 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
       }
     })();
     try {
-      // DNS still names the dead machine, and first: curl gives that address half of its time.
+      // DNS still lists the dead machine first, and curl spends half of its timeout on that address.
       await lab.point(host, [voter, other]);
       expect(await mustType(other, `${visit} --connect-timeout 6`)).toBe(wikiPage);
       await untilSeen(other, "names the command", (text) => text.includes(recover));
       console.log(`the command is named after ${Math.round(performance.now() - diedMs)} ms`);
 
-      // A new name waits for its certificate as a renewal does; only the long run waits for a real one.
+      // A new name waits for its certificate just as a renewal does. Only the long run waits for a real
+      // renewal.
       await Promise.all([lab.point(host, [other]), lab.point(second, [other])]);
       await Bun.write(
         join(fleet.directory, "compose.yaml"),

@@ -1,6 +1,6 @@
 /**
- * The Internet as an entrance meets it, on a lab's switch: a registry with HAProxy, DNS, a certificate authority (Pebble), and visitors.
- * The switch has no way out, so nothing reaches another host.
+ * A simulated Internet for ingress tests, on a lab's switch: a registry with HAProxy, DNS, a certificate
+ * authority (Pebble) and clients. The switch has no uplink, so no traffic reaches another host.
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,7 +17,7 @@ const authorityControl = `${switchAddress4}:15000`;
 
 export const authorityUrl = `https://${switchAddress4}:14000/dir`;
 
-/** Why these tests cannot run here; empty when they can. */
+/** Returns the missing prerequisites of these tests. */
 export function missingForEntrance(): readonly string[] {
   return [...missingTools(), ...programs.filter((program) => Bun.which(program) === null)];
 }
@@ -27,8 +27,8 @@ export function addressOf(machine: string): string {
 }
 
 /**
- * Debian's HAProxy with the user, directory, stop signal and command of the official image (docker-library/haproxy).
- * Its entrypoint does as that image's: options are HAProxy's, and HAProxy gets `-W -db`.
+ * Debian's HAProxy with the user, directory, stop signal and command of the official image
+ * (docker-library/haproxy). As in that image, the entrypoint passes options to HAProxy and adds `-W -db`.
  */
 const proxyImage = {
   programs: { haproxy: "haproxy" },
@@ -52,7 +52,7 @@ esac`,
 };
 
 export interface AuthorityOptions {
-  /** How long a certificate lives. Default: 90 days. */
+  /** The lifetime of a certificate. Default: 90 days. */
   readonly lifeSeconds?: number;
 }
 
@@ -66,7 +66,7 @@ export class EntranceLab {
     this.#directory = join(fleet.directory, "internet");
   }
 
-  /** A lab whose machines ask the switch for names. `pushProxy` adds the image. */
+  /** Starts a lab whose machines use the switch's DNS server. Call `pushProxy` to add the image. */
   static async up(
     subject: string,
     machines: number,
@@ -97,17 +97,20 @@ export class EntranceLab {
     return this.#file("authority.pem");
   }
 
-  /** The parameters of `muster add entrance` that make Pebble its authority. */
+  /** The parameters of `muster add ingress` that select Pebble as the CA. */
   get authorityParameters(): readonly string[] {
     return [`authority=${authorityUrl}`, `authority-ca=@${this.authorityCaFile}`];
   }
 
-  /** The PEM file by which a visitor trusts the certificates that the authority issues. */
+  /** The root certificate, in PEM, with which a client trusts the issued certificates. */
   get rootFile(): string {
     return this.#file("root.pem");
   }
 
-  /** Pushes HAProxy under a tag of docker.io's `haproxy`; by default under the one that `muster add entrance` names. */
+  /**
+   * Pushes HAProxy under a tag of docker.io's `haproxy`. The default is the tag that `muster add ingress`
+   * uses.
+   */
   async pushProxy(tag?: string): Promise<void> {
     await pushExampleImages(this.fleet, { [`library/haproxy:${tag ?? (await shippedTag())}`]: proxyImage });
   }
@@ -119,41 +122,47 @@ export class EntranceLab {
     if (code !== 0) throw new Error(`apply: exit code ${code}\n${out}${errors}`);
   }
 
-  /** Gives a name the A records of these machines, in this order, in place of those that it had. */
+  /** Replaces a name's A records with the addresses of these machines, in this order. */
   async point(host: string, machines: readonly string[] = this.fleet.machines): Promise<void> {
     await this.#tellDns("clear-a", { host });
     if (machines.length > 0) await this.#tellDns("add-a", { host, addresses: machines.map(addressOf) });
   }
 
-  /** Gives a machine its power back, and its resolver. */
+  /** Powers a machine on and configures its resolver. */
   async start(machine: string): Promise<void> {
     await this.fleet.lab("start", machine);
     await this.#resolveAtSwitch(machine);
   }
 
-  /** The words that run a program as a visitor's: on the switch, with its DNS. */
+  /** Returns a command that runs a program as an external client: on the switch, with its DNS. */
   asVisitor(...words: readonly string[]): readonly string[] {
     const script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"';
     return this.#onSwitch("unshare", "--mount", "sh", "-c", script, this.#file("resolv.conf"), ...words);
   }
 
-  /** A visitor's curl, which trusts the authority's root alone. */
+  /** Runs curl as an external client that trusts only the CA's root. */
   curl(...args: readonly string[]): Promise<Ran> {
     return run(this.asVisitor(...curl, "--cacert", this.rootFile, ...args));
   }
 
-  /** The same for an HTTPS URL at one machine, whatever DNS says. */
+  /** Like `curl`, but sends an HTTPS request to one machine regardless of DNS. */
   curlAt(machine: string, url: string, ...args: readonly string[]): Promise<Ran> {
     return this.curl("--connect-to", `::${addressOf(machine)}:`, ...args, url);
   }
 
-  /** The serial number of the certificate that a machine serves; undefined unless visitors trust it. */
+  /**
+   * Returns the serial number of the certificate that a machine serves, or undefined if clients do not trust
+   * it.
+   */
   async serialAt(machine: string, host: string): Promise<string | undefined> {
     const { code, out } = await this.curlAt(machine, `https://${host}/`, "--write-out", "%{certs}");
     return code === 0 ? /Serial Number:(\S+)/.exec(out)?.[1] : undefined;
   }
 
-  /** Until these machines serve one trusted certificate, other than `former`; the answer is its serial number. */
+  /**
+   * Waits until these machines serve the same trusted certificate, other than `former`. Returns its serial
+   * number.
+   */
   async untilServed(host: string, machines = this.fleet.machines, former?: string): Promise<string> {
     let serials: readonly (string | undefined)[] = [];
     await waitFor(`${machines.join(", ")} serve a new certificate of ${host}`, async () => {
@@ -167,7 +176,7 @@ export class EntranceLab {
     return defined(serials[0], "a serial number");
   }
 
-  /** The machine whose feeder holds the lock for orders. */
+  /** Returns the machine whose ingress controller holds the lock for ACME orders. */
   async orderer(): Promise<string> {
     const { machines } = await this.fleet.json<{
       machines: readonly { node: string; isOrdering?: boolean }[];
@@ -175,7 +184,7 @@ export class EntranceLab {
     return defined(machines.find(({ isOrdering }) => isOrdering)?.node, "a machine that orders");
   }
 
-  /** What the authority has done so far, by its log. */
+  /** Returns counts of the CA's activity, from its log. */
   async authorityCounts(): Promise<Readonly<Record<"orders" | "proofs" | "certificates", number>>> {
     const log = await Bun.file(this.#file("pebble.log")).text();
     return {
@@ -193,7 +202,7 @@ export class EntranceLab {
     return ["nsenter", `--net=/run/netns/muster-${this.fleet.name}-sw`, "--", ...words];
   }
 
-  /** The mount is in the machine's own namespace, and goes with its power. */
+  /** The mount is in the machine's own namespace, and is lost when it powers off. */
   async #resolveAtSwitch(machine: string): Promise<void> {
     await this.fleet.lab(
       "exec",
@@ -221,7 +230,7 @@ export class EntranceLab {
     return mustRun(this.#onSwitch(...curl, "--fail", "--data", JSON.stringify(body), url));
   }
 
-  /** It knows no name until `point`, and answers no challenge itself. */
+  /** Starts the DNS server. It has no records until `point` is called, and responds to no challenges. */
   async #startDns(): Promise<void> {
     const off = ["defaultIPv4", "defaultIPv6", "http01", "https01", "tlsalpn01"].map((flag) => `-${flag}=`);
     this.#serve(["pebble-challtestsrv", `-dns01=${switchAddress4}:53`, `-management=${dnsControl}`, ...off]);
@@ -247,7 +256,7 @@ export class EntranceLab {
     this.#serve(["pebble", "-config", config, "-dnsserver", `${switchAddress4}:53`], {
       PEBBLE_VA_NOSLEEP: "1",
       PEBBLE_WFE_NONCEREJECT: "0",
-      // Each order is proved anew.
+      // Every order is validated again.
       PEBBLE_AUTHZREUSE: "0",
     });
     const fetchRoot = ["--fail", "--cacert", this.authorityCaFile, "--output", this.rootFile];
@@ -268,7 +277,7 @@ export async function shippedTag(): Promise<string> {
   );
 }
 
-/** A key and its certificate in PEM, for a name such as `DNS:mail.example.org`. */
+/** Returns a key and its certificate in PEM, for a name such as `DNS:mail.example.org`. */
 export function selfSigned(name: string): Promise<string> {
   return mustRun([
     ...["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"],
@@ -276,7 +285,7 @@ export function selfSigned(name: string): Promise<string> {
   ]);
 }
 
-/** The manifest of a HAProxy that is configured by hand, with the certificate `/tls.pem`. */
+/** Returns the manifest of a manually configured HAProxy, with the certificate `/tls.pem`. */
 export function proxyByHand(tag: string, config: string, pem: string): object {
   const defaults = "defaults\n mode http\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n";
   return {

@@ -1,4 +1,7 @@
-/** The entrance in a lab of three, against Pebble, whose certificates live so briefly that they are renewed meanwhile. */
+/**
+ * Tests of the ingress in a lab of three. Pebble issues certificates so short-lived that they are renewed
+ * during the run.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { entranceKey } from "../../src/model/entrance/status.ts";
@@ -15,7 +18,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const host = "shop.example.org";
 
-describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
+describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
   let lab: EntranceLab;
   let firstSerial: string;
   let version = 1;
@@ -30,8 +33,9 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
   });
   afterAll(async () => lab?.down());
 
-  test("one order, and three machines serve its certificate", async () => {
-    // The next test needs a replica on the ordering machine, even if that machine answers the call for replicas late.
+  test("three machines serve the certificate from a single order", async () => {
+    // The next test needs a replica on the ordering machine, even if that machine responds late to the
+    // request for offers.
     await lab.apply({ ...(await siteManifest([host], version)), place: { perNode: 1 } });
     firstSerial = await lab.untilServed(host);
     expect(await lab.authorityCounts()).toEqual({ orders: 1, proofs: 1, certificates: 1 });
@@ -51,7 +55,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     }
   });
 
-  test("the ordering machine dies half-way: another one ends the order, and new requests succeed at the next address", async () => {
+  test("when the ordering machine dies, another completes the order and new requests succeed at the next address", async () => {
     const { fleet } = lab;
     const second = "second.example.org";
     const orderer = await lab.orderer();
@@ -59,20 +63,21 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     const survivor = defined(machines[0], "another machine");
     expect(fleet.containers("web").map(({ machine }) => machine)).toContain(orderer);
     await lab.point(second, [...machines, orderer]);
-    // The authority's proof hangs until the ordering machine is dead.
+    // The CA's validation request hangs until the ordering machine is dead.
     await onSwitch(
       "nft",
       "table inet hold { chain out { type filter hook output priority 0; tcp dport 80 drop; }; }",
     );
     let diedMs = 0;
-    // Without streams: a replica that holds more of them than the others gets no request, dead or not.
+    // Streams are off, because a replica with more open streams than the others gets no requests, dead or
+    // not.
     const { failures, done, longestMs } = await visitsDuring(
       lab,
       { host, machines, streams: false },
       async (betweenRequests) => {
         await lab.apply(await siteManifest([host, second], version), survivor);
         await waitFor("the proof has begun", async () => (await lab.authorityCounts()).proofs >= 2);
-        // The cable first, for the exact moment.
+        // Take the link down first, to know the exact time of the failure.
         await betweenRequests(async () => {
           await onSwitch("ip", "link", "set", `p${orderer.slice(1)}`, "down");
           diedMs = Date.now();
@@ -89,12 +94,12 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     await lab.start(orderer);
     await lab.untilServed(second);
     expect(linesOf(fresh, diedMs)).toEqual([]);
-    // Some request was led to the dead replica, and waited until the death was noticed.
+    // At least one request was routed to the dead replica, and waited until its death was detected.
     expect(longestMs).toBeGreaterThan(200);
     expect(counts).toEqual({ orders: 2, proofs: 2, certificates: 2 });
   });
 
-  test("replicas are replaced without a pause: no request fails, and only their program closes streams", async () => {
+  test("no request fails during continuous rolling updates, and only the application closes streams", async () => {
     const { failures, done, goodbyes, versions } = await visitsDuring(lab, everywhere(), async () => {
       for (let round = 0; round < rounds(2, 20); round += 1)
         await lab.apply(await siteManifest([host], ++version, { isBusy: round % 2 === 0 }));
@@ -105,7 +110,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     expect(Math.min(goodbyes.socket, goodbyes.events)).toBeGreaterThanOrEqual(6);
   });
 
-  test("TLS is passed on by its name, and the PROXY protocol tells the visitor's address", async () => {
+  test("TLS is passed through by server name, and the PROXY protocol carries the client's address", async () => {
     const mail = "mail.example.org";
     const pem = await selfSigned(`DNS:${mail}`);
     const trusted = join(lab.fleet.directory, "mail.pem");
@@ -120,7 +125,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
         const { out, errors } = await lab.curlAt(machine, `https://${mail}/`, "--cacert", trusted);
         return out === switchAddress4 || notYet(out + errors);
       });
-      // The same port still ends TLS for other names.
+      // The same port still terminates TLS for other names.
       expect(JSON.parse((await lab.curlAt(machine, `https://${host}/`)).out).visitor).toBe(switchAddress4);
     }
   });
@@ -142,7 +147,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     await waitFor("the problem has cleared", async () => (await problem()) === undefined);
   });
 
-  test("the entrance's own replicas are replaced: no connection is refused", async () => {
+  test("no connection is refused while the ingress replicas are replaced", async () => {
     const { failures, done } = await visitsDuring(lab, { ...everywhere(), streams: false }, async () => {
       for (let round = 0; round < rounds(1, 5); round += 1)
         await lab.fleet.text("n1", "restart", "muster/entrance", "--wait", "--timeout", "3m");

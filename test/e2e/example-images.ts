@@ -1,4 +1,4 @@
-/** Images under the names that the manifests of `examples/` have, made of busybox and of Debian's programs. */
+/** Stand-in images under the names used in `examples/`, built from busybox and Debian's programs. */
 import { chown, copyFile, cp, mkdir, mkdtemp, realpath, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { buildBusyboxImage } from "../integration/registry.ts";
@@ -6,17 +6,17 @@ import { mustRun } from "./binary.ts";
 import type { Fleet } from "./fleet.ts";
 
 interface Image {
-  /** Programs of this machine, by the names that they have in the image's `/bin`. */
+  /** Programs of this machine, by their names in the image's `/bin`. */
   readonly programs?: Readonly<Record<string, string>>;
-  /** Directories of this machine, at the same place. */
+  /** Directories of this machine, copied to the same path. */
   readonly trees?: readonly string[];
   /** Programs that a test mounts: the image has only their libraries. */
   readonly mounted?: readonly string[];
   /** Shell scripts in `/bin`. */
   readonly scripts?: Readonly<Record<string, string>>;
-  /** Directories, with the number of their owner. */
+  /** Directories, with their owner's UID. */
   readonly directories?: Readonly<Record<string, number>>;
-  /** What follows `--config.` for umoci; users, volumes and paths are those of the public image. */
+  /** umoci's `--config.` options. Users, volumes and paths match the public image. */
   readonly settings: readonly string[];
 }
 
@@ -38,12 +38,12 @@ export const exampleImages: Readonly<Record<string, Image>> = {
   },
   "library/redis:7.4.5": {
     programs: { "redis-server": "redis-check-rdb", "redis-cli": "redis-cli" },
-    // The public image is built without the protected mode.
+    // The public image is built with protected mode off.
     scripts: { start: `exec "$@" --protected-mode no` },
     directories: { data: users.root },
     settings: ["entrypoint=start", "cmd=redis-server", "workingdir=/data", "volume=/data"],
   },
-  // A web server on PostgreSQL's port, with one page for the database, behind its user and password.
+  // A web server on PostgreSQL's port, with one page for the database, protected by its user and password.
   "library/postgres:17.6": {
     scripts: {
       start: `cd /var/lib/postgresql/data
@@ -55,7 +55,7 @@ exec httpd -f -p 5432 -c "$PWD/httpd.conf"`,
     directories: { "var/lib/postgresql/data": users.postgres },
     settings: ["user=postgres", "cmd=start", "volume=/var/lib/postgresql/data", "stopsignal=SIGKILL"],
   },
-  // It serves what it got from the database, and ends when it gets nothing.
+  // Serves the page that it fetched from the database, and exits if the fetch fails.
   "requarks/wiki:2.5.303": {
     scripts: {
       start: `[ "$DB_TYPE" = postgres ]
@@ -72,7 +72,7 @@ export const examplePrograms: readonly string[] = Object.values(exampleImages).f
   Object.values(image.programs ?? {}),
 );
 
-/** Pushes all of them, or the given ones; the registry has to be a mirror of docker.io for them to be found. */
+/** Pushes the given images, by default all. The registry must mirror docker.io for their names to resolve. */
 export async function pushExampleImages(fleet: Fleet, images = exampleImages): Promise<void> {
   const directory = await mkdtemp(join(fleet.directory, "example-images-"));
   const base = join(directory, "base");

@@ -1,4 +1,7 @@
-/** What somebody meets who has just installed the binary: no rights, no conmon, an agent that did not start. */
+/**
+ * Tests of a new user's first problems: missing permissions, missing conmon, and an agent that does not
+ * start.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import {
   chmodSync,
@@ -20,7 +23,7 @@ const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-first-"));
 const env = { MUSTER_CONFIG: "/dev/null", MUSTER_PEOPLE_DIR: "off" };
-/** Where another user can reach it: a clone may lie in root's own directory. */
+/** A copy that other users can execute, because the clone may be in root's home directory. */
 const openBinary = join(directory, "muster");
 const asNobody = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", openBinary];
 
@@ -32,7 +35,7 @@ describe.skipIf(isSkipped)("first steps", () => {
   });
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-  test("without root: neither an agent nor its socket, and that is said", async () => {
+  test("without root, starting an agent and opening its socket fail with a clear message", async () => {
     const socket = join(directory, "muster.sock");
     writeFileSync(socket, "", { mode: 0o600 });
     expect(await run([...asNobody, "--socket", socket, "ps"], env)).toEqual({
@@ -44,29 +47,29 @@ describe.skipIf(isSkipped)("first steps", () => {
     expect([up.code, up.errors]).toEqual([1, expect.stringContaining("the agent needs root")]);
   });
 
-  test("mistakes in an address, and readers that are gone, get a sentence or nothing", async () => {
+  test("a bad address gives a clear error, and a closed output pipe gives none", async () => {
     const up = await run(
       [binaryPath, "up", "--data-dir", join(directory, "lost"), "--listen", "nowhere.invalid"],
       env,
     );
     expect([up.code, up.errors]).toEqual([1, expect.stringContaining("is not an address of this machine")]);
     for (const words of [["--help"], ["up", "--help"], ["--version"]]) {
-      // The reader has ended before the first byte is written.
+      // The reader exits before the first byte is written.
       const script = 'exec {pipe}> >(exit 0); wait $!; "$@" >&$pipe';
       const deaf = await run(["bash", "-c", script, "bash", binaryPath, ...words], env);
       expect([words, deaf]).toEqual([words, { code: 141, out: "", errors: "" }]);
     }
   });
 
-  test("Ctrl-C in the middle of a first start ends it in order, and leaves no half of a fleet", async () => {
+  test("Ctrl-C during the first start shuts down cleanly and leaves no partial fleet", async () => {
     const data = join(directory, "interrupted");
     const agent = Bun.spawn([binaryPath, "up", "--data-dir", data, "--listen", "127.0.0.1:0"], {
       env: { ...process.env, ...env },
       stdio: ["ignore", "ignore", "pipe"],
-      // A process group of its own: the terminal's signal reaches all of a group.
+      // Use a separate process group, because a terminal signals the whole group.
       detached: true,
     });
-    // The store is there, the fleet is not: its keys are being made.
+    // The store exists but the fleet does not yet: its keys are being generated.
     await waitFor("the store is open", async () => existsSync(join(data, "muster.db")) || undefined);
     process.kill(-agent.pid, "SIGINT");
     const [errors, code] = await Promise.all([agent.stderr.text(), agent.exited]);
@@ -74,12 +77,12 @@ describe.skipIf(isSkipped)("first steps", () => {
     expect(readdirSync(data).filter((name) => name.startsWith("identity"))).toEqual(["identity"]);
   });
 
-  test("a data directory is the same one wherever a command runs", async () => {
+  test("a relative data directory is resolved to an absolute path", async () => {
     const { errors } = await run([binaryPath, "--data-dir", "here", "ps"], env);
     expect(errors).toContain(`no agent answers on ${join(process.cwd(), "here/muster.sock")}`);
   });
 
-  test("a machine without conmon: doctor says what to install, and up to ask it", async () => {
+  test("without conmon, doctor names the package to install and up suggests doctor", async () => {
     const nothing = join(directory, "nothing");
     writeFileSync(nothing, "");
     const data = join(directory, "data");

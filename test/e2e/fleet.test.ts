@@ -1,4 +1,7 @@
-/** A fleet of three as its users meet it: every command on every node, and each refusal with nothing changed. */
+/**
+ * Tests of a fleet of three from a user's view: every command works on every node, and a rejected command
+ * changes nothing.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
@@ -33,7 +36,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** All that could have changed: deployments, promises, and what runs. */
+  /** Returns a snapshot of everything that could change: deployments, promises and running containers. */
   async function everything(): Promise<string> {
     const names = (await fleet.json<readonly DeploymentView[]>("n1", "ps", "-A")).map((view) => [
       view.name,
@@ -50,7 +53,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     ]);
   }
 
-  test("forms, and every node lists what all have", async () => {
+  test("forms, and every node lists all nodes with their capacity", async () => {
     console.log(`    registry, image and a fleet of three: ${Math.round(formedAfterMs)} ms`);
     for (const machine of fleet.machines) {
       await fleet.untilListed(machine, ["n1", "n2", "n3"]);
@@ -118,14 +121,14 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     expect(fleet.containers("web")).toEqual([]);
     for (const machine of fleet.machines) {
       expect(await fleet.json<readonly unknown[]>(machine, "ps")).toEqual([]);
-      // Members of its cohort may still know its end for a while.
+      // Members of its cohort may still report it as deleted for a while.
       const said = await fleet.on(machine, "inspect", "web", "--json");
       if (said.code === 0) expect(JSON.parse(said.out)).toMatchObject({ status: "deleted", replicas: [] });
       else expect(JSON.parse(said.errors).problem.code).toBe("not-found");
     }
   });
 
-  test("an update replaces every replica, and says so", async () => {
+  test("an update replaces every replica, and applying it again changes nothing", async () => {
     const manifest = (marker: string) =>
       `name: app\nimage: ${fleet.image}\nreplicas: 3\nenv: {MARKER: ${marker}}\n`;
     const write = async (marker: string): Promise<void> => {
@@ -150,7 +153,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n1", "delete", "app", "--wait");
   });
 
-  test("a version that does not run is taken back, and whoever waits hears why", async () => {
+  test("a failing version is rolled back, and apply --wait reports why", async () => {
     const file = join(fleet.directory, "site.yaml");
     const write = async (command: string) => {
       await Bun.write(file, `name: site\nimage: ${fleet.image}\nreplicas: 3\n${command}`);
@@ -167,7 +170,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n1", "delete", "site", "--wait");
   });
 
-  test("strangers do not get in", async () => {
+  test("rejects invalid and expired invites", async () => {
     const join1 = async (invite: string) =>
       run([
         ...[binaryPath, "lab", "exec", "--dir", join(fleet.directory, "lab"), "n1", "--"],
@@ -211,13 +214,13 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     for (const machine of fleet.machines) expect((await fleet.nodes(machine)).length).toBe(3);
   });
 
-  test("a deletion that is asked for again goes on, and ends for both", async () => {
+  test("a repeated delete is accepted and completes", async () => {
     const deaf = "trap '' TERM; while :; do sleep 1; done";
     // The deletion lasts until the test kills the replica.
     const words = ["run", fleet.image, "--name", "slow", "--stop-timeout", "10m", "--wait"];
     await fleet.text("n1", ...words, "--", "sh", "-c", deaf);
     await fleet.text("n1", "delete", "slow");
-    // These are the two steps of `delete --wait`, with the replica's end between them.
+    // These are the two steps of `delete --wait`. The replica exits between them.
     const [client, key] = [fleet.client("n2"), { namespace: "default", name: "slow" }];
     const again = await waitFor("n2 accepts the deletion too", () => client.delete(key).catch(retried));
     for (const pid of fleet.containers("slow").flatMap(({ pids }) => pids)) killProcess(pid);
@@ -225,7 +228,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     expect((await fleet.on("n3", "delete", "slow")).errors).toContain("there is no deployment default/slow");
   });
 
-  describe("refuses, and nothing has changed", () => {
+  describe("rejects without changing anything", () => {
     let before = "";
     beforeAll(async () => {
       await fleet.text("n1", "run", fleet.image, "--name", "held", "-p", "8080:80", "--wait");
@@ -235,7 +238,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
       await fleet.text("n1", "delete", "held", "--wait");
     });
 
-    test("a bad manifest, with its place", async () => {
+    test("an invalid manifest, with the error's position", async () => {
       const path = join(fleet.directory, "bad.yaml");
       await Bun.write(path, `name: bad\nimage: ${fleet.image}\nreplicas: many\n`);
       const said = await fleet.on("n1", "apply", "-f", path);
@@ -244,14 +247,14 @@ describe.skipIf(missing.length > 0)("fleet", () => {
       expect(await everything()).toBe(before);
     });
 
-    test("a name that is taken", async () => {
+    test("a name that is in use", async () => {
       const said = await fleet.on("n2", "run", fleet.image, "--name", "held", "--json");
       expect(said.code).toBe(1);
       expect(JSON.parse(said.errors).problem.code).toBe("already-exists");
       expect(await everything()).toBe(before);
     });
 
-    test("a command for what does not exist", async () => {
+    test("a command for an unknown deployment", async () => {
       for (const words of [
         ["scale", "ghost", "2"],
         ["delete", "ghost"],
@@ -266,10 +269,10 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     });
   });
 
-  test("says why when a fleet is too full or a port is taken, and goes on when there is room", async () => {
+  test("reports missing capacity and port conflicts, and proceeds once capacity is free", async () => {
     await fleet.text("n1", "run", fleet.image, "--name", "door", "-r", "3", "-p", "8081:80", "--wait");
     const before = await everything();
-    // The refusal counts only the machines that have answered in time.
+    // The error counts only the machines that responded in time.
     await waitFor("all three machines refuse", async () => {
       const big = await fleet.on("n1", "run", fleet.image, "--name", "big", "-r", "2", "--memory", "900Ti");
       expect(big).toMatchObject({ code: 1 });
@@ -284,7 +287,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n3", "scale", "door", "4", "--wait");
     await fleet.text("n2", "delete", "door", "--wait");
 
-    // What is accepted and has no place for now waits for one.
+    // An accepted replica that cannot be scheduled yet stays pending.
     const [node] = await fleet.json<readonly NodeView[]>("n1", "nodes");
     const most = `${Math.floor((defined(node, "a node").capacity.memoryBytes * 0.6) / 2 ** 20)}Mi`;
     await fleet.text("n1", "run", fleet.image, "--name", "large", "-r", "3", "--memory", most, "--wait");
@@ -298,7 +301,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n2", "delete", "late", "--wait");
   });
 
-  test("publishes more replicas than there are machines, by ports that the nodes choose", async () => {
+  test("publishes more replicas than there are machines, on ports that the nodes choose", async () => {
     await fleet.text("n1", "run", fleet.image, "--name", "many", "-p", "auto:80", "-r", "4", "--wait");
     const { replicas } = await fleet.inspect("n2", "many");
     const places = replicas.map(({ node, chosenPorts = [] }) => `${node} ${chosenPorts[0]?.published}`);
@@ -307,7 +310,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n2", "delete", "many", "--wait");
   });
 
-  test("takes nothing from a registry that lies", async () => {
+  test("rejects a corrupt blob from a registry", async () => {
     const layout = join(fleet.directory, "lie");
     await mkdir(join(fleet.directory, "lie-files"));
     await writeFile(join(fleet.directory, "lie-files/file"), "what the manifest means");
@@ -333,7 +336,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await refusesToRun("lie", `${registryHost}/lie:1`, /digest|sha256/i);
   });
 
-  test("lets no image write outside of its root", async () => {
+  test("does not let an image write outside its root", async () => {
     const outside = join(fleet.directory, "escaped");
     const layout = join(fleet.directory, "escape");
     const source = join(fleet.directory, "escape-files");
@@ -361,7 +364,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     expect(await Bun.file(outside).exists()).toBe(false);
   });
 
-  /** The image is not to be had: the deployment says so by each of its replicas, and can be deleted. */
+  /** Asserts that each replica reports why the image is unusable, and that the deployment can be deleted. */
   async function refusesToRun(name: string, image: string, why: RegExp): Promise<void> {
     await fleet.text("n1", "run", image, "--name", name, "-r", "2");
     await waitFor(`${name} says why`, async () => {
@@ -378,7 +381,7 @@ describe.skipIf(missing.length > 0)("small fleets", () => {
   test.each([
     [1, 0, /loss/i],
     [2, 0, /two nodes/],
-  ])("%d nodes say what they tolerate", async (machines, tolerates, words) => {
+  ])("%d nodes report their fault tolerance", async (machines, tolerates, words) => {
     const fleet = await Fleet.up(`sml${machines}`, machines);
     try {
       const [written] = await fleet.json<readonly Written[]>(

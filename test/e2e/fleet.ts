@@ -27,9 +27,9 @@ export const sharedLabVariable = "SHARED_LAB";
 const stretchedTimers = ["--failure-timeout-factor", "3"];
 
 export interface FleetOptions {
-  /** The programs of machines that run another build. */
+  /** The binaries of machines that run another build. */
   readonly programs?: Readonly<Record<string, string>>;
-  /** Further flags of `muster lab up`. */
+  /** Additional flags for `muster lab up`. */
   readonly flags?: readonly string[];
   /** Keeps the failure detector's default timers, as every lab of a long run does. */
   readonly productionTimers?: boolean;
@@ -49,11 +49,12 @@ export interface Container {
   readonly machine: string;
   readonly container: string;
   readonly replica: number;
-  /** Its first process, as seen from outside. */
+  /** The container's processes, by host PID. */
   readonly pids: readonly number[];
 }
 
-// As process 1 a shell gets no signal that it has no handler for: without one each stop takes its full grace.
+// A shell that runs as PID 1 ignores signals without a handler, so every stop would take the full grace
+// period.
 const idleCommand = [
   "/bin/sh",
   "-c",
@@ -62,9 +63,9 @@ const idleCommand = [
 
 export class Fleet {
   readonly name: string;
-  /** Holds the lab's disks and the registry, and has room for a test's files. */
+  /** Contains the lab's disks and the registry. Tests may put their own files here. */
   readonly directory: string;
-  /** Commands and queries use the first one. */
+  /** Commands and queries use the first namespace. */
   #namespaces: readonly string[] = ["default"];
   /** True when another process started the lab, and removes it. */
   #isAttached = false;
@@ -102,8 +103,9 @@ export class Fleet {
   }
 
   /**
-   * Returns the lab of three that the test files of a run share, or a new one when a file runs alone.
-   * The caller breaks no machine, and keeps to these namespaces and to ports and deployment names of its own.
+   * Returns the lab of three that the test files of a run share, or a new lab if a file runs alone. The
+   * caller must not break any machine, and must use only these namespaces and its own ports and deployment
+   * names.
    */
   static async shared(namespace: string, ...further: readonly string[]): Promise<Fleet> {
     const directory = process.env[sharedLabVariable];
@@ -120,7 +122,7 @@ export class Fleet {
     return new Fleet(file.name, directory);
   }
 
-  /** Removes the lab; from the shared lab, only the caller's deployments. */
+  /** Removes the lab. For the shared lab, removes only the caller's deployments. */
   async down(): Promise<void> {
     if (this.#isAttached) return this.#deleteDeployments();
     this.#registry?.kill("SIGKILL");
@@ -146,19 +148,19 @@ export class Fleet {
 
   readonly image = `${registryHost}/idle:1`;
 
-  /** Where the agent of a machine keeps what it has. */
+  /** Returns the data directory of a machine's agent. */
   dataDirectory(machine: string): string {
     const socket = this.#sockets.get(machine);
     if (socket === undefined) throw new Error(`no machine ${machine}`);
     return dirname(socket);
   }
 
-  /** The API of a machine's agent, without a process between. */
+  /** Returns an API client for a machine's agent. */
   client(machine: string): MusterClient {
     return new MusterClient(join(this.dataDirectory(machine), "muster.sock"));
   }
 
-  /** The processes of a machine's agent. */
+  /** Returns the PIDs of a machine's agent. */
   agentPids(machine: string): readonly number[] {
     const directory = this.dataDirectory(machine);
     return allPids().filter((pid) => {
@@ -167,7 +169,7 @@ export class Fleet {
     });
   }
 
-  /** `muster lab ...` of this lab; rejects when it does not end well. */
+  /** Runs `muster lab ...` for this lab. Rejects on a non-zero exit code. */
   async lab(command: string, ...args: readonly string[]): Promise<string> {
     return mustRun([
       binaryPath,
@@ -181,7 +183,7 @@ export class Fleet {
     ]);
   }
 
-  /** `muster ...` towards the agent of a machine, whatever it ends with. */
+  /** Runs `muster ...` against a machine's agent, and returns the result for any exit code. */
   async on(machine: string, ...args: readonly string[]): Promise<Ran> {
     return run([binaryPath, ...args], this.#env(machine));
   }
@@ -190,7 +192,7 @@ export class Fleet {
     return run([binaryPath, ...args], this.#env(machine), input);
   }
 
-  /** `muster ...` with its input and output in pipes, still running. */
+  /** Starts `muster ...` with piped input and output, and returns the running process. */
   start(machine: string, ...args: readonly string[]): Bun.Subprocess<"pipe", "pipe", "pipe"> {
     return Bun.spawn([binaryPath, ...args], {
       env: { ...process.env, ...this.environment(machine) },
@@ -198,12 +200,12 @@ export class Fleet {
     });
   }
 
-  /** What leads the commands to the agent of a machine. */
+  /** Returns the environment variables that point commands at a machine's agent. */
   environment(machine: string): Readonly<Record<string, string>> {
     return this.#env(machine);
   }
 
-  /** What it prints; rejects when it does not end well. */
+  /** Runs `muster ...` and returns its stdout. Rejects on a non-zero exit code. */
   async text(machine: string, ...args: readonly string[]): Promise<string> {
     return mustRun([binaryPath, ...args], this.#env(machine));
   }
@@ -245,7 +247,7 @@ export class Fleet {
     );
   }
 
-  /** What runs of a deployment on all machines, whatever their agents say. */
+  /** Returns a deployment's running containers on all machines, without consulting the agents. */
   containers(name: string): readonly Container[] {
     const pattern = new RegExp(`^${name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
     return this.machines.flatMap((machine) =>
@@ -256,7 +258,7 @@ export class Fleet {
     );
   }
 
-  /** Until exactly `count` replicas run, each once, and the steward says so. */
+  /** Waits until exactly `count` replicas run, each once, and the leader agrees. */
   async untilExactly(machine: string, name: string, count: number): Promise<void> {
     await waitFor(`${count} of ${name} run`, async () => {
       const live = this.containers(name);
@@ -303,12 +305,12 @@ export class Fleet {
     });
   }
 
-  /** Runs in the network that all machines are on. */
+  /** Runs a command in the switch's network namespace. */
   async inSwitch(...words: readonly string[]): Promise<string> {
     return this.lab("exec", "switch", "--", ...words);
   }
 
-  /** Pushes what is in an OCI layout under a name of the registry; the answer is the reference. */
+  /** Pushes an image from an OCI layout to the registry, and returns its reference. */
   async push(layout: string, tag: string, name: string): Promise<string> {
     const reference = `${registryHost}/${name}:${tag}`;
     await this.inSwitch(
@@ -352,7 +354,7 @@ export class Fleet {
 
   async #startRegistry(): Promise<void> {
     const config = join(this.directory, "registry.yml");
-    // JSON is YAML.
+    // JSON is valid YAML.
     await Bun.write(
       config,
       JSON.stringify({
@@ -389,7 +391,9 @@ export class Fleet {
   }
 }
 
-/** Turns an agent's refusal or absence into a reason to poll again. Any other error ends the wait. */
+/**
+ * Turns an error response or an unreachable agent into a reason to poll again. Any other error ends the wait.
+ */
 export function retried(error: unknown): ReturnType<typeof notYet> {
   if (error instanceof ProblemError || error instanceof AgentUnreachable) return notYet(error.message);
   throw error;

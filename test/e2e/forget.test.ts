@@ -1,4 +1,4 @@
-/** A machine is stolen: the others change their keys under load, and it gets in nowhere. */
+/** Tests of a stolen machine: the others rotate their keys under load, and it is locked out. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { StatusView } from "../../src/model/views.ts";
 import { waitFor } from "../wait-for.ts";
@@ -19,10 +19,10 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
   });
   afterAll(async () => fleet?.down());
 
-  test("no request fails while the keys change, who was away comes in by itself, and the forgotten one does not", async () => {
+  test("no request fails during key rotation, an offline member rejoins automatically, and the forgotten machine cannot", async () => {
     const web = {
       ...{ name: "web", image: fleet.image, replicas: 4, ports: [`${port}:80`], command: server },
-      // Without it, the successor of a lost replica gets connections before it listens.
+      // Without this probe, a replacement replica gets connections before it listens.
       probes: { readiness: { tcp: 80, period: "1s" } },
     };
     const applied = await fleet.withInput("n1", JSON.stringify(web), "apply", "-f", "-", "--wait");
@@ -32,7 +32,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
       await fleet.lab("kill", machine);
       await fleet.untilDead("n1", machine);
     }
-    // The steward may count the replica of n4 for a moment longer, so the containers are counted too.
+    // The leader may count the replica of n4 for a moment longer, so the containers are counted too.
     await fleet.untilExactly("n1", "web", 4);
     const addresses = (await fleet.status())
       .slice(0, 2)
@@ -41,7 +41,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
     try {
       await fleet.text("n2", "node", "forget", "n3", "--yes");
       await fleet.lab("start", "n4");
-      // Datagrams by the old key are heard for 10 s.
+      // Datagrams with the old key are accepted for 10 s.
       await Bun.sleep(11_000);
     } finally {
       await requests.end();

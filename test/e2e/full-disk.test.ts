@@ -1,6 +1,6 @@
 /**
- * A machine whose disk has no room left, with containers that run and one that fills its log: refused clearly,
- * and whole again afterwards.
+ * Tests of a machine with a full disk while containers run and write logs. Errors must be clear, and the
+ * machine must recover.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { statfsSync, statSync } from "node:fs";
@@ -23,8 +23,8 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("disk", 1);
     disk = fleet.dataDirectory(machine);
-    // The agent's directory goes onto a small file system of its own;
-    // a machine sees what was mounted before it got power.
+    // Move the agent's directory to a small filesystem. A machine sees only the mounts that existed when it
+    // was powered on.
     await fleet.lab("kill", machine);
     const copy = join(fleet.directory, "copy");
     await mustRun(["cp", "-a", disk, copy]);
@@ -38,19 +38,19 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     await fleet?.down();
   });
 
-  /** Until nothing more can be written. */
+  /** Fills the disk completely. */
   const fill = () =>
     shell(
       'dd if=/dev/zero of="$1/ballast" bs=64k 2>/dev/null; dd if=/dev/zero bs=512 >>"$1/ballast" 2>/dev/null; sync',
     );
   const clear = () => shell('rm "$1/ballast"');
 
-  test("a container that fills the disk can be deleted, and nothing else is the worse for it", async () => {
+  test("a container that fills the disk can be deleted, and others are unaffected", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-r", "2", "--wait");
     const talk = "i=0; while :; do i=$((i+1)); echo line $i; usleep 20000; done";
     await fleet.text(machine, "run", fleet.image, "--name", "talk", "--wait", "--", "/bin/sh", "-c", talk);
     const rocks = fleet.containers("rock");
-    // Its first process, beside the one that sleeps.
+    // Compare only PID 1, because its sleeping child keeps changing.
     const shells = () => fleet.containers("talk").map(({ container, pids }) => [container, pids[0]]);
     const talker = shells();
     await waitFor("the store has set room aside", async () => {
@@ -80,7 +80,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
 
     const refused = await fleet.on(machine, "run", fleet.image, "--name", "late");
     expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("its disk is full")]);
-    // What is there already is told, entered, changed.
+    // Existing deployments can still be listed, entered and changed.
     expect(await fleet.text(machine, "ps")).toContain("hog");
     expect(await fleet.text(machine, "logs", "talk", "--tail", "1")).toContain("line");
     expect(await fleet.text(machine, "exec", "rock/0", "--", "/bin/sh", "-c", "echo inside")).toBe(
@@ -92,15 +92,15 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     expect(await fleet.text(machine, "delete", "hog", "--wait")).toContain("gone");
     await fleet.untilExactly(machine, "rock", 3);
     expect(fleet.containers("rock")).toEqual(expect.arrayContaining([...rocks]));
-    // What could not be written of its output is lost; the program never stood still.
+    // Output that could not be written is lost, but the program kept running.
     expect(shells()).toEqual(talker);
     await untilTalks();
-    // Nothing of what was refused is half there.
+    // Rejected deployments left no partial state.
     const listed = await fleet.json<readonly { readonly name: string }[]>(machine, "ps");
     expect(listed.map(({ name }) => name).toSorted()).toEqual(["rock", "talk"]);
   });
 
-  test("an agent that is killed while the disk is full comes back to what it had", async () => {
+  test("an agent killed while the disk is full recovers its state", async () => {
     const rocks = fleet.containers("rock");
     await fill();
     await fleet.lab("kill-agent", machine);
@@ -117,7 +117,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     expect(restarts).toEqual([0, 0, 0]);
   });
 
-  test("a machine with a full disk can stop what it runs, and leave", async () => {
+  test("a machine with a full disk can stop its replicas and leave", async () => {
     await fill();
     expect(await fleet.text(machine, "stop", "talk", "--wait")).toContain("talk");
     await fleet.text(machine, "down");

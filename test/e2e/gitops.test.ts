@@ -1,4 +1,4 @@
-/** The program gitops in labs, with a private repository behind an sshd on the switch. */
+/** Tests of the gitops add-on in labs, with a private repository behind an sshd on the switch. */
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -12,7 +12,10 @@ import { Fleet, registryHost } from "./fleet.ts";
 const isPossible = canRun("gitops", ["docker-registry", "skopeo", "umoci", "git", "ssh", "sshd"]);
 const [serverAddress = ""] = registryHost.split(":");
 
-/** Serves the repository to one key, and does nothing else. Its accounts exist only in its own mounts. */
+/**
+ * Starts an sshd that only serves the repository, to one key. Its accounts exist only in its own mount
+ * namespace.
+ */
 async function serve(fleet: Fleet, { folder }: GitRepository): Promise<Bun.Subprocess> {
   const at = (name: string): string => join(fleet.directory, name);
   for (const key of ["key", "host-key", "other-key"])
@@ -119,7 +122,7 @@ test.skipIf(!isPossible)(
 );
 
 test.skipIf(!isPossible)(
-  "when the voting machine of two dies, nothing is applied until the store is recovered, and nothing twice",
+  "when the voter of two machines dies, nothing is applied until the store is recovered, and nothing is applied twice",
   async () => {
     await using lab = await labOf(2);
     const { fleet, add, shows, push } = lab;

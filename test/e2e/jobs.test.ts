@@ -1,4 +1,4 @@
-/** Jobs through the built program: runs, tries, due times, and their output. */
+/** Tests of jobs through the compiled binary: runs, tries, schedules and output. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { RunsView, RunView } from "../../src/model/jobs/job.ts";
@@ -14,7 +14,7 @@ const overlaps = ["skip", "wait", "replace"] as const;
 describe.skipIf(missing.length > 0)("jobs", () => {
   let fleet: Fleet;
   const muster = (...words: readonly string[]): Promise<Ran> => fleet.on("n1", ...words);
-  /** Without a script it works until it is stopped. */
+  /** Declares a job. Without a script, it runs until stopped. */
   const declare = (name: string, job: object, script?: string, more: object = {}, ...flags: string[]) => {
     const command = script === undefined ? {} : { command: ["sh", "-c", script] };
     const manifest = JSON.stringify({ name, image: fleet.image, job, ...command, ...more });
@@ -30,14 +30,15 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       );
     });
 
-  /** `muster logs` leaves out the tries of a machine that answers late. */
+  /** Polls, because `muster logs` omits the tries of a machine that responds late. */
   const untilLogs = (name: string, isWanted: (out: string) => boolean) =>
     waitFor(`the output of ${name} is complete`, async () => {
       const { out, errors } = await muster("logs", name);
       return isWanted(out) || notYet(out + errors);
     });
 
-  // What waits for the clock is declared first, and looked at when the other tests have passed the time.
+  // Jobs that wait for the clock are declared first and checked last, so that their wait overlaps the other
+  // tests.
   beforeAll(async () => {
     fleet = await Fleet.shared("jobs");
     const schedule = "* * * * *";
@@ -46,7 +47,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       declare("retry", { tries: 2 }, "echo try $MUSTER_TRY; [ $MUSTER_TRY = 2 ]"),
       ...overlaps.map(async (overlap) => {
         const ran = await declare(overlap, { schedule, overlap }, undefined, {}, "--wait");
-        // Refused where a due time came first, which does as well.
+        // This is rejected if a scheduled run started first, which works just as well.
         await muster("runs", "begin", overlap);
         return ran;
       }),
@@ -70,7 +71,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect((await muster("events", "once")).out).toContain("run 2 failed: exited with 7");
   });
 
-  test("the metrics that the alert asks for tell when runs have ended", async () => {
+  test("the metrics used by the alert report when runs ended", async () => {
     const unix = join(fleet.dataDirectory(await fleet.steward("n1", "once")), "muster.sock");
     const text = await (await fetch("http://muster/metrics", { unix })).text();
     const told = ["success", "failure"].map((end) => {
@@ -80,13 +81,13 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect(told).toEqual((await runsOf("once")).map(({ endedMs = 0 }) => endedMs / 1_000));
   });
 
-  test("an undo goes back to the template that has not failed", async () => {
+  test("undo rolls back to the last template that did not fail", async () => {
     expect(await declare("once", { tries: 1 }, "exit 8", {}, "--wait")).toMatchObject({ code: 1 });
     expect(await muster("rollout", "undo", "once", "--wait")).toMatchObject({ code: 0 });
     expect((await muster("logs", "once", "--run", "4")).out).toBe("once/0 | first\n");
   });
 
-  test("each completion is done once", async () => {
+  test("each completion runs once", async () => {
     const job = { completions: 5, parallel: 2 };
     expect(await declare("many", job, "echo piece $MUSTER_COMPLETION", {}, "--wait")).toMatchObject({
       code: 0,
@@ -95,14 +96,14 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect((await muster("logs", "many/3")).errors).toContain("no output from replica 3");
   });
 
-  test("a try is stopped at its time limit, and a failed one is followed by the next", async () => {
+  test("a try is stopped at its time limit, and a failed try is retried", async () => {
     const slow = await declare("slow", { tries: 1, timeLimit: "1s" }, undefined, {}, "--wait");
     expect([slow.code, slow.errors]).toEqual([1, expect.stringContaining("reached its time limit")]);
     await untilRun("retry", 1, "ok");
     await untilLogs("retry", (out) => out === "retry/0 | try 1\nretry/0 | try 2\n");
   });
 
-  test("a due time brings a run, which is told in the job's zone", async () => {
+  test("the schedule starts a run, which is shown in the job's time zone", async () => {
     await untilRun("minutely", 1, "ok");
     const dueMs = (await runsOf("minutely"))[0]?.dueMs ?? NaN;
     expect(dueMs % 60_000).toBe(0);
@@ -111,7 +112,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect((await muster("runs", "minutely")).out).toMatch(new RegExp(`^1 .* ${inKolkata} `, "m"));
   });
 
-  test("a time that is due beside a run is skipped, waits or replaces it; a stop ends both run and schedule", async () => {
+  test("an overlapping run is skipped, queued or replaces the active run, and stop ends both run and schedule", async () => {
     await untilRun("skip", 2, "skipped");
     await untilRun("replace", 1, "ended");
     await waitFor("a run waits", async () => {

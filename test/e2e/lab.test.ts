@@ -1,4 +1,7 @@
-/** The lab itself: machines that boot, lose power and vanish, whatever happens to the commands around them. */
+/**
+ * Tests of the lab itself: machines boot, lose power and are removed, even if the lab's commands are
+ * interrupted.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { copyFile, mkdtemp, rm } from "node:fs/promises";
@@ -54,7 +57,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  test("makes nothing without being told which, and says what to do", async () => {
+  test("creates nothing on invalid arguments, and suggests how to start a lab", async () => {
     const { code, errors } = await lab("status");
     expect(code).toBe(1);
     expect(errors).toContain("start one with: muster lab up");
@@ -63,8 +66,8 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(leftovers()).toEqual([]);
   });
 
-  test("machines outlive the command that made them, lose power and come back", async () => {
-    // What is set for the agent of this machine says nothing about those of the lab.
+  test("machines outlive the command that created them, and can be powered off and on", async () => {
+    // Settings for the host's agent must not leak into the lab's agents.
     const settings = { MUSTER_ZONE: "leak", MUSTER_SOCKET: join(directory, "none"), MUSTER_NAME: "other" };
     const place = ["--name", name, "--dir", join(directory, "lab")];
     await mustRun([binaryPath, "lab", "up", "2", ...place], settings);
@@ -87,7 +90,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(elsewhere.code).toBe(1);
     expect(elsewhere.errors).toContain(`muster lab down --name ${name}`);
 
-    // The machine has its own first process, name, /run and network, and sees the control groups.
+    // The machine has its own PID 1, hostname, /run and network, and can see the cgroups.
     const seen = await mustLab(
       "exec",
       "n2",
@@ -108,7 +111,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
       "mkdir /run/mounted; mount -t tmpfs none /run/mounted; touch /run/marker",
     );
 
-    // What daemonises is adopted and reaped by the machine's first process.
+    // The machine's PID 1 adopts and reaps daemonised processes.
     await mustLab("exec", "n2", "--", "sh", "-c", "(setsid sh -c 'sleep 0' &) ; true");
     await waitFor("no zombies", async () => {
       const states = await mustLab(
@@ -132,7 +135,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect((await lab("start", "n2")).code).toBe(1);
   });
 
-  test("the agent alone dies and comes back", async () => {
+  test("an agent can be killed and restarted without its machine", async () => {
     await mustLab("kill-agent", "n1");
     expect(await statusOf("n1")).toMatchObject({ power: "on", agent: "stopped" });
     expect((await lab("kill-agent", "n1")).code).toBe(1);
@@ -141,7 +144,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect((await lab("start-agent", "n1")).code).toBe(1);
   });
 
-  test("a machine runs the build that it is given, also after it lost power", async () => {
+  test("a machine runs the given build, also after a power loss", async () => {
     const programOf = async (machine: string): Promise<string> => {
       const { pid } = JSON.parse(await mustLab("exec", machine, "--", "muster", "status", "--json"));
       return (await mustLab("exec", machine, "--", "readlink", `/proc/${pid}/exe`)).trim();
@@ -161,14 +164,14 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(await programOf("n1")).toBe(binaryPath);
   });
 
-  test("a machine whose agent stands still loses its power too", async () => {
+  test("a machine with a suspended agent can be powered off", async () => {
     await mustLab("exec", "n2", "--", "sh", "-c", "kill -STOP $(pidof muster)");
     await mustLab("kill", "n2");
     expect(await statusOf("n2")).toMatchObject({ power: "off", agent: "stopped" });
     await mustLab("start", "n2");
   });
 
-  test("whoever loses power, the switch and the others keep their hardware addresses", async () => {
+  test("the switch and the machines keep their MAC addresses across power losses", async () => {
     const addressOf = async (place: string, link: string): Promise<string | undefined> =>
       /link\/ether (\S+)/.exec(await mustLab("exec", place, "--", "ip", "-o", "link", "show", link))?.[1];
     const before = [await addressOf("switch", "br0"), await addressOf("n1", "eth0")];
@@ -181,7 +184,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect([await addressOf("switch", "br0"), await addressOf("n1", "eth0")]).toEqual(before);
   });
 
-  test("links are cut and healed", async () => {
+  test("links can be partitioned and healed", async () => {
     const reaches = async (): Promise<boolean> =>
       (await lab("exec", "n1", "--", "timeout", "0.3", "bash", "-c", ": </dev/tcp/10.99.0.2/7440")).code ===
       0;
@@ -199,7 +202,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect((await lab("cut", "n1", "n1")).code).toBe(1);
   });
 
-  test("chaos of a deployment that nobody knows is refused at once", async () => {
+  test("chaos fails immediately for an unknown deployment", async () => {
     const { code, errors } = await run([
       binaryPath,
       "chaos",
@@ -212,7 +215,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect([code, errors]).toEqual([1, expect.stringContaining("no machine of the lab knows default/gone")]);
   });
 
-  test("down leaves nothing, and twice is harmless", async () => {
+  test("down leaves nothing behind and is idempotent", async () => {
     const server = "sleep 600 >/dev/null 2>&1 & echo $!";
     const onSwitch = Number(await mustLab("exec", "switch", "--", "sh", "-c", server));
     expect(isAlive(onSwitch)).toBe(true);
@@ -223,7 +226,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(await mustLab("down")).toContain("there was no lab");
   });
 
-  test("down takes away what a killed up had made, at any moment of it", async () => {
+  test("down cleans up after an up that was killed at any moment", async () => {
     for (const delayMs of [15, 40, 70, 110, 160, 250, 400]) {
       const up = Bun.spawn([binaryPath, "lab", "up", "2", "--name", name, "--dir", join(directory, "lab")], {
         stdio: ["ignore", "ignore", "ignore"],

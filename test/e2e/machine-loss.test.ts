@@ -1,4 +1,4 @@
-/** Jobs, one-off runs, log streams and held updates when a machine or an agent is lost under them. */
+/** Tests of jobs, one-off runs, log streams and held updates when their machine or agent is lost. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Run } from "../../src/model/jobs/job.ts";
@@ -23,7 +23,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     expect(code, errors).toBe(0);
   }
 
-  test("a job's run of one try is lost, and the end of an earlier run's output is kept", async () => {
+  test("a job run with one try is reported as lost, and the tail of an earlier run's output is kept", async () => {
     const command = ["sh", "-c", "echo run $MUSTER_RUN; [ $MUSTER_RUN = 1 ] || sleep 1000"];
     await apply("far", { image: fleet.image, job: { tries: 1 }, command, place: { on: ["node=n3"] } });
     await fleet.text("n1", "runs", "begin", "far");
@@ -52,7 +52,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     expect(fleet.containers("halfway")).toEqual([]);
   });
 
-  test("logs are followed through the end of an agent and to the next node, none twice and none missing", async () => {
+  test("following logs survives an agent restart and a failover, without duplicate or missing lines", async () => {
     await apply("count", {
       image: fleet.image,
       entrypoint: ["/bin/sh"],
@@ -100,7 +100,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     expect((await fleet.text(watcher, "logs", "count/0", "--tail", "3")).trim().split("\n").length).toBe(3);
   });
 
-  test("a program of the machine runs without an image, and outlives its agent", async () => {
+  test("a host process runs without an image, and outlives its agent", async () => {
     await apply("tool", {
       image: "none",
       runtime: "process",
@@ -125,7 +125,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     expect(refused.errors).toContain("no file system of its own");
   });
 
-  test("a held update goes on when its apply is killed and its steward's machine dies", async () => {
+  test("a held update continues when its apply is killed and its leader's machine dies", async () => {
     const file = join(fleet.directory, "held.yaml");
     const write = (release: number, wait: string): Promise<number> => {
       const shared = { image: fleet.image, env: { RELEASE: `${release}` } };
@@ -146,7 +146,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     });
     killed.kill("SIGKILL");
     await killed.exited;
-    // The next apply takes its place, and begins no second run.
+    // The next apply replaces the killed one, and starts no second run.
     await fleet.text("n2", "apply", "-f", file);
 
     const steward = await fleet.steward("n1", "web");
@@ -160,7 +160,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     await waitFor("the update has happened", async () => {
       const { templateHash, replicas } = await fleet.inspect(other, "web");
       if (templateHash === before.templateHash) {
-        // The exit code says nothing: the migration may end first, which kills this command.
+        // The exit code is ignored: the migration may finish first, which kills this command.
         const { errors } = await fleet.on(other, "exec", "migrate", "--", "sh", "-c", ": > /go");
         return notYet(`the version before is wanted; ${errors}`);
       }

@@ -1,4 +1,7 @@
-/** Everything an agent makes on a machine of a lab, as the kernel lists it: for comparing before and after. */
+/**
+ * A snapshot of everything that an agent creates on a lab machine, as the kernel lists it, for comparing
+ * before and after.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Fleet } from "./fleet.ts";
@@ -9,7 +12,7 @@ export interface MachinePicture {
   readonly links: readonly string[];
   readonly addresses: readonly string[];
   readonly routes: readonly string[];
-  /** Files of network namespaces and of containers in the data directory. */
+  /** Network namespace and container files in the data directory. */
   readonly files: readonly string[];
   readonly rules: readonly string[];
   readonly programs: readonly string[];
@@ -20,7 +23,7 @@ const filesOfContainers = [
   ...["network/endpoints", "network/netns"],
 ];
 
-/** The agent's own process, its log and its store are not in it. */
+/** Takes the snapshot. It excludes the agent's own process, log and store. */
 export async function pictureOf(fleet: Fleet, machine: string): Promise<MachinePicture> {
   const dataDirectory = fleet.dataDirectory(machine);
   const on = (...words: readonly string[]): Promise<string> => fleet.lab("exec", machine, "--", ...words);
@@ -29,7 +32,7 @@ export async function pictureOf(fleet: Fleet, machine: string): Promise<MachineP
     cgroups: cgroupsBelow(`muster-${fleet.name}/${machine}`),
     mounts: lines(mounts).filter((line) => line.includes(dataDirectory)),
     links: lines(await on("ip", "-o", "link")).map((line) => line.split(": ")[1]?.split("@")[0] ?? line),
-    // Link-local ones are made from the link's random MAC and change with each start of the machine.
+    // Link-local addresses are skipped. They derive from a random MAC address and change on every boot.
     addresses: lines(await on("ip", "-o", "address", "show", "scope", "global")).map((line) =>
       line.split(/\s+/).slice(1, 4).join(" "),
     ),
@@ -39,7 +42,8 @@ export async function pictureOf(fleet: Fleet, machine: string): Promise<MachineP
     ),
     rules: lines(await on("nft", "list", "ruleset")),
     programs: lines(await on("ps", "-eo", "comm=,args="))
-      // runc calls a part of itself exe, and so are the agent's own children called, which end by themselves.
+      // One stage of runc is named exe. So are the agent's own children, which exit on their own and are
+      // skipped.
       .filter((line) => /^(conmon|runc|exe|sleep|sh)/.test(line) && !/ internal-\w+/.test(line))
       .map((line) => line.split(" ", 1)[0] ?? ""),
   };
@@ -57,12 +61,12 @@ function namesIn(path: string): readonly string[] {
   try {
     return readdirSync(path).toSorted();
   } catch {
-    // Not made yet.
+    // The directory does not exist yet.
     return [];
   }
 }
 
-/** In every tree of control groups. */
+/** Returns the cgroups below `group` in every hierarchy. */
 function cgroupsBelow(group: string): readonly string[] {
   const top = "/sys/fs/cgroup";
   const trees = ["", ...namesIn(top)].map((tree) => join(top, tree, group));

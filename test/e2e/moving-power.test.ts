@@ -1,4 +1,7 @@
-/** A database moves under constant writes, and one of the two machines loses its power: no acknowledged row is missing. */
+/**
+ * Tests of moving a database under constant writes while one of the two machines loses power. No acknowledged
+ * row may be lost.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +24,7 @@ interface Ends {
   readonly target: string;
 }
 
-/** The volume, and the copies beside it. */
+/** Returns the names of the volume and of its copies on a machine. */
 function namesOn(machine: string): readonly string[] {
   const directory = join(fleet.dataDirectory(machine), "volumes", deploymentIdOf("default", "db"));
   return existsSync(directory) ? readdirSync(directory) : [];
@@ -30,7 +33,10 @@ function namesOn(machine: string): readonly string[] {
 const has = (machine: string, pattern: RegExp): boolean =>
   namesOn(machine).some((name) => pattern.test(name));
 
-/** By what is seen from outside; each holds from that step on, so a slow look strikes later and misses nothing. */
+/**
+ * The steps of a move, as observed from outside. Each condition stays true from its step on, so a slow poll
+ * fires late but never misses.
+ */
 const steps: Readonly<Record<string, (ends: Ends) => boolean>> = {
   "the first pass has begun": ({ target }) => has(target, /^(\.incoming|\.whole|data$)/),
   "the database has stopped": ({ source }) => !database.machines.includes(source),
@@ -40,7 +46,7 @@ const steps: Readonly<Record<string, (ends: Ends) => boolean>> = {
   "the database runs at the target": ({ target }) => database.machines.includes(target),
 };
 
-// The short run takes the step at which both machines have the volume.
+// The short run tests only the step at which both machines have the volume.
 const cases = isLong
   ? Object.keys(steps).flatMap((step) => (["source", "target"] as const).map((end) => [end, step] as const))
   : ([["source", "the copy is in its place"]] as const);
@@ -65,7 +71,7 @@ describe.skipIf(missing.length > 0 || !canRun("a database that moves", ["sqlite3
             throw new Error(await command.stderr.text());
           await Bun.sleep(1);
         }
-        // Cutting the power takes longer than a step.
+        // Suspend the agent first, because powering off takes longer than a step.
         for (const pid of agent) process.kill(pid, "SIGSTOP");
         await fleet.lab("kill", ends[end]);
         await fleet.untilDead("n3", ends[end]);

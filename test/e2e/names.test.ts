@@ -1,4 +1,7 @@
-/** Replicas find each other by name, and are reached while agents are killed and replicas come and go. */
+/**
+ * Tests that replicas resolve each other by name and stay reachable while agents are killed and replicas
+ * change.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +15,7 @@ import { Requests } from "./requests.ts";
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-/** Answers with the host name of the replica. */
+/** Serves the replica's hostname. */
 const server = ["/bin/httpd", "-f", "-p", "5432", "-h", "/etc"];
 
 describe.skipIf(missing.length > 0)("names", () => {
@@ -26,7 +29,10 @@ describe.skipIf(missing.length > 0)("names", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** A program of this machine with its C library, in the network of the replica of `web` and with its resolvers. */
+  /**
+   * Returns a command that runs a host program, with its C library, in the network and with the resolvers of
+   * `web`'s replica.
+   */
   const asWeb = (...command: readonly string[]): readonly string[] => {
     const pid = defined(fleet.containers("web")[0]?.pids[0], "the replica of web");
     const file = join(fleet.directory, "resolv.conf");
@@ -51,7 +57,7 @@ describe.skipIf(missing.length > 0)("names", () => {
     return (out || errors).trim();
   };
 
-  test("a replica reaches a deployment, and each replica of it", async () => {
+  test("a replica reaches a deployment and each of its replicas by name", async () => {
     const reached = new Set<string>();
     await waitFor("the service leads to all replicas", async () => {
       reached.add(await hostAt("db"));
@@ -61,7 +67,7 @@ describe.skipIf(missing.length > 0)("names", () => {
       expect(await hostAt(name)).toBe("db-2");
   });
 
-  test("names are answered while the agent is killed and starts again", async () => {
+  test("names resolve across an agent restart", async () => {
     const { machine } = defined(fleet.containers("web")[0], "the replica of web");
     // The default of two attempts would give the agent only 10 s to start.
     const lookUp = () => mustRun([...asWeb("env", "RES_OPTIONS=attempts:5", "getent", "ahosts", "db")]);
@@ -72,11 +78,11 @@ describe.skipIf(missing.length > 0)("names", () => {
     for (const out of await Promise.all([...asked, lookUp()])) expect(out).toMatch(/^10\.223\./m);
   });
 
-  test("no request fails while replicas are replaced, get fewer and more, and a machine leaves", async () => {
+  test("no request fails while replicas are replaced and scaled, and a machine leaves", async () => {
     const file = join(fleet.directory, "page.yaml");
     const manifest = {
       ...{ name: "page", image: fleet.image, replicas: 4, ports: ["8080:80"] },
-      // The server is no child that would have to be waited for.
+      // The server daemonises, so the shell does not have to wait for it.
       command: [
         "/bin/sh",
         "-c",
@@ -84,7 +90,7 @@ describe.skipIf(missing.length > 0)("names", () => {
       ],
       probes: { readiness: { http: "80/hostname", period: "1s", timeout: "900ms" } },
     };
-    // JSON is YAML.
+    // JSON is valid YAML.
     await Bun.write(file, JSON.stringify(manifest));
     await fleet.text("n1", "apply", "-f", file, "--wait");
     const urls = [1, 2].map((number) => `http://10.99.0.${number}:8080/hostname`);

@@ -1,4 +1,4 @@
-/** The guide to database backups, word by word, with Debian's PostgreSQL, MariaDB, SQLite and restic. */
+/** Follows the database backup guide verbatim, with Debian's PostgreSQL, MariaDB, SQLite and restic. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
@@ -38,7 +38,7 @@ describe
     await fleet.text(here, "runs", "begin", "shop/backup", "--wait");
   });
 
-  test("a running database is neither created again nor restored", async () => {
+  test("create and restore are rejected while the database runs", async () => {
     const created = await fleet.on(here, "run", "--from", "shop/db", "bash", "/db", "create");
     expect(created).toMatchObject({ code: 1, errors: expect.stringContaining("exists") });
     expect(await restore("latest")).toMatchObject({
@@ -72,7 +72,7 @@ describe
     },
   );
 
-  test("going back to a snapshot brings deleted rows back", async () => {
+  test("restoring a snapshot brings deleted rows back", async () => {
     await sql("DELETE FROM orders;");
     await type(fleet, here, withoutGitops(guide.goBack));
     expect(await sql(all)).toBe(backedUp);

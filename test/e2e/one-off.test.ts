@@ -1,4 +1,7 @@
-/** `muster run --rm` and `--from`: streams, exit codes and signals, and what a run takes from a deployment. */
+/**
+ * Tests of `muster run --rm` and `--from`: streams, exit codes, signals, and what a run inherits from a
+ * deployment.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools } from "./binary.ts";
@@ -32,14 +35,14 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     return { child, reader };
   };
 
-  test("the streams stay apart and whole, input ends, and the exit code is the program's", async () => {
+  test("stdout and stderr stay separate and complete, stdin reaches EOF, and the exit code is forwarded", async () => {
     const script = "printf first; wc -c >&2; head -c 20000000 /dev/zero; exit 7";
     const ran = await fleet.withInput("n1", "x".repeat(1_000_000), ...onN2("-i"), "sh", "-c", script);
     expect([ran.code, ran.out.slice(0, 5), ran.out.length]).toEqual([7, "first", 20_000_005]);
     expect(ran.errors).toContain("1000000\n");
   });
 
-  test("what cannot be started ends with 125 and its reason", async () => {
+  test("a run that cannot start exits with 125 and the reason", async () => {
     const [image, program, place] = await Promise.all([
       fleet.on("n1", "run", "--rm", `${fleet.image}-none`),
       fleet.on("n1", ...onN2(), "/no/program"),
@@ -50,7 +53,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     expect(place).toMatchObject({ code: 125, errors: expect.stringContaining("memory") });
   });
 
-  test("the first interrupt is the program's, and the second ends it", async () => {
+  test("the first interrupt is forwarded to the program, and the second kills it", async () => {
     const { child, reader } = await begun(
       "trap 'echo heard' INT; echo up; while :; do sleep 99 & wait; done",
     );
@@ -83,7 +86,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     expect(await fleet.text("n1", "exec", "fresh", "cat", "/data/note")).toBe("seed\n");
   });
 
-  test("a run from a deployment has its variables, secrets, data and rights, and leaves its data", async () => {
+  test("a run from a deployment inherits its variables, secrets, volumes and permissions, and its writes persist", async () => {
     const { image } = fleet;
     const db = { name: "db", image, private: true, allow: ["runs/wiki"], stopTimeout: "0s", ports: [80] };
     const manifests = [

@@ -1,4 +1,7 @@
-/** Each way to install, on a system that has neither Bun nor a checkout; and what a package does to an agent that runs. */
+/**
+ * Tests of each installation method on a system without Bun or a checkout, and of package upgrades under a
+ * running agent.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -25,12 +28,12 @@ if (release !== undefined) missing.push(release);
 if (missing.length > 0) console.log(`packages are left out; missing: ${missing.join(", ")}`);
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
-/** By bash alone: the system has no curl. */
+/** Uses only bash, because the system has no curl. */
 const fetchPage = String.raw`exec 3< <(exec muster ui --web </dev/null); trap "kill $!" EXIT
 IFS=:/ read -r _ _ _ host port _ <&3
 exec 4<>"/dev/tcp/$host/$port"; printf 'GET / HTTP/1.0\r\nHost: localhost\r\n\r\n' >&4; cat <&4`;
 
-/** What systemd would do with the one service, and a record of who asked for what. */
+/** A fake systemctl that manages the one service and logs its calls. */
 const systemctl = `#!/bin/sh
 echo "$*" >>/var/log/systemctl
 is_active() { kill -0 "$(cat /run/muster.pid 2>/dev/null)" 2>/dev/null; }
@@ -74,7 +77,7 @@ describe.skipIf(isSkipped)("packages", () => {
 
   const muster = (...words: readonly string[]): Promise<string> => debian.mustRun("muster", ...words);
 
-  /** A container in the fleet; the answer is where /proc has its process. */
+  /** Runs a container in the fleet, and returns the /proc entry of its process. */
   async function runContainer(): Promise<string> {
     await muster("image", "load", "/root/image", "--name", "busybox:1");
     const program = ["sh", "-c", "trap exit TERM; echo runs; while :; do sleep 1; done"];
@@ -95,30 +98,30 @@ describe.skipIf(isSkipped)("packages", () => {
 
   async function foundFleet(): Promise<void> {
     expect(await muster("--version")).toStartWith(`${version} (`);
-    // In a directory whose settings nobody asked for.
+    // The binary must ignore a bunfig.toml in its working directory.
     await debian.write("/root/bunfig.toml", 'preload = ["./nowhere.ts"]\n');
     await muster("up", "--detach");
     expect(await runContainer()).not.toBe("");
     expect(await debian.mustRun("bash", "-ec", fetchPage)).toContain("<title>Muster</title>");
     await muster("down");
     expect(await containerPid()).toBe("");
-    // What is installed next begins anew.
+    // The next installation starts from an empty data directory.
     await debian.mustRun("find", "/var/lib/muster", "-mindepth", "1", "-delete");
   }
 
-  test("the archive for npm holds the files that the program reaches, and no others", async () => {
+  test("the npm archive contains exactly the files that the program imports", async () => {
     const names = (await mustRun(["tar", "--list", "--file", join(dist, archive)])).trim().split("\n");
     const packed = names
       .map((name) => name.replace("package/", ""))
       .filter((name) => name.startsWith("src/"));
     const reached = new Set(["src/main.ts", "src/addons/ui/web/index.html"]);
-    // A set takes what is added while it is walked.
+    // Iterating over a Set also visits the items added meanwhile.
     for (const path of reached) {
       const text = readFileSync(join(project, path), "utf8");
       const naming = /(?:\bfrom|\bimport|\bimport\(|\bsrc=|\bhref=)\s*"(\.[^"]+\.(?:tsx?|css))"/g;
       for (const [, name = ""] of text.matchAll(naming)) reached.add(normalize(join(dirname(path), name)));
     }
-    // What is too much is excluded under "files" in package.json.
+    // Exclude surplus files under "files" in package.json.
     expect(packed.toSorted()).toEqual([...reached].toSorted());
   });
 
@@ -126,7 +129,7 @@ describe.skipIf(isSkipped)("packages", () => {
     expect((await debian.run("sh", "-c", "command -v bun muster")).out).toBe("");
   });
 
-  test("apt install: the package brings what an agent needs, starts nothing, and is purged with its data", async () => {
+  test("apt installs the agent's dependencies, starts nothing, and purges the data", async () => {
     await debian.install("apt-get", "install", "--yes", `./${debianPackage}`);
     expect((await debian.run("muster", "status")).code).toBe(3);
     expect(debian.exists("/etc/systemd/system/multi-user.target.wants/muster.service")).toBe(false);
@@ -136,7 +139,7 @@ describe.skipIf(isSkipped)("packages", () => {
       "fish/vendor_completions.d/muster.fish",
     ])
       expect(await debian.read(`/usr/share/${completion}`)).toContain("--replicas");
-    // Units of the machine stand for those that the service is ordered by.
+    // The host's units stand in for those that the service is ordered against.
     await debian.copy("/lib/systemd/system", "/lib/systemd/system");
     const verify = ["systemd-analyze", "verify", "--man=no", `--root=${debian.root}`, "muster.service"];
     expect(await run(verify)).toEqual({ code: 0, out: "", errors: "" });
@@ -163,7 +166,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.install("npm", "uninstall", "--global", "muster");
   });
 
-  test("an upgrade restarts the agent and leaves its containers alone, whoever made the service", async () => {
+  test("an upgrade restarts the agent and keeps its containers, however the service was installed", async () => {
     await debian.mustRun("mkdir", "-p", "/run/systemd/system");
     await debian.write("/usr/bin/systemctl", systemctl, 0o755);
     await debian.copy(await buildRelease(), "/usr/local/bin/muster");

@@ -1,4 +1,4 @@
-/** A browser on a laptop, whose `muster ui --web` asks a context. */
+/** Tests of the web dashboard on a laptop, where `muster ui --web` connects through a context. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
@@ -36,7 +36,7 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
     await fleet?.down();
   });
 
-  test("goes on with another machine when the asked one loses power, and so does its log", async () => {
+  test("fails over to another machine, including its log view, when the connected machine loses power", async () => {
     const page = await browser.open(await linkOf(server));
     const untilText = (words: string): Promise<unknown> =>
       waitFor(`the page says ${words}`, async () => {

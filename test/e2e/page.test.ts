@@ -1,4 +1,4 @@
-/** The page of `muster ui --web` in a real browser, by keys and clicks. */
+/** Tests of the `muster ui --web` page in a real browser, with keyboard and mouse. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
@@ -48,7 +48,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     });
   const hasFocus = (selector: string): Promise<void> =>
     page.locator(`${selector}:focus`).waitFor({ state: "attached" });
-  /** In the scheme that it has, and then in the other one. */
+  /** Accessibility is checked in the current colour scheme, and then in the other. */
   let colorScheme: "light" | "dark" = "light";
   async function isAccessible(): Promise<void> {
     expect(await accessibilityFaults(page)).toEqual([]);
@@ -57,7 +57,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect(await accessibilityFaults(page)).toEqual([]);
   }
 
-  test("an empty fleet says so, and shows what is declared without a click", async () => {
+  test("shows an empty state, and then new deployments without a click", async () => {
     await shows(page.locator("h1"), "Nothing is deployed yet.");
     await shows(page.locator("header"), "connected to n1");
     const shell = (script: string) => ({ image: fleet.image, command: ["sh", "-c", script], init: true });
@@ -75,7 +75,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await isAccessible();
   });
 
-  test("by keys alone: sees a trouble, finds out why, reads the log and restarts", async () => {
+  test("the keyboard suffices to find a problem, see its cause, read the log and restart", async () => {
     await page.keyboard.press("j");
     await hasFocus(".needs a");
     await page.keyboard.press("Enter");
@@ -105,7 +105,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await hasFocus(".matrix a[href$=mailer]");
   });
 
-  test("a question that is asked right after another one was dismissed stays open", async () => {
+  test("a dialog opened right after another was dismissed stays open", async () => {
     await page.keyboard.press("Enter");
     await shows(page.locator("h1:focus"), "mailer");
     for (let round = 0; round < 10; round += 1) {
@@ -123,7 +123,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await hasFocus(".matrix a[href$=mailer]");
   });
 
-  test("users' text stays text, and a log is found in, selected and downloaded", async () => {
+  test("user text is escaped, and a log can be searched, selected and downloaded", async () => {
     await shows(page.locator(".needs"), markup);
     await page.keyboard.press("/");
     await page.keyboard.type("web");
@@ -150,7 +150,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await isAccessible();
   });
 
-  test("scales after one question, and says why it is refused", async () => {
+  test("scales after one confirmation, and shows why a request is rejected", async () => {
     await page.getByRole("button", { name: "Scale" }).click();
     const dialog = page.getByRole("dialog");
     await hasFocus("dialog input");
@@ -163,7 +163,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(page.locator(".tools"), "2 of 1204 lines");
   });
 
-  test("a shell is loaded when it is opened, and the keyboard gets out of it", async () => {
+  test("the shell is loaded on demand, and does not trap the keyboard", async () => {
     const scripts =
       "performance.getEntriesByType('resource').filter(({ name }) => name.endsWith('.js')).map(({ decodedBodySize }) => decodedBodySize)";
     expect(Math.max(...(await page.evaluate<number[]>(scripts)))).toBeLessThan(150_000);
@@ -180,7 +180,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(page.locator(".tools"), "The shell exited with code 7.");
   });
 
-  test("a used link says what to do, a page that only looks has no buttons, and a phone needs no wider page", async () => {
+  test("a used link shows a hint, a read-only page has no buttons, and the page fits a phone", async () => {
     const phone = await browser.open(link, { viewport: { width: 360, height: 740 } });
     await shows(phone.locator("main"), "This page needs a new link.");
     await phone.goto(await serve("--read-only"));
@@ -211,7 +211,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect(await accessibilityFaults(runs)).toEqual([]);
   });
 
-  test("a deployment's names are links, and a fleet without an entrance is told how to get one", async () => {
+  test("a deployment's host names are links, and a fleet without an ingress gets a hint to add one", async () => {
     const named = await browser.open(await serve(), { viewport: { width: 1200, height: 800 } });
     const file = join(fleet.directory, "named.yaml");
     const hosts = [{ host: "shop.example.org", path: "/api", port: 80 }];

@@ -1,6 +1,7 @@
 /**
- * Visits site.js at each given address without a pause, in every way at once, until its input ends; then prints a `Visits`.
- * Nothing is tried twice, so each failure shows. A process of its own, because it runs on a lab's switch.
+ * A load generator that requests site.js at each given address, over all protocols at once, until stdin
+ * closes. It then prints a `Visits`. Nothing is retried, so every failure shows. It is a separate process
+ * because it runs on a lab's switch.
  */
 import { once } from "node:events";
 import { connect as connectH2, type ClientHttp2Session } from "node:http2";
@@ -13,7 +14,10 @@ const [host = "", rootFile = "", streams = "", ...addresses] = process.argv.slic
 const ca = await Bun.file(rootFile).text();
 const pauseMs = isLong ? 25 : 60;
 const answerWaitMs = 15_000;
-/** Of one way at one address. A lab may have a tenth of a processor, and would else fall behind for good. */
+/**
+ * The limit of requests in flight per protocol and address. A lab may have a tenth of a CPU, and would
+ * otherwise never catch up.
+ */
 const underWayMax = 16;
 const rng = createRng(runSeed);
 
@@ -49,7 +53,9 @@ async function request(send: (method: string, body: string) => Promise<string>):
   longestMs = Math.max(longestMs, performance.now() - began);
 }
 
-/** By hand, because clients send a request again in silence when a kept connection is closed under it. */
+/**
+ * Sends a raw HTTP/1.1 request, because HTTP clients silently retry when a keep-alive connection is closed.
+ */
 function askH1(socket: TLSSocket, method: string, body: string): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   let text = "";
@@ -98,7 +104,7 @@ function h2(address: string): () => Promise<void> {
     if (status !== 200) throw new Error(`status ${status}, code ${stream.rstCode}`);
     return text;
   };
-  // A refused stream was not looked at, and browsers send it again (RFC 9113, 8.7).
+  // A refused stream was not processed, and browsers retry it (RFC 9113, 8.7).
   return () =>
     request((method, body) =>
       ask(method, body).catch((error: unknown) => {
@@ -111,7 +117,7 @@ function h2(address: string): () => Promise<void> {
 
 const toHost = { headers: { host }, tls: { ca, serverName: host } };
 
-/** For as long as the replica keeps it. */
+/** Keeps a WebSocket open until the replica closes it. */
 async function webSocket(address: string): Promise<void> {
   const socket = new WebSocket(`wss://${address}/socket`, toHost);
   const { promise, resolve } = Promise.withResolvers<CloseEvent | undefined>();
@@ -148,7 +154,7 @@ async function eventStream(address: string): Promise<void> {
   goodbyes.events += 1;
 }
 
-/** A request does not wait for the one before, so that one which hangs hides none of those that would follow. */
+/** Requests do not wait for each other, so that a hanging request does not hide later failures. */
 async function repeat(way: Way, address: string, visit: () => Promise<void>): Promise<void> {
   const isStream = way === "socket" || way === "events";
   const attempt = async (beganMs: number): Promise<void> => {

@@ -1,14 +1,14 @@
-/** A site for the entrance to lead to, and its visitors. */
+/** A test site behind the ingress, and load from its clients. */
 import { join } from "node:path";
 import { addressOf, type EntranceLab } from "../entrance-lab.ts";
 
-/** A connection for each request, kept HTTP/1.1, HTTP/2, WebSockets and event streams. */
+/** The connection types: one per request, HTTP/1.1 keep-alive, HTTP/2, WebSocket and event stream. */
 export type Way = "fresh" | "kept" | "h2" | "socket" | "events";
 
 export interface Visits {
-  /** Answers; of streams, their messages. */
+  /** The number of responses, or of messages for streams. */
   readonly done: Readonly<Record<Way, number>>;
-  /** Streams that the replica ended at its stop. */
+  /** The number of streams that a replica closed when it stopped. */
   readonly goodbyes: { readonly socket: number; readonly events: number };
   readonly failures: readonly {
     readonly way: Way;
@@ -21,7 +21,7 @@ export interface Visits {
   readonly longestMs: number;
 }
 
-/** A line each, so that the first lines of a failed test show whether there is a pattern. */
+/** Formats one line per failure, so that the start of a failed test's output reveals any pattern. */
 export function linesOf(
   failures: Visits["failures"],
   sinceMs = failures[0]?.beganMs ?? 0,
@@ -35,11 +35,13 @@ export function linesOf(
 interface Visiting {
   readonly host: string;
   readonly machines: readonly string[];
-  /** False: no WebSockets and event streams. */
+  /** If false, no WebSockets or event streams are opened. */
   readonly streams?: boolean;
 }
 
-/** The manifest of site.js. It runs on the tests' own Bun, whose libraries the image `muster` has. */
+/**
+ * Returns the manifest of site.js. It runs on the tests' own Bun, whose libraries are in the image `muster`.
+ */
 export async function siteManifest(
   hosts: readonly string[],
   version: number,
@@ -57,8 +59,8 @@ export async function siteManifest(
 }
 
 /**
- * What visitors of these machines meet while `work` is done. They are under way before it begins.
- * No request begins during an act of `betweenRequests`, so each one is clearly older or newer than the act.
+ * Returns the results of client load on these machines during `work`. The load starts first. No request
+ * starts during an action passed to `betweenRequests`, so each request is clearly before or after it.
  */
 export async function visitsDuring(
   lab: EntranceLab,
