@@ -106,7 +106,7 @@ export class DebianRoot implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#outer.kill("SIGKILL");
     await this.#outer.exited;
-    await waitFor("the processes of the root are gone", async () => !existsSync(`/proc/${this.#pid}`));
+    await waitFor("the root's processes have exited", async () => !existsSync(`/proc/${this.#pid}`));
     await rm(this.#work, { recursive: true, force: true });
   }
 
@@ -136,7 +136,7 @@ export class DebianRoot implements AsyncDisposable {
 /** Returns the PID of the process that `unshare` has forked. */
 async function childOf(pid: number): Promise<number> {
   let child = 0;
-  await waitFor("the root has a first process", async () => {
+  await waitFor("the root has a PID 1", async () => {
     child = Number((await readFile(`/proc/${pid}/task/${pid}/children`, "utf8")).trim());
     return child !== 0;
   });
