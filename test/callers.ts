@@ -1,4 +1,4 @@
-/** People at a node in memory: each has a socket whose requests are theirs. */
+/** Test users of an in-memory node. Each has a socket that attributes requests to that user. */
 import { join } from "node:path";
 import type { ExecSocket } from "../src/server/exec-socket.ts";
 import { RequestMeter } from "../src/server/request-meter.ts";
@@ -13,7 +13,7 @@ export interface Person {
   readonly caller: Caller;
   readonly client: MusterClient;
   readonly socketPath: string;
-  /** A command line, divided at its blanks, and what is on its standard input. */
+  /** Runs a command line, split at spaces, with optional stdin. */
   muster(words: string, input?: string): Promise<Ran>;
   close(): Promise<void>;
 }
@@ -28,7 +28,7 @@ export function personAt({ agent, directory }: MemoryNode, caller: Caller): Pers
     client: new MusterClient(socketPath),
     socketPath,
     muster: (words, input) => runAgainst(socketPath, words.split(" "), input),
-    // Bun goes on waiting for a WebSocket that the server has closed itself.
+    // The stop is not awaited, because Bun keeps waiting for a WebSocket that the server has closed.
     close: async () => void server.stop(true),
   };
 }

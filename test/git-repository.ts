@@ -11,7 +11,7 @@ export class GitRepository {
     this.git("init", "--quiet", "--initial-branch=main", ...initFlags);
   }
 
-  /** A file without a text is deleted. Resolves with the commit's id. */
+  /** Commits these files and returns the commit ID. A file whose content is undefined is deleted. */
   async commit(
     files: Readonly<Record<string, string | undefined>>,
     ...flags: readonly string[]

@@ -3,7 +3,7 @@ import type { DeploymentsApi } from "../src/api/deployments.ts";
 import { isKnown, unknownProblem } from "../src/model/listed-deployment.ts";
 import { ok, refused } from "../src/model/outcome.ts";
 
-/** Returns an `inspect` over the present `find`, which a later replacement of `find` does not affect. */
+/** Returns an `inspect` bound to the current `find`, unaffected by a later replacement of `find`. */
 export function knownReads(deployments: DeploymentsApi): DeploymentsApi["inspect"] {
   const find = deployments.find.bind(deployments);
   return async (key) => {

@@ -1,7 +1,6 @@
 /**
- * The agent that ships, over memory adapters and behind its API, for the tests of what is built on it.
- * Its time is not the machine's: it passes in steps, each as soon as the agent has done all that was due,
- * so that no test waits for a pause.
+ * The real agent and its API over in-memory adapters, for testing code built on it. Its clock is virtual:
+ * time advances in steps as soon as the agent is idle, so no test waits for a timer.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,12 +17,12 @@ import { logDefaults } from "../src/node/log-options.ts";
 export { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
 
 export interface MemoryNodeOptions {
-  /** How many machines the fleet has; the first is asked. */
+  /** The number of machines in the fleet. Requests go to the first. */
   readonly nodes?: number;
-  /** What the registry has, besides `web`, `job` and `deaf`. */
+  /** Images in the registry, in addition to `web`, `job` and `deaf`. */
   readonly images?: readonly string[];
   readonly doubles?: Doubles;
-  /** Where the API listens, besides its socket. */
+  /** Additional listeners of the API, besides its socket. */
   readonly listen?: Omit<ApiOptions, "socketPath">;
 }
 
@@ -31,16 +30,16 @@ export interface MemoryNode {
   readonly agent: Agent;
   readonly api: Api;
   readonly socketPath: string;
-  /** Gone with the node. */
+  /** A temporary directory that is removed with the node. */
   readonly directory: string;
-  /** Its machine, and those of the others. */
+  /** The simulated machines of the fleet. */
   readonly world: World;
-  /** A command line, divided at its blanks, and what is on its standard input. */
+  /** Runs a command line, split at spaces, with optional stdin. */
   muster(words: string, input?: string): Promise<Ran>;
   close(): Promise<void>;
 }
 
-/** So much of the agents' time passes at once; what comes from outside is taken between two steps. */
+/** The virtual time of one step. External input is processed between steps. */
 const stepMs = 20;
 
 export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise<MemoryNode> {
@@ -87,10 +86,13 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
 }
 
 /**
- * What there is in every container.
- * `cat` gives back its input, `exit 3` ends with 3, `flood 9` prints nine bytes, `fatal 9` nine red lines before it fails;
- * `/job 3` is an image's program that works for a moment and ends with 3, `/deaf` one that only SIGKILL ends.
- * Other programs of images say hello and wait, and nothing else can be run.
+ * Returns the simulated behaviour of a program that exists in every container:
+ * - `cat` echoes stdin, and `exit 3` exits with 3.
+ * - `flood 9` prints nine bytes, and `fatal 9` prints nine red lines and fails.
+ * - `/job 3` is an image's program that works briefly and exits with 3.
+ * - `/deaf` is an image's program that only SIGKILL stops.
+ *
+ * Other programs of images print hello and wait. Nothing else can be run.
  */
 function programOf([program = "", argument]: readonly string[]): MemoryProgram {
   const ends = { ...waitingProgram, endsAfterMs: 0 };

@@ -3,8 +3,8 @@ import { setDefaultTimeout } from "bun:test";
 import fc from "fast-check";
 import { rounds, runSeed } from "./rounds.ts";
 
-// The timeout only detects a hang, so no test has one of its own.
+// The timeout only detects hangs, so no test sets its own.
 setDefaultTimeout(rounds(600_000, 2_400_000));
 
-// No property has a seed of its own.
+// All property tests use the run's seed.
 fc.configureGlobal({ seed: runSeed });

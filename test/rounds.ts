@@ -1,6 +1,6 @@
 /**
- * How often a test repeats what it does by dice. Each change looks for each kind of fault in a few rounds.
- * `LONG=1`, which `./check.sh long` sets, makes the many; `LONG=10` ten times as many.
+ * The number of rounds of randomised tests. A normal run tries each kind of fault in a few rounds. `LONG=1`,
+ * which `./check.sh long` sets, runs many, and `LONG=10` ten times as many.
  */
 const factor = Number(process.env["LONG"] ?? 0);
 if (!Number.isInteger(factor) || factor < 0)
@@ -12,7 +12,7 @@ export function rounds(few: number, many: number): number {
   return isLong ? many * factor : few;
 }
 
-/** The seeds from 1 on, one for each round; `SEED=n` repeats one alone. */
+/** Returns one seed per round, starting at 1. `SEED=n` runs only that seed. */
 export function seeds(few: number, many: number): number[] {
   const only = process.env["SEED"];
   if (only !== undefined) return [Number(only)];

@@ -1,4 +1,4 @@
-/** The rules that keep the tests quick and steady. docs/internals/testing.md gives their reasons. */
+/** The rules that keep the tests fast and reliable. docs/internals/testing.md gives their reasons. */
 import { expect, test } from "bun:test";
 import { labName } from "./e2e/binary.ts";
 import timings from "./timings.json";
@@ -7,7 +7,7 @@ import { code, isTest, linesWith, textOf } from "./tree.ts";
 const self = "test/test-rules.test.ts";
 const tests = code.filter((path) => (isTest(path) || path.startsWith("test/")) && path !== self);
 
-test("a test is left out only where it prints why", () => {
+test("a skipped test prints the reason", () => {
   const alone = linesWith(tests, /\b(test|it|describe)\.(only|todo)\b/);
   const silent = tests
     .filter((path) => /\b(test|it|describe)\.(skip|skipIf)\b/.test(textOf(path)))
@@ -16,7 +16,8 @@ test("a test is left out only where it prints why", () => {
 });
 
 test("tests wait for conditions, not for time", () => {
-  // Allowed are a pause between two looks at a condition, and one that makes a fault, with the reason above it.
+  // A sleep is allowed between two polls of a condition, or to inject a fault if a comment above it gives the
+  // reason.
   const pollers = /\bwaitFor\b/;
   const breaches = tests.flatMap((path) => {
     const lines = textOf(path).split("\n");
@@ -72,7 +73,7 @@ test("tests draw random numbers from a seed", () => {
   expect(linesWith(tests, /\bMath\.random\b/), "Use createRng(runSeed).").toEqual([]);
 });
 
-test("test/timings.json has each file of the queue, and no other", () => {
+test("test/timings.json lists exactly the queued test files", () => {
   const advice =
     "TIMINGS=1 ./check.sh contract integration e2e measures them; an estimate will do for a new file.";
   const queued = code.filter((path) => isTest(path) && /^test\/(contract|integration|e2e)\//.test(path));

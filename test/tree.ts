@@ -31,7 +31,7 @@ export function textOf(path: string): string {
 
 export const isTest = (path: string): boolean => path.endsWith(".test.ts");
 
-/** Lines that match, as `path:line: text`. */
+/** Returns the matching lines as `path:line: text`. */
 export function linesWith(paths: readonly string[], pattern: RegExp): readonly string[] {
   return paths.flatMap((path) =>
     textOf(path)

@@ -1,7 +1,7 @@
-/** The one way in which tests wait in real time: they poll a condition, less and less often. */
+/** The only way for tests to wait in real time: polling a condition with backoff. */
 import { isLong } from "./rounds.ts";
 
-/** The deadline only detects a hang. No test passes or fails by the speed of its machine. */
+/** The deadline only detects hangs. No test may depend on the speed of its machine. */
 export const deadlineMs = isLong ? 600_000 : 120_000;
 const firstPauseMs = 10;
 const longestPauseMs = 500;
@@ -14,7 +14,10 @@ class NotYet {
   }
 }
 
-/** Returns a probe's result that means "poll again". The error of a wait that hangs has the last `reason`. */
+/**
+ * Returns a probe result that means "poll again". If the wait times out, its error includes the last
+ * `reason`.
+ */
 export function notYet(reason: string): NotYet {
   return new NotYet(reason);
 }

@@ -1,8 +1,9 @@
 /**
- * A fleet for tests of programs that read `/v1/watch`: a simulated one, or the recording of one.
+ * A simulated or recorded fleet, for tests of programs that read `/v1/watch`.
  *
- * A recording is gzipped text: a line `# STEP` for each step of its test, and below a read the watch lines that it returned.
- * `REWRITE=1` records anew. `LONG=1` simulates each fleet, and so shows whether the agent still agrees with the test.
+ * A recording is gzipped text: a line `# STEP` for each step of its test, and after each read the watch lines
+ * that it returned. `REWRITE=1` records again. `LONG=1` simulates every fleet, which checks that the agent
+ * still agrees with the test.
  */
 import { gunzipSync, gzipSync } from "node:zlib";
 import { MusterClient } from "../src/client/muster-client.ts";
@@ -17,7 +18,10 @@ export interface WatchedFleetOptions {
   readonly recording?: string;
 }
 
-/** Returns the new lines of a watch, up to the beat that is `seconds` of the fleet's time after the latest one. */
+/**
+ * Returns the new lines of a watch, up to the heartbeat that is `seconds` of virtual time after the latest
+ * one.
+ */
 export type ReadWatch = (seconds: number) => Promise<readonly WatchLine[]>;
 
 interface Step {
@@ -101,7 +105,7 @@ export class WatchedFleet {
     await this.#step(`power on n${index}`, ({ world }) => world.startAgent(world.node(index)));
   }
 
-  /** Opens a watch at the first node. Its first read ends at the first beat after `synced`. */
+  /** Opens a watch at the first node. Its first read ends at the first heartbeat after `synced`. */
   watch(request: WatchRequest): ReadWatch {
     const live = this.#node === undefined ? undefined : new LiveWatch(this.#node, request);
     const name = `watch ${this.#watches.push(live)} of ${JSON.stringify(request)}`;

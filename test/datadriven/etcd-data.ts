@@ -1,7 +1,7 @@
 /**
- * The published scenarios of etcd-io/raft: another project's statement of what a correct Raft does.
- * They are no part of this one.
- * Who has them in `shared/data/etcd-raft` beside the clone has ours held against them.
+ * The published scenarios of etcd-io/raft, an independent specification of correct Raft behaviour. They are
+ * not part of this repository. If they exist in `shared/data/etcd-raft` next to the clone, our Raft is tested
+ * against them.
  */
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
@@ -18,8 +18,8 @@ export interface TranscriptFile {
 }
 
 /**
- * A folder of the published files.
- * Without them there are none, also where CI is set: our own transcripts cover the same.
+ * Reads a folder of the published files. Returns nothing if they are missing, even if `CI` is set, because
+ * our own transcripts cover the same cases.
  */
 export async function readEtcdFolder(folder: string): Promise<readonly TranscriptFile[]> {
   if (existsSync(published)) return readTranscripts(join(published, folder));
@@ -29,7 +29,7 @@ export async function readEtcdFolder(folder: string): Promise<readonly Transcrip
   return [];
 }
 
-/** All transcripts of a directory, by name. */
+/** Returns all transcripts of a directory, sorted by name. */
 export async function readTranscripts(directory: string): Promise<readonly TranscriptFile[]> {
   const names = (await readdir(directory)).filter((name) => name.endsWith(".txt")).sort();
   const read = async (name: string): Promise<TranscriptFile> => {

@@ -1,12 +1,15 @@
 /**
- * Transcripts of our own: paragraphs of commands, a line `----`, and what came of them. Lines that begin with `#` are the
- * reader's. `REWRITE=1` writes what is printed today; read the difference before it is committed.
+ * Golden-file transcripts. Each paragraph has commands, a line `----`, and their output. Lines that start
+ * with `#` are comments. `REWRITE=1` writes the current output; review the diff before you commit it.
  */
 import { expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-/** One test for each `*.txt` in a directory; `begin` makes what carries out the lines of one file. */
+/**
+ * Defines one test for each `*.txt` in a directory. `begin` returns the function that runs the commands of
+ * one file.
+ */
 export function testTranscripts(directory: string, begin: () => (line: string) => readonly string[]): void {
   for (const name of readdirSync(directory).toSorted())
     test(name, () => {

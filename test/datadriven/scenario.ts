@@ -1,4 +1,4 @@
-/** Replays one interaction scenario of etcd-io/raft against our core, and says where the two part. */
+/** Replays one interaction scenario of etcd-io/raft against our core, and reports where the two differ. */
 import { Replay } from "../../src/core/consensus/testing/replay.ts";
 import type { TranscriptCase } from "../../src/core/consensus/testing/transcript.ts";
 
@@ -11,17 +11,20 @@ export interface Difference {
 
 export interface ScenarioResult {
   readonly directives: number;
-  /** How many of them look at states, logs or progress. */
+  /** The number of directives that inspect states, logs or progress. */
   readonly looks: number;
   readonly messages: number;
   /**
-   * Level 1: role, term, leader, log and progress wherever the scenario looks at them, and each member's last known role,
-   * leader, term, vote and commit index at its end. The first difference, if any.
+   * The first difference at level 1, if any. This level compares role, term, leader, log and progress
+   * wherever the scenario inspects them, and each member's final role, leader, term, vote and commit index.
    */
   readonly states: Difference | undefined;
-  /** Level 2: the messages of each directive, in any order. */
+  /** The first difference at level 2, which compares the messages of each directive in any order. */
   readonly sent: Difference | undefined;
-  /** Stricter than either: hard states, entries stored and applied, and the order of everything. */
+  /**
+   * The first difference at the strictest level, which compares hard states, stored and applied entries, and
+   * all ordering.
+   */
   readonly text: Difference | undefined;
 }
 
@@ -52,7 +55,7 @@ export function replayScenario(cases: readonly TranscriptCase[]): ScenarioResult
     noteMembers(expectedEnd, one, expected);
     noteMembers(end, one, got.lines);
     if (one === cases.at(-1)) states ??= differs([...expectedEnd.values()], [...end.values()]);
-    // What the core cannot carry out leaves nothing to compare with.
+    // After a directive that the core cannot run, there is nothing left to compare.
     if (got.isOver) break;
   }
   return { directives: cases.length, looks, messages, states, sent, text };
@@ -69,13 +72,16 @@ function outputOf(
   }
 }
 
-/** Log lines are the other implementation's own; MustSync follows from the rest of a Ready. */
+/**
+ * Removes log lines, which are specific to etcd's implementation, and MustSync, which follows from the rest
+ * of a Ready.
+ */
 function withoutLogLines(lines: readonly string[]): readonly string[] {
   const kept = lines.filter((line) => !/^\s*(DEBUG|INFO|WARN|Ready MustSync)/.test(line));
   return kept.length === 0 ? ["ok"] : kept;
 }
 
-/** What each member was last said to be: the lines of its Readys that tell of its role and of its hard state. */
+/** Records each member's last reported state: the role and hard state lines of its Ready outputs. */
 function noteMembers(members: Map<string, string>, one: TranscriptCase, lines: readonly string[]): void {
   let member = one.args[0]?.key ?? "";
   for (const line of lines) {
@@ -85,7 +91,7 @@ function noteMembers(members: Map<string, string>, one: TranscriptCase, lines: r
   }
 }
 
-/** The messages named in an output, each with its entries, as a sorted list. */
+/** Returns the messages in an output, each with its entries, sorted. */
 function messagesIn(lines: readonly string[]): readonly string[] {
   const messages: string[] = [];
   let isInside = false;

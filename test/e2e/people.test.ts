@@ -1,4 +1,7 @@
-/** People with accounts on the machines of a lab. Each machine has a passwd file of its own, mounted over this machine's. */
+/**
+ * Tests of users with accounts on lab machines. Each machine has its own passwd file, mounted over the
+ * host's.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import {
   appendFileSync,
@@ -24,9 +27,9 @@ type Person = keyof typeof uids;
 const root = "root:x:0:0::/root:/bin/sh\n";
 const account = (name: string, uid: number): string => `${name}:x:${uid}:${uid}::/:/bin/sh\n`;
 
-describe.skipIf(missing.length > 0)("people on the machines", () => {
+describe.skipIf(missing.length > 0)("users on the machines", () => {
   let fleet: Fleet;
-  /** The clone may lie where only root can go. */
+  /** A world-readable directory, because the clone may be accessible only to root. */
   let open: string;
   const passwd = (machine: string): string => join(open, `passwd-${machine}`);
   const inside = (machine: string, ...words: readonly string[]) => fleet.lab("exec", machine, "--", ...words);
@@ -92,7 +95,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     if (open !== undefined) rmSync(open, { recursive: true, force: true });
   });
 
-  test("a viewer sees the shop and cannot delete it; a stranger is told who can help", async () => {
+  test("a viewer can see the shop but not delete it, and an unknown user gets a hint", async () => {
     await untilSockets("n2", socket("ann"));
     expect((await as("ann", "n2", "ps")).out).toContain("web");
     const refused = await as("ann", "n2", "delete", "web");
@@ -103,7 +106,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(borrowed.errors).toContain("may not open");
   });
 
-  test("an editor whose account comes later releases the shop under his name, and cannot touch machines", async () => {
+  test("an editor whose account is created later can update the shop under their own name, but not the machines", async () => {
     appendFileSync(passwd("n2"), account("bob", uids.bob));
     await untilSockets("n2", socket("ann"), socket("bob"));
     expect(await as("bob", "n2", "restart", "cart")).toMatchObject({ code: 0 });
@@ -117,7 +120,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(log).toMatch(/a person was refused.*bob/);
   });
 
-  test("containers that an editor can enter make no device files, which his shell could open", async () => {
+  test("containers that an editor can enter cannot create device files, which the editor's shell could open", async () => {
     const mknod = ["--", "busybox", "mknod", "/dev/made", "c", "1", "5"];
     await fleet.text("n1", "run", fleet.image, "--name", "own", "-n", "shop", "--cap-add", "MKNOD", "--wait");
     const refused = await as("bob", "n2", "exec", "own", ...mknod);
@@ -126,7 +129,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(await fleet.on("n1", "exec", "own", "-n", "roots", ...mknod)).toMatchObject({ code: 0 });
   });
 
-  test("in a fleet with an editor an image brings no disk, and a spec still gives its device", async () => {
+  test("in a fleet with an editor, an image cannot provide a block device, but a spec can still add a device", async () => {
     const [layout, layer] = [join(fleet.directory, "idle"), join(fleet.directory, "disk.tar")];
     writeFileSync(layer, tarArchive([{ path: "disk", type: "4", device: [259, 999], mode: 0o666 }]));
     await mustRun(["umoci", "raw", "add-layer", "--image", `${layout}:1`, "--tag", "disk", layer]);
@@ -136,7 +139,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(kinds.trim().split("\n")).toEqual(["regular empty file", "character special file"]);
   });
 
-  test("the sockets return after the agent is killed, without that of an account which went meanwhile", async () => {
+  test("the sockets are recreated after the agent is killed, except for an account removed meanwhile", async () => {
     await fleet.text("n1", "access", "add", "eve", "--role", "viewer");
     await untilSockets("n2", socket("ann"), socket("bob"), socket("eve"));
     for (const pid of fleet.agentPids("n2")) process.kill(pid, "SIGKILL");
@@ -147,7 +150,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     await fleet.untilWhole();
   });
 
-  test("access that is taken back or narrowed on one machine ends streams and sessions on the other", async () => {
+  test("revoking or narrowing access on one machine closes streams and sessions on the other", async () => {
     const logs = await startAs("ann", "n2", "logs", "-f", "web");
     const shell = await startAs("bob", "n2", "exec", "web", "--", "sh", "-c", "echo in; exec sleep 600");
     await fleet.text("n1", "access", "rm", "ann");
@@ -163,7 +166,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     });
   });
 
-  test("an account that gets another uid takes its socket along", async () => {
+  test("a socket's owner follows its account's new UID", async () => {
     writeFileSync(passwd("n2"), root + account("bob", 61_009));
     await untilSockets("n2", "bob.sock 61009 600");
   });

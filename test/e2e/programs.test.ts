@@ -1,4 +1,7 @@
-/** Programs in real containers, at their sockets. The image that stands for Python's has Debian's Python and curl. */
+/**
+ * Tests of programs and their API sockets in real containers. The stand-in for the Python image has Debian's
+ * Python and curl.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +23,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
   const muster = (...words: readonly string[]) => fleet.text("n1", ...words);
   const inside = (name: string, script: string) =>
     muster("exec", `shop/${name}/0`, "--", "sh", "-ec", script);
-  /** The program's first act is a request. */
+  /** The program sends a request as soon as it starts. */
   const start = (name: string, ...flags: readonly string[]) =>
     muster(
       ...["run", image, "-n", "shop", "--name", name, "--api", "self", "--user", "1000", "--wait", ...flags],
@@ -70,7 +73,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     },
   );
 
-  test("no account of the machine gets to a socket", async () => {
+  test("no host account can access a program's socket", async () => {
     await muster(
       ...["apply", "-n", "shop", "--wait", "-f"],
       await written("alone.json", {
@@ -108,7 +111,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     }
   });
 
-  test("a program of the machine gets the machine's path", async () => {
+  test("a host process gets the socket's host path", async () => {
     await muster(
       ...["apply", "-n", "shop", "--wait", "-f"],
       await written("bare.json", {
@@ -143,7 +146,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     expect(fleet.containers("plain").map(({ container }) => container)).toEqual(before);
   });
 
-  test("a script asks who leads, takes a lock, and has itself scaled", async () => {
+  test("a script queries the leader, takes a lock, and scales its own deployment", async () => {
     await muster("namespace", "quota", "shop", "--replicas", "10");
     await start("web", "--volume", `${binaryPath}:/bin/muster:ro`);
     expect(await inside("web", "muster cohort show web")).toContain("steward");
@@ -151,7 +154,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     expect(await muster("events", "shop/web")).toMatch(/scaled +shop\/web\/0/);
   });
 
-  test("examples/outages tells of an outage once, also across its own restart and the agent's", async () => {
+  test("examples/outages reports an outage once, also across its own restart and the agent's", async () => {
     const file = join(import.meta.dir, "../../examples/outages/compose.yaml");
     const name = "outages/outages";
     await muster("apply", "-f", file, "--wait");

@@ -1,6 +1,6 @@
 /**
- * The programs of releases, each built from its commit in this repository.
- * They are kept outside the clone, by the commit's name, so that only the first run builds them.
+ * Release binaries, each built from its commit in this repository. They are cached outside the clone by
+ * commit, so only the first run builds them.
  */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
@@ -20,7 +20,7 @@ export async function missingRelease({ commit }: Release = lastRelease): Promise
   return code === 0 ? undefined : `commit ${commit.slice(0, 12)}: git fetch --unshallow`;
 }
 
-/** Returns the path of the release's program. */
+/** Returns the path of the release's binary, and builds it if necessary. */
 export async function buildRelease({ commit }: Release = lastRelease): Promise<string> {
   const program = programOf(commit);
   if (existsSync(program)) return program;
@@ -28,7 +28,7 @@ export async function buildRelease({ commit }: Release = lastRelease): Promise<s
   const tree = await mkdtemp(join(directory, ".build-"));
   const git = (...words: readonly string[]) => mustRun(["git", "-C", tree, ...words]);
   try {
-    // A repository of its own: the build asks git which commit it is made from.
+    // Use a separate repository, because the build reads its commit from git.
     await git("init", "--quiet");
     await git("fetch", "--quiet", "--depth", "1", `file://${root}`, commit);
     await git("checkout", "--quiet", "--detach", "FETCH_HEAD");

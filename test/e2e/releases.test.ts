@@ -1,4 +1,7 @@
-/** A wiki with its database is released again and again under load, each time with a migration. The third migration is broken. */
+/**
+ * Tests of repeated releases of a wiki and its database under load, each with a migration. The third
+ * migration is broken.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { runsKept, type Run } from "../../src/model/jobs/job.ts";
 import { rounds } from "../rounds.ts";
@@ -10,11 +13,14 @@ const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const broken = 3;
-/** httpd does not finish its requests by itself: the shell ends only when no connection to port 80 (0050) is established (01). */
+/**
+ * httpd does not drain its requests, so the shell exits only when no connection to port 80 (0050) is
+ * established (01).
+ */
 const finish = 'while grep -qs ":0050 [0-9A-F:]* 01 " /proc/net/tcp /proc/net/tcp6; do sleep 0.05; done';
 const serve = ["sh", "-c", `trap '${finish}; exit 0' TERM; httpd -f -p 80 -h /www & wait`];
 
-/** The database has a file for each schema that it has got. A page fails unless the schema of its own release is there. */
+/** The database has one file per applied schema. A page fails unless the schema of its own release exists. */
 function programsOf(release: number) {
   const migration = release === broken ? "exit 9" : `wget -qO- 'http://db/cgi-bin/migrate?${release}'`;
   return {
@@ -87,7 +93,7 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
   afterAll(async () => fleet?.down());
 
   test.concurrent.each(forms)(
-    "from $namespace: no request fails, and the version before serves on when a migration does",
+    "from $namespace: no request fails, and the previous version keeps serving when a migration fails",
     async ({ namespace, port, textOf }) => {
       const flags = ["-f", "-", "-n", namespace, "--wait", "--timeout", "120s"];
       const apply = (release: number): Promise<Ran> =>
@@ -115,7 +121,7 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
       console.log(`${namespace}: ${seen.answered} requests were answered in ${releases} releases`);
       expect(seen.failures).toEqual([]);
 
-      // The same file again runs no migration.
+      // Applying the same file again runs no migration.
       expect(await apply(releases)).toMatchObject({ code: 0 });
       const { runs } = await fleet.json<{ runs: Run[] }>("n1", "runs", "migrate", "-n", namespace);
       expect(runs.toSorted((a, b) => a.number - b.number).map(({ result }) => result)).toEqual(

@@ -1,4 +1,4 @@
-/** A laptop outside of the fleet, with the system's ssh and a context of three machines. */
+/** Tests from a laptop outside the fleet, with the system's ssh and a context of three machines. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -71,14 +71,14 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(leftBehind()).toEqual([]);
   });
 
-  test("an archive of the laptop is loaded on the machine that is named", async () => {
+  test("an archive on the laptop is loaded on the selected machine", async () => {
     const archive = join(laptop.home, "idle.tar");
     await laptop.text("--host", "ssh://root@n3", "image", "save", fleet.image, "-o", archive);
     await laptop.text("--host", "ssh://n2", "image", "load", archive);
     expect(await fleet.text("n2", "image", "ls")).toContain("idle:1");
   });
 
-  test("the machine's own program gives the keys for a backup on the laptop, and examines the machine", async () => {
+  test("backup and doctor run the remote machine's own binary, and the backup is saved on the laptop", async () => {
     const host = ["--host", `ssh://root@n2${fleet.dataDirectory("n2")}/muster.sock`];
     const [file, passphrase] = [join(laptop.home, "fleet.backup"), join(laptop.home, "passphrase")];
     writeFileSync(passphrase, "secret\n");
@@ -93,7 +93,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(leftBehind()).toEqual([]);
   });
 
-  test("a context asks no machine of another fleet than its own", async () => {
+  test("a context does not use a machine of another fleet", async () => {
     await laptop.text("context", "add", "other", "ssh://root@n2", "ssh://root@n3");
     mkdirSync(join(laptop.home, ".local/state/muster/fleets"), { recursive: true });
     writeFileSync(join(laptop.home, ".local/state/muster/fleets/other"), "fd000000\n");
@@ -102,7 +102,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(leftBehind()).toEqual([]);
   });
 
-  test.each(["SIGINT", "SIGKILL"] as const)("nothing stays behind after %s", async (signal) => {
+  test.each(["SIGINT", "SIGKILL"] as const)("nothing is left behind after %s", async (signal) => {
     const { command, untilLine } = follow();
     await untilLine(1).finally(() => command.kill(signal));
     await command.exited;
@@ -112,7 +112,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     );
   });
 
-  test("a log, the events and a wait go on when their machine dies, without a gap or a line twice", async () => {
+  test("logs, events and a wait continue when their machine dies, without missing or duplicate lines", async () => {
     const { command, lines, untilLine } = follow();
     const events = follow(["events"]);
     const manifest = join(laptop.home, "gate.json");
@@ -153,7 +153,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(await command.stderr.text()).toContain("continuing with ssh://ann@n2");
   });
 
-  test("ps, exec and cp work beside the dead machine, which costs time only once", async () => {
+  test("ps, exec and cp work with a dead machine in the context, which causes only one delay", async () => {
     await laptop.text("context", "use", "lab");
     writeFileSync(join(laptop.home, ".cache/muster/failed-hosts.json"), "");
     const first = await laptop.run("ps");

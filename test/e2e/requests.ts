@@ -1,10 +1,10 @@
-/** Requests without pause from the network that the machines of a lab are on. */
+/** Continuous requests from the network of a lab's machines. */
 import { join } from "node:path";
 import type { Fleet } from "./fleet.ts";
 
 export interface Answered {
   readonly answered: number;
-  /** When, which URL, and what went wrong. */
+  /** The time, URL and error of each failure. */
   readonly failures: readonly string[];
 }
 
@@ -18,7 +18,7 @@ export class Requests {
     this.#process = Bun.spawn([...inSwitch, ...words], { stdio: ["pipe", "pipe", "inherit"] });
   }
 
-  /** Ends them; the same result when asked again. */
+  /** Stops the requests and returns the result. Repeated calls return the same result. */
   end(): Promise<Answered> {
     this.#result ??= this.#end();
     return this.#result;

@@ -1,4 +1,7 @@
-/** A proxy in a replica follows the routes of a private deployment of another namespace, whose replicas end at once on SIGTERM. */
+/**
+ * Tests of a proxy replica that follows the routes of a private deployment in another namespace, whose
+ * replicas exit immediately on SIGTERM.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -84,12 +87,12 @@ describe.skipIf(missing.length > 0)("routes", () => {
     expect(slow.found[3]).toBeGreaterThanOrEqual(2_500);
   });
 
-  test("the proxy is shut out once the deployment names it no more", async () => {
-    // The proxy of this test takes no `gone`, so it goes on to the addresses that it has.
+  test("the proxy loses access once the deployment stops listing it", async () => {
+    // This test's proxy ignores `gone`, so it keeps using its old addresses.
     const before = fleet.containers("web");
     expect(before).toHaveLength(2);
     await web(2, 2, undefined);
-    // So many in a row: each machine shuts it out at a moment of its own.
+    // Require many failures in a row, because each machine blocks the proxy at a different moment.
     await saidOnce(/(cause: )(?![^]*answer)/g, 40);
     const answers = async () => (await saidOnce(/answer (2)/g, 1)).found.length;
     const answered = await answers();

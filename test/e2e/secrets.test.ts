@@ -1,4 +1,4 @@
-/** Secrets and configs through the built program, in a lab of three. */
+/** Tests of secrets and configs through the compiled binary, in a lab of three. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
@@ -60,7 +60,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     expect(ofRun).toContain("second second");
   });
 
-  test("a password that does not work goes back, and the same file does not bring it out again", async () => {
+  test("a password that fails is rolled back, and reapplying the same file does not roll it out again", async () => {
     const ran = await set("secret", "pw", "wrong\n");
     expect([ran.code, ran.errors]).toEqual([1, expect.stringContaining("exited with 3")]);
     expect(ran.errors).toContain("next: set a working value");
@@ -71,7 +71,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     expect(await inside(`user/${replicas[0]?.replica}`, "echo $PW")).toContain("second");
   });
 
-  test("a reload writes into the same file and signals", async () => {
+  test("a reload rewrites the file in place and signals the program", async () => {
     const readers = await promises("reader");
     await set("config", "conf", "short\n");
     await set("secret", "key", "new key\n");

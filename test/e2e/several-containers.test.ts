@@ -1,4 +1,4 @@
-/** A replica of several containers on one machine: its order, its health, its losses and its end. */
+/** Tests of a multi-container replica on one machine: start order, health, failures and shutdown. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 const machine = "n1";
 const name = "trio";
 
-/** Says in the shared volume when it begins and when it is asked to end. */
+/** Returns a script that logs its start and its SIGTERM to the shared volume. */
 function program(word: string): string {
   const loop = "while :; do sleep 3600 & wait $!; done";
   return `trap 'echo ${word} ends >>/data/story; exit 0' TERM; echo ${word} >>/data/story; ${loop}`;
@@ -37,7 +37,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
           preStop: { exec: ["/bin/sh", "-c", "echo hook >>/data/story"] },
           probes: {
             readiness: { exec: ["/bin/sh", "-c", "test -e /tmp/ready"], period: "1s", failureThreshold: 1 },
-            // An answer that comes late on a busy machine ends nothing yet.
+            // The threshold tolerates a late response on a busy machine.
             liveness: { exec: ["/bin/sh", "-c", "test ! -e /tmp/sick"], period: "1s", failureThreshold: 3 },
           },
         },
@@ -54,7 +54,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     return new Map((replicas[0]?.containers ?? []).map((one) => [one.name, one]));
   }
 
-  /** First processes, as the machine has them; the id of a container ends with its place and its attempt. */
+  /** Returns the host PID of a container's PID 1. A container ID ends with its index and attempt. */
   function pidOf(index: number): number | undefined {
     return fleet.containers(name).find(({ container }) => container.includes(`-${index}-`, name.length + 3))
       ?.pids[0];
@@ -68,7 +68,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
       .split("\n");
   }
 
-  /** What was written after the first `from` lines. */
+  /** Waits until exactly these lines follow the first `from` lines. */
   async function untilStory(from: number, lines: readonly string[]): Promise<void> {
     await waitFor(
       "all of it is written",
@@ -96,7 +96,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await untilRunning(1);
   });
 
-  test("a program in the machine's network does not stand in the way of the version that declares its port", async () => {
+  test("a replica with host networking does not block the version that declares its port", async () => {
     const command = ["httpd", "-f", "-p", "8099", "-h", "/bin"];
     const first = { name: "late", image: fleet.image, network: "host", stopTimeout: "1s", command };
     for (const manifest of [first, { ...first, ports: [8099] }]) {
@@ -115,7 +115,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await fleet.text(machine, "delete", "late", "--wait");
   });
 
-  test("its containers share network, host name and IPC, and have file trees of their own", async () => {
+  test("its containers share network, hostname and IPC, and have separate filesystems", async () => {
     const seen = async (container: string, ...words: readonly string[]): Promise<string> =>
       fleet.text(machine, "exec", name, "-c", container, "--", ...words);
     expect(await seen("helper", "hostname")).toBe(`${name}-0\n`);
@@ -130,7 +130,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     expect(await seen("helper", "ls", "/tmp")).not.toContain("ready");
   });
 
-  test("a container that is not alive any more is restarted, alone", async () => {
+  test("only the container that fails its liveness probe is restarted", async () => {
     const helper = pidOf(2);
     await fleet.text(machine, "exec", name, "--", "touch", "/tmp/sick");
     await waitFor("it is restarted", async () => (await containers()).get("app")?.restarts === 1);
@@ -141,7 +141,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     expect(events).toContain("liveness probe failed: exited with 1");
   });
 
-  test("an agent that is killed leaves them alone, and its successor takes them over", async () => {
+  test("its containers survive a killed agent, and the next agent adopts them", async () => {
     const before = [pidOf(1), pidOf(2)];
     await fleet.lab("kill-agent", machine);
     await fleet.lab("start-agent", machine);
@@ -149,7 +149,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     expect([pidOf(1), pidOf(2)]).toEqual(before);
   });
 
-  test("one whose monitor is killed is replaced, and does not run on beside it", async () => {
+  test("a container whose conmon is killed is replaced, and the old process is stopped", async () => {
     const helper = defined(pidOf(2));
     process.kill(monitorOf(helper), "SIGKILL");
     await waitFor("it is replaced", async () => (await containers()).get("helper")?.restarts === 1);
@@ -159,7 +159,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await waitFor("it has begun", async () => story().at(-1) === "helper");
   });
 
-  test("after a loss of power it begins anew, and its volume has what it had", async () => {
+  test("restarts from the beginning after a power loss, and keeps its volume", async () => {
     const before = story().length;
     await fleet.lab("kill", machine);
     await fleet.lab("start", machine);
@@ -167,7 +167,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     expect(story()[0]).toBe("prepare");
   });
 
-  test("it ends in the reverse order, hook first, and leaves nothing", async () => {
+  test("stops in reverse order, runs the hook first, and leaves nothing behind", async () => {
     const before = story().length;
     await fleet.text(machine, "delete", name, "--wait");
     await untilStory(before, ["helper ends", "hook", "app ends"]);
@@ -186,7 +186,7 @@ function defined(pid: number | undefined): number {
   return pid;
 }
 
-/** conmon is the parent of what it watches. */
+/** Returns the PID of conmon, which is the parent of the process that it monitors. */
 function monitorOf(pid: number): number {
   const parent = /^PPid:\s+(\d+)$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
   const monitor = Number(parent ?? 0);

@@ -1,4 +1,7 @@
-/** One application with every add-on around it: problems reach `ps`, a webhook and an alert, and a restore follows the guide. */
+/**
+ * Tests of one application with every add-on: problems reach `ps`, a webhook and an alert, and a restore
+ * follows the guide.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
@@ -67,7 +70,7 @@ describe.skipIf(!isLong || !canRun("an application with all add-ons", programs))
       expect(await lab.series("count_over_time(ALERTS[30s])")).toEqual([]);
     });
 
-    test("a failing certificate, a refused commit and a missed backup are reported everywhere, and clear by themselves", async () => {
+    test("a failing certificate, a rejected commit and a missed backup are reported everywhere, and clear automatically", async () => {
       const problems = {
         "muster/entrance": /new\.example\.org/,
         "shop/gitops": /rejected/,
@@ -98,7 +101,7 @@ describe.skipIf(!isLong || !canRun("an application with all add-ons", programs))
       await untilNoAlert();
     });
 
-    test("the site works with a rotated password, and after going back to a snapshot", async () => {
+    test("the site works with a rotated password, and after restoring a snapshot", async () => {
       await type(lab.fleet, lab.here, guide.rotate);
       await untilPage("5000 orders");
       await type(lab.fleet, lab.here, guide.goBack);

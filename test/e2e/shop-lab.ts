@@ -37,7 +37,7 @@ export function webManifest(hosts: readonly string[]): string {
   });
 }
 
-/** The example, with a backup that is due each minute, and only runs on machines with a label. */
+/** The example, changed so that the backup is due every minute and runs only on labelled machines. */
 const database = exampleOf("mariadb").replace(
   /^job: .*$/m,
   'job: { schedule: "* * * * *", startWithin: 30s }\nplace: { on: [backups=yes] }',

@@ -1,4 +1,4 @@
-/** What a manifest declares, seen from inside what runs: field by field. */
+/** Tests of each manifest field, observed from inside the running containers. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ grep -E ' /(data|run) ' /proc/mounts | cut -d' ' -f2-4 | cut -d, -f1
 grep -E 'CapEff|NoNewPrivs' /proc/self/status | tr '\\t' ' '
 touch /x 2>&1; touch /data/x 2>&1; touch /run/x && echo done`;
 
-/** As somebody writes it who wants everything. */
+/** A manifest that uses as many fields as possible. */
 const manifest = (image: string, memory: string): string => `
 name: all
 initContainers:
@@ -70,7 +70,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
   const apply = (text: string) => fleet.withInput("n1", text, "apply", "-f", "-", "--wait");
   const logs = (container: string): Promise<string> => fleet.text("n1", "logs", "all/0", "-c", container);
 
-  test("of several containers is carried out, field by field", async () => {
+  test("with several containers has every field applied", async () => {
     expect((await fleet.withInput("n1", manifest(fleet.image, "64Mi"), "plan", "-f", "-")).code).toBe(5);
     expect(await apply(manifest(fleet.image, "64Mi"))).toMatchObject({
       code: 0,
@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
       async () => (await logs("side")).includes("web.example.com") || notYet(await logs("side")),
     );
     expect(await logs("side")).toBe("of init\nweb.example.com\n");
-    // Whatever file system the machine's disk has.
+    // The filesystem type depends on the machine's disk.
     const web = (await logs("web")).replace(/^\/data \S+ /m, "/data DISK ");
     expect(web.split("\n").slice(0, 15)).toEqual([
       "1000",
@@ -102,7 +102,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     ]);
   });
 
-  test("written in another way replaces nothing, and changed in one field it replaces", async () => {
+  test("in another notation replaces nothing, and with one changed field replaces the replica", async () => {
     const before = await fleet.inspect("n1", "all");
     const other = manifest(fleet.image, "65536Ki").replace("[GREETING=hello]", "{GREETING: hello}");
     const again = await fleet.withInput("n1", other, "plan", "-f", "-");
@@ -127,7 +127,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     await fleet.text("n1", "delete", "all", "--wait");
   });
 
-  test("made of flags is that of a manifest", async () => {
+  test("built from flags equals the equivalent manifest", async () => {
     const file = join(fleet.directory, "flags.conf");
     await writeFile(file, "from a file\n");
     const flags = `--name flags --stop-timeout 1s -v kept:/kept --tmpfs /t:1Mi --file ${file}:/etc/f.conf -u 1000:1000 -w /t --cap-drop ALL --read-only --hostname h`;
@@ -155,7 +155,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     await fleet.text("n1", "delete", "flags", "--wait");
   });
 
-  test("of a directory with one mistake is told with its place, and nothing is applied", async () => {
+  test("with an error in one file of a directory is reported with its position, and nothing is applied", async () => {
     const directory = join(fleet.directory, "manifests", "deep");
     await mkdir(directory, { recursive: true });
     await writeFile(join(directory, "..", "good.yaml"), `name: good\nimage: ${fleet.image}\n`);

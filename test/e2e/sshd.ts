@@ -1,14 +1,17 @@
-/** A real sshd on machines of a lab, and a laptop in the lab's switch. Accounts and keys exist only there. */
+/**
+ * A real sshd on lab machines, and a simulated laptop on the lab's switch. Accounts and keys exist only in
+ * the lab.
+ */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { binaryPath, mustRun, run, type Ran } from "./binary.ts";
 import type { Fleet } from "./fleet.ts";
 
-/** `cut` may log in and may forward nothing; `eve` has no key. */
+/** `cut` may log in but not forward sockets. `eve` has no key. */
 const accounts = ["root", "ann", "bob", "cut", "eve"];
 
 export class Laptop {
-  /** Its home, and where its forwardings lie. */
+  /** The laptop's home directory, which also contains its forwarded sockets. */
   readonly home: string;
   readonly #fleet: Fleet;
 
@@ -17,7 +20,7 @@ export class Laptop {
     this.home = join(fleet.directory, "pc");
   }
 
-  /** Its ssh knows each machine by its name, and logs in as ann unless a user is named. */
+  /** Creates a laptop whose ssh knows each machine by name, and logs in as ann by default. */
   static async beside(fleet: Fleet): Promise<Laptop> {
     const laptop = new Laptop(fleet);
     const { home } = laptop;
@@ -41,7 +44,7 @@ export class Laptop {
       ],
       ...[`IdentityFile ${home}/key`, `UserKnownHostsFile ${home}/known_hosts`],
     ]);
-    // ssh takes the home from the account, not from the environment.
+    // ssh takes the home directory from the account, not from the environment.
     write("bin/ssh", ["#!/bin/sh", `exec ${Bun.which("ssh")} -F ${home}/ssh_config "$@"`], 0o755);
     const id = (index: number): number => (index === 0 ? 0 : 61_000 + index);
     write("passwd", [
@@ -60,7 +63,7 @@ export class Laptop {
         "KbdInteractiveAuthentication no",
         "SetEnv PATH=/run/bin:/usr/bin:/bin",
       ],
-      // Later releases are several programs, and punish addresses whose logins fail.
+      // Newer OpenSSH releases consist of several binaries, and penalise addresses with failed logins.
       ...Object.entries({ "sshd-session": "SshdSessionPath", "sshd-auth": "SshdAuthPath" })
         .filter(([program]) => existsSync(join(dirname(sshd), program)))
         .flatMap(([program, key]) => [`${key} ${join(dirname(sshd), program)}`, "PerSourcePenalties no"]),
@@ -81,7 +84,7 @@ export class Laptop {
     return run(this.#words(args), this.#env());
   }
 
-  /** What it prints; rejects when it does not end well. */
+  /** Runs `muster ...` and returns its stdout. Rejects on a non-zero exit code. */
   text(...args: readonly string[]): Promise<string> {
     return mustRun(this.#words(args), this.#env());
   }

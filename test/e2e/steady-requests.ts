@@ -1,7 +1,7 @@
 /**
- * Asks each of the given URLs in turn, every few milliseconds and each time over a new connection,
- * until its input has ended and 100 requests were made; then prints how many requests were answered and what became of the others.
- * A process of its own, because it runs in a lab's network.
+ * A load generator that requests the given URLs in turn, every few milliseconds and over a new connection
+ * each time. It stops once stdin is closed and 100 requests were sent, and prints the number of responses and
+ * the failures. It is a separate process because it runs in a lab's network.
  */
 import { isLong } from "../rounds.ts";
 

@@ -3,13 +3,16 @@ import { isLong } from "../rounds.ts";
 import { run } from "./binary.ts";
 import type { Fleet } from "./fleet.ts";
 
-/** Changes deployments again and again, by both command lines in turn and at every agent that is not being replaced. */
+/**
+ * Keeps changing deployments, alternating between both CLI versions and all agents that are not being
+ * replaced.
+ */
 export class Writes {
   readonly #fleet: Fleet;
   readonly #programs: readonly string[];
   readonly failures: string[] = [];
   count = 0;
-  /** The last size of `tide` that was. */
+  /** The last acknowledged size of `tide`. */
   acknowledged = 0;
   #avoided: string | undefined;
   #round = 0;
@@ -32,7 +35,7 @@ export class Writes {
     await this.#turns;
   }
 
-  /** Resolves when nothing is asked of that agent any more. */
+  /** Stops using a machine's agent. Resolves when no request to it is in flight. */
   async avoid(machine: string | undefined): Promise<void> {
     this.#avoided = machine;
     await this.#turn;

@@ -1,4 +1,7 @@
-/** What a release has stored opens in today's program: its machines get their power back with today's agents. */
+/**
+ * Tests that the current build opens a release's stored data: the release's machines are powered on with
+ * current agents.
+ */
 import { describe, expect, test } from "bun:test";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,7 +15,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 describe.skipIf(missing.length > 0)("stored fleets", () => {
   for (const release of releases)
-    test(`that of ${release.version} has all that it had, and can be changed`, async () => {
+    test(`a fleet of ${release.version} keeps all its data, and can be changed`, async () => {
       await buildIfOld();
       await using lab = await Lab.up(binaryPath);
       await lab.powerOff();
@@ -29,7 +32,7 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
       await lab.powerOn();
 
       const stored: object = await Bun.file(fileOf(release, "fleet.json")).json();
-      // Logs say that replicas are ready before their nodes have started them again.
+      // The Raft logs report replicas as ready before their nodes have restarted them.
       await waitFor("the fleet is as it was", async () => {
         try {
           expect(await lab.picture(release)).toMatchObject(stored);
@@ -38,7 +41,7 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
           return notYet(String(error));
         }
       });
-      // A plan with changes ends with exit code 5.
+      // A plan with changes would exit with code 5.
       await lab.on("n1", "plan", "-f", fileOf(release, "fleet.yaml"));
       await lab.on("n3", "scale", "web", "4", "--wait");
     });

@@ -1,4 +1,7 @@
-/** Values and locks of a store in a lab: what is acknowledged stays, and a lock has one holder, whatever is cut or dies. */
+/**
+ * Tests of a store's values and locks in a lab. Acknowledged writes persist and a lock has one holder,
+ * through any partition or failure.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +24,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
   });
   afterAll(async () => fleet?.down());
 
-  test("muster lock passes on exit codes and signals, and ends what its command leaves behind", async () => {
+  test("muster lock forwards exit codes and signals, and kills its command's leftover processes", async () => {
     const locked = (...words: readonly string[]) => fleet.on("n2", "lock", ...words);
     const left = await locked("a", "--", "sh", "-c", "setsid sleep 60 & echo $! $MUSTER_LOCK_FENCE; exit 7");
     const [pid, fence] = left.out.trim().split(" ").map(Number);
@@ -67,7 +70,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     expect([ran.code, ran.out], ran.errors).toEqual([0, out]);
   });
 
-  test("the command ends when its guard is killed, and when muster lock stands still", async () => {
+  test("the command is killed when its guard is killed, and when muster lock is suspended", async () => {
     for (const fault of ["guard", "stop"]) {
       const holder = fleet.start(
         "n1",
@@ -91,9 +94,9 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     }
   });
 
-  test("cuts and deaths under counting writers and lock holders", async () => {
+  test("counters and locks stay consistent through partitions and failures", async () => {
     const beats = join(fleet.directory, "beats");
-    // The child in a session of its own beats, so that it is seen when only the command is ended.
+    // The heartbeat comes from a child in its own session, so the test notices if only the command is killed.
     const beat = 'while :; do echo "$MUSTER_LOCK_FENCE $0" >> "$1"; sleep 0.1; done';
     const command = (machine: string) => ["setsid", "--fork", "--wait", "sh", "-c", beat, machine, beats];
     const written = () => (existsSync(beats) ? readFileSync(beats, "utf8").split("\n").slice(0, -1) : []);
@@ -156,7 +159,7 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
   });
   afterAll(async () => fleet?.down());
 
-  test("the machine that votes dies: values are read, and the command that a refused write names helps", async () => {
+  test("when the voter dies, values stay readable and the command suggested by a failed write restores the store", async () => {
     await fleet.client("n1").stores.put(store, "commit", Buffer.from("abc"), {});
     const voter = (await fleet.client("n1").stores.list())[0]?.voters[0] ?? "";
     const other = voter === "n1" ? "n2" : "n1";

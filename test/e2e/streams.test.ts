@@ -1,4 +1,4 @@
-/** Joining programs, copying in and out, counting what is used, from any node of a fleet. */
+/** Tests of attach, cp and resource usage from any node of a fleet. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -31,14 +31,14 @@ describe.skipIf(missing.length > 0)("streams", () => {
     await fleet?.down();
   });
 
-  // As process 1, a shell without a handler gets no SIGTERM.
+  // The stop timeout is short because a shell that runs as PID 1 ignores SIGTERM without a handler.
   const apply = async (name: string, fields: object): Promise<void> => {
     const file = join(here, `${name}.json`);
     writeFileSync(file, JSON.stringify({ name, stopTimeout: "1s", ...fields }));
     await fleet.text("n1", "apply", "-f", file, "--wait");
   };
 
-  test("a program with an input answers whoever joins it, on either node, and goes on", async () => {
+  test("a program with stdin responds to attach from any node, and keeps running", async () => {
     await apply("echo", {
       image: fleet.image,
       replicas: 2,
@@ -61,7 +61,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     for (const { restarts } of (await fleet.inspect("n1", "echo")).replicas) expect(restarts).toBe(0);
   });
 
-  test("a terminal: keys, size, and the keys that let go", async () => {
+  test("a terminal session forwards keys and size, and the detach keys close it", async () => {
     await apply("shell", {
       image: fleet.image,
       stdin: true,
@@ -88,7 +88,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(view.replicas[0]).toMatchObject({ phase: "running", restarts: 0 });
   });
 
-  test("files go in and out of every replica by way of every node", async () => {
+  test("files can be copied to and from every replica through every node", async () => {
     mkdirSync(join(here, "site/deep"), { recursive: true });
     writeFileSync(join(here, "site/deep/page"), "a page\n");
     writeFileSync(join(here, "site/run"), "#!/bin/sh\necho ran\n", { mode: 0o750 });
@@ -120,7 +120,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(elsewhere.errors).toContain("there is no directory /no/such");
   });
 
-  test("an archive on standard input and output", async () => {
+  test("cp reads and writes an archive on stdin and stdout", async () => {
     const archive = await Bun.$`tar --create --file=- --directory=${join(here, "site")} run`.quiet();
     const input = archive.stdout.toString("latin1");
     expect((await fleet.withInput("n1", input, "cp", "-", "echo/1:/tmp")).code).toBe(0);
@@ -128,7 +128,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(out.out).toContain("echo ran");
   });
 
-  test("what replicas and machines use is told by every node", async () => {
+  test("every node reports the resource usage of replicas and machines", async () => {
     await apply("busy", {
       image: fleet.image,
       resources: { memory: "64Mi" },
@@ -137,7 +137,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     });
     for (const machine of fleet.machines) {
       let rates: readonly Rate[] = [];
-      // A machine that has much else to do gives it little in the half second that is measured.
+      // On a loaded machine, the replica may get little CPU during the half second that is measured.
       await waitFor("it is busy", async () => {
         rates = await fleet.json<readonly Rate[]>(machine, "stats", "busy");
         return (rates[0]?.cpuMillis ?? 0) > 20 || notYet(JSON.stringify(rates));
@@ -147,7 +147,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
       ]);
       expect(rates[0]?.memoryBytes).toBeGreaterThan(0);
     }
-    // A reading leaves out a machine that takes more than a second to respond.
+    // A reading omits a machine that takes more than a second to respond.
     await waitFor("stats lists echo/1", async () => {
       const table = await fleet.text("n2", "stats", "-A");
       expect(table).toMatch(/^REPLICA +CONTAINER +NODE +CPU/);
@@ -166,7 +166,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     await fleet.text("n1", "delete", "busy", "--wait");
   });
 
-  test("who follows the logs of what was asked for a moment ago gets all of them", async () => {
+  test("following the logs of a deployment that was just created returns all lines", async () => {
     const script = "echo here; exec sleep 1000";
     await fleet.text(
       "n1",

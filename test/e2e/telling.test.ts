@@ -1,4 +1,7 @@
-/** The programs notify and nats in a fleet of three, whose machine dies. Their receivers listen on the lab's switch. */
+/**
+ * Tests of the notify and nats add-ons in a fleet of three when their machine dies. Their receivers listen on
+ * the lab's switch.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { canRun } from "../integration/machine-needs.ts";
@@ -18,7 +21,7 @@ const receiver = `
     return new Response("ok");
   } });`;
 
-/** A late joiner with the stock client. */
+/** A consumer that connects late, using the standard NATS client. */
 const reader = `
   const connection = await require("@nats-io/transport-node").connect({ servers: "${host}", user: "ann", pass: "sesame" });
   const consumer = await require("@nats-io/jetstream").jetstream(connection).consumers.get("MUSTER");
@@ -69,7 +72,7 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
       return all.some((line) => line.includes(words)) ? all : notYet(all.join("\n"));
     });
 
-  test("their successors tell the death of their machine, and nothing twice", async () => {
+  test("their replacements report the death of their machine, without duplicates", async () => {
     for (const machine of ["n1", "n2"]) await fleet.text("n1", "node", "cordon", machine);
     await fleet.text("n1", "run", fleet.image, "--name", "web");
     await fleet.text("n1", "add", "notify", `json=http://${host}:8080/sesame`, "gather=3s", "patience=3s");

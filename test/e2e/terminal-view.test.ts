@@ -1,4 +1,4 @@
-/** `muster ui` in a pseudo-terminal, by keys, as somebody who has not read the manual. */
+/** Tests of `muster ui` in a pseudo-terminal, with the keys that a new user would press. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools } from "./binary.ts";
@@ -9,10 +9,10 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const csi = "\u001b[";
 
-/** A program in a terminal that knows as much as the view uses. */
+/** A program in a minimal terminal emulator that supports only what the dashboard uses. */
 class Session {
   readonly child: Bun.Subprocess;
-  /** All that the program has sent. */
+  /** The program's complete output. */
   sent = "";
   #confirmed = 0;
 
@@ -32,7 +32,7 @@ class Session {
     });
   }
 
-  /** The view's screen while the view has the terminal, else all that came after it. */
+  /** The dashboard's screen while it is active, or else all output after it exited. */
   get screen(): string {
     const [, second, text = ""] = /^.*\[\?1049([hl])(.*)$/s.exec(this.sent) ?? [undefined, "l", this.sent];
     if (second === "l") return text;
@@ -56,7 +56,7 @@ class Session {
   }
 }
 
-describe.skipIf(missing.length > 0)("the terminal view", () => {
+describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
   let fleet: Fleet;
   const sessions: Session[] = [];
   function start(words: readonly string[], env: Readonly<Record<string, string>> = {}): Session {
@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
   });
   afterAll(async () => fleet?.down());
 
-  test("a trouble, its log and a restart; a shell, scaling and a new size", async () => {
+  test("shows a problem and its log, and supports restart, shell, scaling and resizing", async () => {
     const view = start([binaryPath, "ui"]);
     await view.after("", /One of two deployments needs attention[^]*! mailer[^]*l for its logs/);
     await view.after("l", /no such host <b>日本<\/b>/);
@@ -99,9 +99,9 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
     expect(await view.child.exited).toBe(0);
   });
 
-  test("the terminal is as it was after Ctrl-Z, Ctrl-C and signals", async () => {
+  test("restores the terminal after Ctrl-Z, Ctrl-C and signals", async () => {
     const shell = start(["bash", "--norc", "--noediting", "+o", "history"], { PS1: "$ ", NO_COLOR: "1" });
-    // Without a job of its own for the view, so that the shell does not mend the modes.
+    // The dashboard is not a separate job, so the shell does not restore the terminal modes for it.
     const script = `a=$(stty -g); sh -c 'echo pid $$; exec ${binaryPath} ui'; [ $a = $(stty -g) ] && echo as-$((1))-was`;
     for (const end of ["\u0003", "SIGTERM", "SIGHUP"] as const) {
       await shell.after(`(${script})\r`, /via n1/);
@@ -114,7 +114,7 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
     expect(shell.sent).not.toContain("31m");
   });
 
-  test("a machine dies, and then the agent that is asked", async () => {
+  test("reports a dead machine, and the loss of its own agent", async () => {
     const view = start([binaryPath, "ui", "-n", "default"]);
     const lines = start([binaryPath, "ui"], { TERM: "dumb" });
     await view.after("", /via n1/);

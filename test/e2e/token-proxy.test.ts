@@ -1,4 +1,6 @@
-/** `muster add ui` behind a real entrance: CI and a browser come from outside, with nothing but a token. */
+/**
+ * Tests of `muster add ui` behind a real ingress: CI and a browser connect from outside with only a token.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
@@ -16,7 +18,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 const host = "fleet.example.org";
 const origin = `https://${host}`;
 
-describe.skipIf(missing.length > 0)("the page and the API at the entrance", () => {
+describe.skipIf(missing.length > 0)("the page and the API behind the ingress", () => {
   let lab: EntranceLab;
   let browser: Browser;
   let page: Page;
@@ -59,7 +61,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     await lab?.down();
   });
 
-  test("CI applies in its namespace, and is refused in another", async () => {
+  test("CI can apply in its namespace, and is denied in another", async () => {
     const script = "trap 'exit 0' TERM; echo begun; touch /tmp/said; tail -f /tmp/said & wait";
     const manifest = JSON.stringify({ name: "web", image: lab.fleet.image, command: ["sh", "-c", script] });
     const applied = await ci("apply -n shop -f - --wait", manifest);
@@ -91,7 +93,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     expect(Buffer.compare(await Bun.file(back).bytes(), bytes)).toBe(0);
   });
 
-  test.skipIf(!isLong)("a session and a log outlive two minutes of silence", async () => {
+  test.skipIf(!isLong)("a session and a log stream survive two idle minutes", async () => {
     const env = { ...process.env, ...envOf(tokens.ci) };
     const logs = Bun.spawn([...command(["logs", "-f", "--tail", "0", "shop/web"])], { env });
     try {
@@ -105,7 +107,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     }
   });
 
-  test("a wrong token, plain HTTP and a replica that poses as the entrance get nothing", async () => {
+  test("a wrong token, plain HTTP and a replica that poses as the ingress get no access", async () => {
     const wrong = await run(command(["ps"]), envOf(`muster_${"0".repeat(64)}`));
     expect([wrong.out, wrong.errors]).toEqual(["", expect.stringContaining("does not accept $MUSTER_TOKEN")]);
     const headers = [`Authorization: Bearer ${tokens.ci}`, "X-Forwarded-Proto: https", `Host: ${host}`];
@@ -119,7 +121,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     expect([posed.out, posed.errors]).toEqual(["", expect.stringContaining("Connection refused")]);
   });
 
-  test("a viewer's link opens the page, changes nothing, and ends with its token", async () => {
+  test("a viewer's link opens a read-only page until its token is revoked", async () => {
     page = await browser.open(`${origin}/#${tokens.wall}`, { ignoreHTTPSErrors: true });
     await shows(page, "for shop; read-only");
     expect(page.url()).toBe(`${origin}/`);
@@ -150,7 +152,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     expect(logs.join("")).not.toMatch(/muster_\w{64}/);
   });
 
-  test("CI and the page go on when a machine has died, until their token is taken back", async () => {
+  test("CI and the page keep working after a machine dies, until their token is revoked", async () => {
     const { replicas } = await lab.fleet.inspect("n1", "muster/ui");
     expect(new Set(replicas.map(({ node }) => node)).size).toBe(2);
     await lab.fleet.lab("kill", "n2");

@@ -1,6 +1,7 @@
 /**
- * A fleet goes from the last release to this version machine by machine, under load: no request fails, no container is touched, nothing is lost,
- * and until the last one is upgraded each machine can go back (docs/internals/protocols/upgrades.md).
+ * Tests of a rolling upgrade from the last release to this version, under load. No request fails, no
+ * container is restarted and nothing is lost. Each machine can roll back until the last is upgraded
+ * (docs/internals/protocols/upgrades.md).
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
@@ -30,7 +31,7 @@ const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 const productionTimers = true;
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
-/** Fields that came with the last release's version of the protocol. */
+/** Fields introduced by the last release's protocol version. */
 const newest = { mounts: [{ volume: "scratch", cache: true, subpath: "inner", target: "/scratch" }] };
 const stateCommands = [
   "store set notes colour blue",
@@ -38,9 +39,9 @@ const stateCommands = [
   "namespace quota office --replicas 7",
 ];
 const untouched = ["web", "store", "again"];
-/** At rest a datagram of the agents is a ping or its answer, with no news aboard: 140 bytes with its headers. */
+/** In a quiescent fleet, each datagram is a ping or an ack without gossip: 140 bytes including headers. */
 const newsBytes = 180;
-/** Longer than the time between two exchanges of full state, at which members see what others hold of them. */
+/** Longer than the interval between full state exchanges, in which members learn how others see them. */
 const quietMs = 17_000;
 
 describe.skipIf(isSkipped)("an upgrade", () => {
@@ -49,7 +50,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     release = await buildRelease();
   });
 
-  /** A command of one program at the agent of a machine, whichever that runs. */
+  /** Runs a command with the given binary against a machine's agent, whichever version that agent is. */
   const by = (program: string, fleet: Fleet, machine: string, ...words: readonly string[]): Promise<string> =>
     mustRun([program, ...words], fleet.environment(machine));
 
@@ -63,9 +64,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     let programs = "";
     /** An image that no machine has. */
     let late = "";
-    /** What `again` was declared with before it was restarted. */
+    /** The spec of `again` before it was restarted. */
     let declared: DeploymentSpec;
-    /** The machine that leads `web` is the first to be upgraded, and whichever leads it then is the last. */
+    /** The leader of `web` is upgraded first, and the next leader last. */
     let first = "n1";
     let second = "n2";
     let last = "n3";
@@ -123,13 +124,13 @@ describe.skipIf(isSkipped)("an upgrade", () => {
 
     const programOf = (machine: string): string => join(programs, machine);
 
-    /** As packages do it: who runs the old file goes on with it. */
+    /** Replaces the binary by a rename, as packages do, so running processes keep the old file. */
     async function install(machine: string, program: string): Promise<void> {
       await copyFile(program, `${programOf(machine)}.new`);
       await rename(`${programOf(machine)}.new`, programOf(machine));
     }
 
-    /** Machine, container and first process of each replica that nobody may touch. */
+    /** Returns the machine, container and PID of each replica that must not be restarted. */
     const containers = (): readonly string[] =>
       untouched
         .flatMap((name) => fleet.containers(name))
@@ -142,7 +143,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       return (await fleet.text("n1", "events", name, "--json")).trim().split("\n");
     }
 
-    /** The file is replaced; then the agent ends in order and leaves its containers alone, and the other program adopts them. */
+    /**
+     * Replaces the binary, stops the agent gracefully without its containers, and lets the new agent adopt
+     * them.
+     */
     async function change(machine: string, program: string): Promise<void> {
       await install(machine, program);
       await expectChildrenWork(machine);
@@ -156,7 +160,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectWhole();
     }
 
-    /** The agent starts its own program for some of its work, whose file is of the other build by now. */
+    /**
+     * Asserts that the agent's child processes work, although its binary on disk is already the other build.
+     */
     async function expectChildrenWork(machine: string): Promise<void> {
       await fleet.text(machine, "image", "pull", late);
       await fleet.text(machine, "image", "rm", late);
@@ -167,7 +173,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(readFileSync(copy, "utf8")).toBe(`web-${own}\n`);
     }
 
-    /** What both command lines see at every agent, and what runs. */
+    /** Asserts the running containers, and what both CLI versions see at every agent. */
     async function expectWhole(): Promise<void> {
       expect(containers()).toEqual(before);
       for (const machine of fleet.machines) await fleet.untilListed(machine, fleet.machines);
@@ -185,7 +191,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect((await eventsOf("web")).slice(0, history.length)).toEqual([...history]);
     }
 
-    test("begins with the machine that leads a deployment", async () => {
+    test("starts with the machine that leads a deployment", async () => {
       first = await fleet.steward("n1", "web");
       writes.go();
       await change(first, binaryPath);
@@ -195,11 +201,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       second = fleet.machines.find((one) => one !== first && one !== last) ?? "";
     });
 
-    test("goes on with the second, which goes back and forward again", async () => {
+    test("continues with the second machine, which is rolled back and upgraded again", async () => {
       for (const program of [binaryPath, release, binaryPath]) await change(second, program);
     });
 
-    test("both versions side by side are at rest when nothing happens", async () => {
+    test("quiesces when idle with both versions side by side", async () => {
       await writes.pause();
       const news = (machine: string, ...words: readonly string[]) =>
         fleet.lab("exec", machine, "--", "nft", ...words);
@@ -230,7 +236,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       writes.go();
     });
 
-    /** A manifest of two replicas, applied by one of the command lines. */
+    /** Applies a manifest with two replicas, using the given CLI version. */
     const apply = (program: string, machine: string, name: string, more: object = {}) =>
       run(
         [program, "apply", "-f", "-", "--wait"],
@@ -238,13 +244,13 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         JSON.stringify({ name, image: fleet.image, replicas: 2, update: { watch: "0s" }, ...more }),
       );
 
-    /** Every replica is another one after each restart, and what is applied again then replaces none. */
+    /** Asserts that each restart replaces every replica, and that applying again afterwards replaces none. */
     async function expectRestarts(
       name: string,
       machine: string,
       commandLines: readonly string[],
     ): Promise<void> {
-      // The pids are left out, because a new container's shell may still be starting its child.
+      // The PIDs are omitted, because a new container's shell may still be starting its child.
       const running = (): readonly string[] => fleet.containers(name).map(({ container }) => container);
       expect(await apply(binaryPath, machine, name)).toMatchObject({ code: 0 });
       for (const program of commandLines) {
@@ -259,7 +265,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       }
     }
 
-    /** Each command that reads, and a piece of its output. */
+    /** Asserts that each read-only command prints an expected piece of output. */
     async function expectReads(program: string, machine: string): Promise<void> {
       const outputs = {
         status: machine,
@@ -288,20 +294,20 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         "namespace quota office": "7",
       };
       for (const [command, output] of Object.entries(outputs))
-        // A command leaves out what a busy machine or leader does not report in time.
+        // A command omits data that a busy machine or leader does not report in time.
         await waitFor(`${command} prints ${output}`, async () => {
           const text = await by(program, fleet, machine, ...command.split(" "));
           return (typeof output === "string" ? text.includes(output) : output.test(text)) || notYet(text);
         });
     }
 
-    test("every command that reads works with both versions at both ends", async () => {
+    test("supports every read-only command with either version of CLI and agent", async () => {
       for (const machine of [second, last])
         for (const program of [release, binaryPath]) await expectReads(program, machine);
     });
 
-    // A field of a later version of the protocol has to be refused here, with the name of the machine to upgrade.
-    test("a machine of the last release holds back nothing that it knows", async () => {
+    // A field of a later protocol version must be rejected here, with the name of the machine to upgrade.
+    test("allows every feature that a machine of the last release supports", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
       expect(
         await apply(binaryPath, second, "newest", { ...newest, place: { on: [`node=${last}`] } }),
@@ -313,7 +319,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     test("ends with the machine that leads a deployment", async () => {
-      // On a busy machine another one may lead web by now.
+      // On a busy host, the leadership of web may have moved already.
       await by(release, fleet, last, "run", fleet.image, "--name", "led", "--wait");
       expect(await fleet.steward("n1", "led")).toBe(last);
       await change(last, binaryPath);
@@ -326,7 +332,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       console.log(`    ${answered} requests answered, ${writes.count} writes acknowledged`);
     });
 
-    test("afterwards, all that the last release stored is still there", async () => {
+    test("keeps everything that the last release stored", async () => {
       await expectRestarts("turned", last, [release, binaryPath]);
       await expectReads(binaryPath, last);
       const said = await fleet.client(first).declare(declared, { createOnly: false });
@@ -334,10 +340,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(containers()).toEqual(before);
     });
 
-    test("leaves no agent that complained or ended by itself", async () => {
+    test("causes no unexpected agent warnings or exits", async () => {
       const logs = (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
       const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line));
-      // Where the machine under the lab is busy, and where a restart was asked for.
+      // These warnings are expected on a busy host, and after a requested restart.
       const expected = /"message":"(this node was paused|(ending|stopping) a container)"/;
       expect(complaints.filter((line) => !expected.test(line))).toEqual([]);
       const starts = logs.filter((line) => line.includes('"message":"agent started"'));

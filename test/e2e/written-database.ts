@@ -1,6 +1,6 @@
 /**
- * An SQLite database in a lab that is written to without a pause. Its container notes each row that the database has acknowledged
- * in a directory outside of all machines, so the notes outlive any loss of power.
+ * An SQLite database in a lab under continuous writes. Its container records each acknowledged row in a
+ * directory outside all machines, so the records survive any power loss.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,8 +9,8 @@ import { pushExampleImages } from "./example-images.ts";
 import { registryHost, type Fleet } from "./fleet.ts";
 
 /**
- * A row of `bulk` fills one page. Each write adds a row, and changes one such page anywhere.
- * Checkpoints come often, so each pass has to read the whole database.
+ * A row of `bulk` fills one page. Each write adds a row and changes one random page. Checkpoints are
+ * frequent, so each copy pass has to read the whole database.
  */
 const serve = `trap 'exit 0' TERM
 if [ ! -e /data/db ]; then
@@ -35,7 +35,7 @@ export class WrittenDatabase {
     this.#notes = join(fleet.directory, "notes");
   }
 
-  /** The deployment `db`, on n1. */
+  /** Starts the deployment `db` on n1. */
   static async up(fleet: Fleet, options: { megabytes: number; pauseMs: number }): Promise<WrittenDatabase> {
     const database = new WrittenDatabase(fleet);
     mkdirSync(database.#notes);
@@ -55,7 +55,7 @@ export class WrittenDatabase {
     return database;
   }
 
-  /** Where it runs; more than one machine is a fault. */
+  /** The machines that run the database. More than one is a bug. */
   get machines(): readonly string[] {
     return this.#fleet.containers("db").map(({ machine }) => machine);
   }
@@ -65,7 +65,7 @@ export class WrittenDatabase {
     return [...lines].map(([, token = "", atMs]) => ({ token, atMs: Number(atMs) }));
   }
 
-  /** Until a row is acknowledged from now on. */
+  /** Waits until a new row is acknowledged. */
   async untilWritten(): Promise<void> {
     const nowMs = Date.now();
     await waitFor(
@@ -74,7 +74,10 @@ export class WrittenDatabase {
     );
   }
 
-  /** The longest time without an acknowledged row, of those that ended after this time of the wall clock. */
+  /**
+   * Returns the longest gap between acknowledged rows, among the gaps that ended after the wall-clock time
+   * `sinceMs`.
+   */
   awayMs(sinceMs: number): number {
     const times = this.#rows().map(({ atMs }) => atMs);
     return times.reduce(
@@ -83,7 +86,7 @@ export class WrittenDatabase {
     );
   }
 
-  /** `integrity` is SQLite's own verdict; `missing` are acknowledged rows that the database lacks. */
+  /** Returns the result of SQLite's integrity check, and the acknowledged rows that the database lacks. */
   async check(machine: string): Promise<{ readonly integrity: string; readonly missing: readonly string[] }> {
     const acknowledged = this.#rows();
     const questions = ["PRAGMA integrity_check", "SELECT token FROM written"];

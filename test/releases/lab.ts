@@ -1,4 +1,4 @@
-/** The lab that a release stores a fleet in, and that today's program opens the fleet in. */
+/** The lab in which a release stores a fleet, and in which the current build reopens it. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -40,7 +40,7 @@ const eventSchema = v.object({ kind: v.string(), index: v.number() });
 
 export class Lab {
   readonly #program: string;
-  /** Has a data directory for each machine, by its name. */
+  /** Contains one data directory per machine, named after it. */
   readonly directory: string;
 
   private constructor(program: string, directory: string) {
@@ -48,7 +48,7 @@ export class Lab {
     this.directory = directory;
   }
 
-  /** Machines and command lines run `program`. */
+  /** Starts a lab whose agents and commands run `program`. */
   static async up(program: string): Promise<Lab> {
     const lab = new Lab(program, join(await mkdtemp(join(tmpdir(), "muster-stored-")), "lab"));
     await lab.#lab("down");
@@ -73,12 +73,12 @@ export class Lab {
     return join(this.directory, machine, "muster.sock");
   }
 
-  /** What the command prints; rejects when it does not end well. */
+  /** Runs a command and returns its stdout. Rejects on a non-zero exit code. */
   on(machine: Machine, ...words: readonly string[]): Promise<string> {
     return mustRun([this.#program, ...words], { MUSTER_SOCKET: this.socketPath(machine) });
   }
 
-  /** The same, with a value on standard input. */
+  /** Like `on`, with a value on stdin. */
   async withInput(input: string, ...words: readonly string[]): Promise<void> {
     const { code, errors } = await run(
       [this.#program, ...words],
@@ -88,7 +88,7 @@ export class Lab {
     if (code !== 0) throw new Error(`${words.join(" ")}: exit code ${code}\n${errors}`);
   }
 
-  /** All deployments, once their stewards say that each replica is ready or has done its work. */
+  /** Returns all deployments, once their leaders report every replica as ready or completed. */
   async whole(): Promise<Deployments> {
     let all: Deployments = [];
     await waitFor("all deployments are whole", async () => {
@@ -104,7 +104,7 @@ export class Lab {
     return all;
   }
 
-  /** Runs a script in each replica that runs; answers what it printed, by `namespace/name/replica`. */
+  /** Runs a script in each running replica. Returns the outputs by `namespace/name/replica`. */
   async inReplicas(script: string): Promise<Readonly<Record<string, string>>> {
     const running = (await this.whole()).flatMap(({ namespace, name, replicas }) =>
       replicas.filter(({ ready }) => ready).map(({ replica }) => `${namespace}/${name}/${replica}`),
@@ -115,7 +115,7 @@ export class Lab {
     return Object.fromEntries(await Promise.all(printed));
   }
 
-  /** What of a fleet has to be the same after a power cut, whichever release comes up. */
+  /** Returns the state that must be the same after a power loss, whichever release starts afterwards. */
   async picture({ protocol }: Release) {
     const deployments = (await this.whole()).map(
       async ({ namespace, name, spec, templateHash, replicas }) => {
@@ -124,7 +124,7 @@ export class Lab {
         return {
           spec,
           templateHash,
-          // A promise of the same id has not run again.
+          // An unchanged promise ID shows that the replica did not run again.
           completed: replicas.filter(({ phase }) => phase === "completed").map(({ promise }) => promise),
           history: Object.fromEntries(history.map(({ index, kind }) => [`${index} ${kind}`, true])),
         };
@@ -142,7 +142,10 @@ export class Lab {
     };
   }
 
-  /** Returns the job's runs and output, secrets, configs, a store's values, grants, quotas, and the places of volumes. */
+  /**
+   * Returns the job's runs and output, secrets, configs, a store's values, grants, quotas, and volume
+   * locations.
+   */
   async #addedInVersion3() {
     const text = (command: string) => this.on("n1", ...command.split(" "), "-n", "office");
     const json = async (command: string): Promise<unknown> => JSON.parse(await text(`${command} --json`));

@@ -11,7 +11,7 @@ const { socketPath } = node;
 const prints = async (...words: readonly string[]) => (await runAgainst(socketPath, words)).out;
 
 for (const release of releases)
-  test(`all that ${nameOf(release)} offers is still offered`, async () => {
+  test(`the public interface of ${nameOf(release)} is still supported`, async () => {
     const today = new Set(await offersOf({ prints, socketPath }));
     const lost = (await readList(fileOf(release, "offers.txt"))).filter((line) => !today.has(line));
     expect(lost, "Scripts and programs rely on these: keep them, with their meaning.").toEqual([]);

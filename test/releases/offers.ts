@@ -1,8 +1,11 @@
-/** What scripts and programs can be written against, a line each: commands, flags, routes, their fields, fields of manifests, settings. */
+/**
+ * The public interface that scripts and programs can rely on, one line per item: commands, flags, routes and
+ * their fields, manifest fields, and settings.
+ */
 import * as v from "valibot";
 
 export interface Program {
-  /** What a command line prints. */
+  /** Runs a command and returns its output. */
   readonly prints: (...words: readonly string[]) => Promise<string>;
   /** The socket of one of its agents. */
   readonly socketPath: string;
@@ -46,7 +49,7 @@ async function commandsBelow(
   return lines;
 }
 
-/** The left column of the parts of a help whose headings begin so. */
+/** Returns the left column of the help sections with this heading. */
 function termsUnder(heading: string, help: string): readonly string[] {
   const parts = help.split("\n\n").filter((part) => part.startsWith(`${heading}:`));
   return parts.flatMap((part) => part.match(/(?<=^ {2})\S+( \S+)*/gm) ?? []);
@@ -112,7 +115,10 @@ const jsonSchema = v.object({
   allOf: schemas,
 });
 
-/** `named` are the schemas that references lead to; each is followed once on a way down. */
+/**
+ * Lists the fields of a JSON schema. `named` has the targets of references, and each is followed at most once
+ * per path.
+ */
 function jsonFields(
   schema: unknown,
   path: string,

@@ -1,4 +1,7 @@
-/** The version of the protocol that the last release knows is closed: today's schemas have all of it, and beyond it only what is named. */
+/**
+ * The last release's protocol version is closed. The current schemas must include all of it, and may add only
+ * the fields that are listed for the next version.
+ */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import * as v from "valibot";
@@ -13,17 +16,19 @@ const named = await readList(join(import.meta.dir, "open-version.txt"));
 const today = await protocolIn(join(import.meta.dir, "../.."));
 const added = today.lines.filter((line) => !released.has(line));
 
-/** A name is a piece of a line, and covers all that lies below it. */
+/**
+ * Returns whether `name`, a fragment of a line, covers `line`. A name also covers everything nested below it.
+ */
 function covers(name: string, line: string): boolean {
   return line.endsWith(name) || isBelow(line.slice(line.indexOf(name)), name);
 }
 
-/** Without the lines that lie below another one of them. */
+/** Returns the lines that are not nested below another line. */
 function topmost(lines: readonly string[]): readonly string[] {
   return lines.filter((line) => !lines.some((other) => isBelow(line, other)));
 }
 
-test(`what version ${closed} lacks is named as version ${open}`, () => {
+test(`every addition to version ${closed} is listed for version ${open}`, () => {
   const advice = `Version ${closed} is closed: its machines drop these, or stumble over them.
 Hold them back until all machines know version ${open}, list them in docs/internals/protocols/upgrades.md (which says how),
 and name them in test/releases/open-version.txt. The end of a line names a field at all its places.`;
@@ -37,13 +42,13 @@ Where only a schema's name has changed, give the new name a row in test/releases
   expect(topmost([...released].filter((line) => !lines.has(line))), advice).toEqual([]);
 });
 
-test("every schema of src/wire is looked at", () => {
+test("every schema of src/wire is covered", () => {
   const advice =
     "No known message or record has these: give each a row in `wholes` of test/releases/protocol.ts.";
   expect(today.unreached, advice).toEqual([]);
 });
 
-test(`all that is named as version ${open} is new, and nodes say that they know that version`, () => {
+test(`everything listed for version ${open} is new, and nodes advertise that version`, () => {
   const advice =
     "No schema has these beyond the closed version: take them out of test/releases/open-version.txt.";
   expect(
@@ -54,12 +59,12 @@ test(`all that is named as version ${open} is new, and nodes say that they know 
     expect(protocolVersions[1], "Raise protocolVersions in src/model/protocol.ts.").toBe(open);
 });
 
-test("a list loses nothing by being folded", () => {
+test("folding a list is lossless", () => {
   const some = today.lines.filter((line) => line.startsWith("log-entry"));
   expect(unfolded(folded(some)).toSorted()).toEqual(some);
 });
 
-test("the lines are the same, however a schema is written", () => {
+test("equivalent schemas produce the same lines", () => {
   const ports = v.array(v.object({ protocol: v.picklist(["tcp", "udp"]) }));
   const merged = v.variant("kind", [v.object({ kind: v.picklist(["a", "b"]), ports })]);
   const split = v.union(

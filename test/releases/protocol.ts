@@ -1,16 +1,18 @@
 /**
- * All that the schemas of src/wire take, a line for each field and each word:
+ * Lists everything that the schemas of src/wire accept, with one line per field and literal value:
  *
  *     log-entry(kind=declare).spec.template.containers[].ports[].protocol=udp
  *
- * A line says where a value stands in the bytes, and nothing of how its schema is written. So schemas may be split, merged and moved.
+ * A line describes a value's position in the encoded data, not how its schema is written. Schemas can
+ * therefore be split, merged and moved.
  */
 import { join } from "node:path";
 import { Glob } from "bun";
 
 /**
- * The schemas that decode a whole message or record, by the names that src/wire or src/node exports, and how their lines begin.
- * A name that only a release has stays, so that the release can be recorded again. Questions come from `methods`.
+ * The schemas that decode a complete message or record, by their export name in src/wire or src/node, with
+ * the prefix of their lines. Names that exist only in a release stay, so that the release can be recorded
+ * again. Request schemas come from `methods`.
  */
 const wholes = {
   membershipMessageSchema: "gossip",
@@ -52,11 +54,11 @@ const wholes = {
 
 export interface Protocol {
   readonly lines: readonly string[];
-  /** Exported schemas with fields that no line comes from. */
+  /** Exported schemas whose fields appear in no line. */
   readonly unreached: readonly string[];
 }
 
-/** `tree` has a `src`: that of this clone, or of a release. */
+/** Returns the protocol of a source tree, either this clone or a release. `tree` contains `src`. */
 export async function protocolIn(tree: string): Promise<Protocol> {
   const exported = await exportsIn(tree);
   const roots = [
@@ -77,7 +79,7 @@ export async function protocolIn(tree: string): Promise<Protocol> {
   return { lines: [...new Set(lines)].toSorted(), unreached: unreached.map(([name]) => name) };
 }
 
-/** All that src/wire exports, and the schemas of `wholes` that src/node puts together. */
+/** Returns all exports of src/wire, and the schemas of `wholes` that src/node defines. */
 async function exportsIn(tree: string): Promise<ReadonlyMap<string, unknown>> {
   const exported = new Map<string, unknown>();
   for (const file of new Glob("src/{wire,node}/**/*.ts").scanSync(tree)) {
@@ -91,7 +93,7 @@ async function exportsIn(tree: string): Promise<ReadonlyMap<string, unknown>> {
   return exported;
 }
 
-/** What a valibot schema at `path` takes. Every schema on the way is added to `reached`. */
+/** Returns the lines for a valibot schema at `path`. Every visited schema is added to `reached`. */
 export function linesOf(schema: unknown, path: string, reached = new Set<unknown>()): readonly string[] {
   if (!isSchema(schema)) return [];
   reached.add(schema);
@@ -116,7 +118,7 @@ export function linesOf(schema: unknown, path: string, reached = new Set<unknown
   ];
 }
 
-/** One of several shapes: its fields stand behind each word of its tag. */
+/** Returns the lines for one variant of a union. Its fields are listed once for each value of its tag. */
 function casesOf(option: unknown, tag: string, path: string, reached: Set<unknown>): readonly string[] {
   const words = linesOf(fieldsOf(fieldsOf(option)["entries"])[tag], tag, reached);
   if (words.length === 0) return linesOf(option, path, reached);
@@ -124,7 +126,7 @@ function casesOf(option: unknown, tag: string, path: string, reached: Set<unknow
   return words.flatMap((word) => ["", ...fields].map((field) => `${path}(${word})${field}`));
 }
 
-/** Whether a line names a field or a word inside of what `path` names. */
+/** Returns whether a line describes a field or value nested inside `path`. */
 export function isBelow(line: string, path: string): boolean {
   return line.startsWith(path) && /[.[({=]/.test(line.charAt(path.length));
 }
@@ -132,7 +134,10 @@ export function isBelow(line: string, path: string): boolean {
 const sameAs = " is as ";
 const foldedLinesMin = 4;
 
-/** For a file that people can read: where a template or a report comes again, one line points at its first place. */
+/**
+ * Shortens the list for readability: a repeated structure, such as a template, becomes one line that refers
+ * to its first occurrence.
+ */
 export function folded(lines: readonly string[], firsts = new Map<string, string>()): readonly string[] {
   const [path, ...rest] = lines;
   if (path === undefined) return [];

@@ -1,4 +1,4 @@
-/** Writes down, from its own program and sources, what later programs are held to of a release. */
+/** Records a release's compatibility baseline for later versions, from its own binary and sources. */
 import { mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { mustRun } from "../e2e/binary.ts";
@@ -11,7 +11,7 @@ const root = join(import.meta.dir, "../..");
 const image = "stored.invalid/shell:1";
 
 export async function record(release: Release, program: string): Promise<void> {
-  // In the clone, so that the sources of the release find their packages.
+  // The directory is inside the clone, so that the release's sources can resolve their packages.
   await mkdir(join(root, "dist"), { recursive: true });
   const scratch = await mkdtemp(join(root, "dist/.record-"));
   try {
@@ -59,7 +59,10 @@ async function writeList(
   await Bun.write(fileOf(release, file), `${[head, ...lines].join("\n")}\n`);
 }
 
-/** An OCI layout with nothing but links to /bin/busybox: every disk holds the image, and stays small. */
+/**
+ * Builds an OCI layout with only links to /bin/busybox, because every stored disk contains the image and must
+ * stay small.
+ */
 async function makeImage(scratch: string): Promise<string> {
   const [tree, layout] = [join(scratch, "tree"), join(scratch, "image")];
   await mkdir(join(tree, "bin"), { recursive: true });
@@ -72,7 +75,7 @@ async function makeImage(scratch: string): Promise<string> {
   return layout;
 }
 
-/** Gives the fleet a past: the manifest says what it has in the end. */
+/** Gives the fleet a history. The manifest describes its final state. */
 async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
   const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
   for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
@@ -109,7 +112,10 @@ async function fillVersion3(lab: Lab): Promise<void> {
   await muster("namespace quota office --replicas 7");
 }
 
-/** The disks as the power cut has left them, but for the containers that it has ended: their files name places of this machine. */
+/**
+ * Archives the disks as they are after the power loss, except for container files, which contain paths of
+ * this machine.
+ */
 async function pack(lab: Lab, archive: string): Promise<void> {
   const left = [
     "muster.sock",

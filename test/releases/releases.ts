@@ -1,28 +1,31 @@
-/** The releases that today's program is held to. docs/internals/releasing.md says how one is added. */
+/**
+ * The releases that the current build must stay compatible with. docs/internals/releasing.md explains how to
+ * add one.
+ */
 import { join } from "node:path";
 
 export interface Release {
   readonly version: string;
   readonly commit: string;
-  /** The version of the protocol that it closed. */
+  /** The protocol version that this release closed. */
   readonly protocol: number;
 }
 
-/** Its machines are outdated: a fleet of this release is upgraded through `lastRelease`. */
+/** A release too old for a direct upgrade: its fleets must be upgraded through `lastRelease`. */
 export const outdatedRelease: Release = {
   version: "0.1.0",
   commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2",
   protocol: 2,
 };
 
-/** A running fleet is upgraded from this release. */
+/** The release from which a running fleet can be upgraded. */
 export const lastRelease: Release = {
   version: "0.2.0",
   commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
   protocol: 3,
 };
 
-/** The oldest first. */
+/** All releases, oldest first. */
 export const releases: readonly Release[] = [outdatedRelease, lastRelease];
 
 export function nameOf({ commit }: Release): string {
@@ -36,7 +39,7 @@ export function fileOf(
   return join(import.meta.dir, nameOf(release), file);
 }
 
-/** The lines of a list, without comments and empty ones. */
+/** Returns the lines of a list file, without comments and empty lines. */
 export async function readList(path: string): Promise<readonly string[]> {
   const lines = (await Bun.file(path).text()).split("\n");
   return lines.filter((line) => line !== "" && !line.startsWith("#"));
