@@ -69,7 +69,7 @@ export class WrittenDatabase {
   async untilWritten(): Promise<void> {
     const nowMs = Date.now();
     await waitFor(
-      "the database takes rows",
+      "the database accepts writes",
       async () => (this.#rows().at(-1)?.atMs ?? 0) > nowMs || notYet(`it runs on [${this.machines.join()}]`),
     );
   }

@@ -91,7 +91,7 @@ export class Lab {
   /** Returns all deployments, once their leaders report every replica as ready or completed. */
   async whole(): Promise<Deployments> {
     let all: Deployments = [];
-    await waitFor("all deployments are whole", async () => {
+    await waitFor("all replicas are ready or completed", async () => {
       all = v.parse(deploymentsSchema, JSON.parse(await this.on("n1", "ps", "-A", "--json")));
       const lacking = all.filter(
         ({ spec, replicas, freshness }) =>
