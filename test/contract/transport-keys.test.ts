@@ -1,4 +1,4 @@
-/** The fleet's keys change while its machines talk, over real TLS. */
+/** Tests of fleet key rotation while the machines communicate over real TLS. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -30,7 +30,7 @@ interface Machine {
   readonly keyring: Keyring;
   readonly transport: TlsTransport;
   readonly peer: PeerAddress;
-  /** Datagrams and posts that have come. */
+  /** Received datagrams and posts. */
   readonly heard: string[];
 }
 
@@ -84,7 +84,7 @@ async function start(name: string, identity: Identity): Promise<Machine> {
   };
 }
 
-/** Certified by the keys that the founder began with. */
+/** Returns a new identity signed with the fleet's original keys. */
 async function certified({ identity: { rootPem, issuingKeyPem, datagramKey } }: Machine): Promise<Identity> {
   const keyPem = createKeyPem();
   const certificatePem = await issueNodeCertificate({
@@ -120,14 +120,14 @@ const call = (from: Machine, to: Machine): Promise<string> =>
       error instanceof TransportError && "detail" in error.info ? error.info.detail : String(error),
   );
 
-/** What `n3` is forgotten by, as the first machine makes it. */
+/** Returns the key chain that the first machine creates to forget a node. */
 const without = (first: Machine, { name, identity }: Machine, members: readonly Machine[]) =>
   first.keyring.without(
     { id: identity.id, name, atMs: Date.now() },
     members.map((one) => one.identity.id),
   );
 
-test("members call each other without a failure while their keys change; the forgotten one is turned away at once", async () => {
+test("calls between members succeed during key rotation, and the forgotten node is rejected immediately", async () => {
   const [n1, n2, n3] = await fleet();
   expect(await Promise.all([call(n1, n2), call(n2, n1), call(n3, n1), call(n1, n3)])).toEqual([
     "hello",
@@ -147,7 +147,7 @@ test("members call each other without a failure while their keys change; the for
         expect(await from.transport.probe(to.peer, patient)).toBe("answered");
     }
   })();
-  /** Until calls have been answered, both ways, that began after this one. */
+  /** Waits until new calls have succeeded in both directions. */
   const talkOn = async (): Promise<void> => {
     const enough = answers.length + 4;
     await waitFor("they talk on", async () => (answers.length >= enough ? true : undefined));
@@ -168,7 +168,7 @@ test("members call each other without a failure while their keys change; the for
   expect(n1.heard).toEqual(["from n2"]);
   expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
   expect(await call(n1, n3)).toContain("the fleet has forgotten n3");
-  // What the thief can make with the keys that it has.
+  // An identity that a thief could forge with the stolen keys.
   const forged = await start("forged", await certified(n3));
   expect(await call(forged, n1)).toContain("it must join again");
   expect(await call(forged, n2)).toContain("it must join again");
@@ -186,25 +186,25 @@ function openSocketsOn(port: number): readonly string[] {
     });
 }
 
-test("closing leaves no socket behind, also none from before the change", async () => {
+test("close leaves no socket open, including sockets from before the rotation", async () => {
   const [n1, n2, n3] = await fleet();
   const port = Number(n1.peer.addresses[0]?.split(":").at(-1));
   const ended = Promise.withResolvers<void>();
-  // It says nothing, so nobody knows yet who it is.
+  // This client sends nothing, so it stays unauthenticated.
   await Bun.connect({
     hostname: "127.0.0.1",
     port,
     socket: { data() {}, close: () => ended.resolve(), error: () => ended.resolve() },
   });
-  // Making the keys takes long enough for n1 to take the connection.
+  // Key generation takes long enough for n1 to accept the connection.
   await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
   await n1.transport.close();
-  // A timer ends a silent connection too, so the test does not wait before it counts.
+  // A timer also closes idle connections, so the test counts sockets without waiting.
   expect(openSocketsOn(port)).toEqual([]);
   await ended.promise;
 });
 
-test("machines join by invites from after the change, and know the members from before it", async () => {
+test("machines join with invites created after the rotation, and trust the members from before it", async () => {
   const [n1, n2, n3] = await fleet();
   const invite = (machine: Machine, addresses = machine.peer.addresses): string =>
     createInvite(issuerOf(machine.identity, machine.keyring.chain), {
@@ -223,7 +223,8 @@ test("machines join by invites from after the change, and know the members from 
   expect(await joining("n4", invite(n3, n1.peer.addresses)).catch(String)).toContain(
     "the invite was created before",
   );
-  // The machine that was shut out admits by its own invites. It is not asked unless it is named, and then a member objects.
+  // The forgotten machine still accepts its own invites. It is contacted only if its address is given, and
+  // then a member objects.
   const at = (...machines: readonly Machine[]) => machines.flatMap(({ peer }) => peer.addresses);
   for (const addresses of [at(n1, n2), at(n1, n3), at(n3, n1)])
     expect(await joining("n4", invite(n3), addresses).catch(String)).toContain(
@@ -240,7 +241,7 @@ test("machines join by invites from after the change, and know the members from 
     expect.stringContaining("the fleet has forgotten n3"),
     expect.stringContaining("another fleet"),
   ]);
-  // It is a member like any other: the next machine comes by it, and it sees another one forgotten.
+  // n4 is a full member: it admits the next machine and follows the next key rotation.
   const n5 = await start("n5", (await joining("n5", invite(n4))).identity);
   const next = await without(n5, n2, [n1, n4, n5]);
   for (const machine of [n1, n4, n5]) expect(await machine.keyring.adopt(next)).toBe(true);
@@ -253,7 +254,7 @@ test("machines join by invites from after the change, and know the members from 
   expect(await call(n2, n4)).toContain("the fleet has forgotten n2");
 });
 
-test("new keys are on disk as a whole before they are in force, and the next agent begins with them", async () => {
+test("new keys are written atomically before they take effect, and a restarted agent loads them", async () => {
   const [n1, n2, n3] = await fleet();
   const chain = await without(n1, n3, [n1, n2]);
   const home = join(directory, "n1");
@@ -271,7 +272,7 @@ test("new keys are on disk as a whole before they are in force, and the next age
   expect(await call(n3, again)).toContain("the fleet has forgotten n3");
 });
 
-test("a machine that nobody knew when the keys changed comes in again by an invite, as who it was", async () => {
+test("a machine that was unknown during the rotation rejoins with an invite and keeps its ID", async () => {
   const [n1, n2, n3] = await fleet();
   const chain = await without(n1, n3, [n1]);
   await n1.keyring.adopt(chain);
@@ -300,7 +301,7 @@ test("a machine that nobody knew when the keys changed comes in again by an invi
   await n2.transport.close();
   const again = await start("n2", identity);
   expect([await call(again, n1), await call(n1, again)]).toEqual(["hello", "hello"]);
-  // It goes on as a member when the next machine is forgotten, and when its agent starts again after that.
+  // The machine stays a member through the next rotation and an agent restart.
   const other = await certified(n1);
   const next = await again.keyring.without({ id: other.id, name: "other", atMs: 0 }, [
     identity.id,

@@ -19,7 +19,7 @@ const missing = [...missingTools(), ...examplePrograms.filter((program) => Bun.w
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const directory = join(import.meta.dir, "../../examples");
-/** `nightly-copy.test.ts` runs them; their images are large. */
+/** `nightly-copy.test.ts` runs these manifests, because their images are large. */
 const backups = ["backups/mariadb.yaml", "backups/postgresql.yaml", "backups/sqlite.yaml"];
 let fleet: Fleet;
 
@@ -32,7 +32,7 @@ function apply(file: string): Promise<string> {
   return fleet.text("n1", "apply", "-f", path, "--wait", "--timeout", "2m");
 }
 
-/** Until the page, as a program of the machine gets it from `localhost`, is as wanted. */
+/** Waits until the page, fetched from `localhost` on the machine, satisfies `isWanted`. */
 const untilPage = (machine: string, page: string, isWanted: (text: string) => boolean): Promise<unknown> =>
   waitFor(`${page} on ${machine}`, async () => {
     const curl = ["curl", "--silent", "--show-error", "--max-time", "5", `http://localhost:${page}`];
@@ -40,13 +40,13 @@ const untilPage = (machine: string, page: string, isWanted: (text: string) => bo
     return isWanted(text) || notYet(text.slice(0, 1000));
   });
 
-/** Until Prometheus finds so many series for the query, or any. */
+/** Waits until the query returns the given number of series, by default any. */
 const untilFound = (machine: string, query: string, count = "> 0"): Promise<unknown> =>
   untilPage(machine, `9090/api/v1/query?query=${encodeURIComponent(`count(${query}) ${count}`)}`, (text) =>
     text.includes('"value"'),
   );
 
-/** What is seen of each file once it is applied. */
+/** The check for each file after it is applied. */
 const checks: Readonly<Record<string, () => Promise<unknown>>> = {
   "collector.yaml": async () => {
     const machines = fleet.containers("collector").map((one) => one.machine);
@@ -59,7 +59,8 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
       if (/^hello from site-\d\n$/.test(text)) seen.add(text);
       return seen.size === 3;
     });
-    // A first process without a handler ignores the stop signal, and each update would wait for its stop timeout.
+    // PID 1 ignores the stop signal unless it has a handler, and each update would then wait for the stop
+    // timeout.
     const first = defined(
       fleet.containers("site")[0]?.pids.find((pid) => innerPid(pid) === 1),
       "a first process",
@@ -85,7 +86,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     expect(await fleet.text("n2", "inspect", "billing", "--manifest")).toContain("guarantee: exclusive");
   },
   "report.yaml": async () => {
-    // At 02:30 in Berlin the scheduled run is at work, and a second one is refused.
+    // At 02:30 Berlin time the scheduled run is active, and a second run is rejected.
     const begun = await waitFor("no scheduled run is at work", async () => {
       const said = await fleet.on("n2", "runs", "begin", "report", "--wait");
       return said.errors.includes("is still active") ? notYet(said.errors) : said;
@@ -98,7 +99,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     await untilPage("n2", "8000/", (text) => (first = Number(/^visit (\d+)$/m.exec(text)?.[1])) > 0);
     await untilPage("n3", "8000/", (text) => Number(/^visit (\d+)$/m.exec(text)?.[1]) > first);
   },
-  // Last, because its first scrape takes some seconds.
+  // This check is last, because the first scrape takes several seconds.
   "prometheus.yaml": () =>
     untilPage("n2", "9090/api/v1/query?query=node_uname_info", (text) =>
       fleet.machines.every((machine) => text.includes(`"nodename":"${machine}"`)),
@@ -119,7 +120,7 @@ describe.skipIf(missing.length > 0)("the examples", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("ex", 3, { flags: ["--metrics-listen", "[::]:9440"] });
     await pushExampleImages(fleet);
-    // All at once, to save time. A failure is told by the test of its file.
+    // Apply all files at once to save time. Each file's test reports its failure.
     for (const file of Object.keys(checks)) applied.set(file, apply(file));
     const page = "mkdir /w; echo 'shop_orders 7' > /w/stats.txt; exec httpd -f -p 9100 -h /w";
     const shop = "run --name till -n shop --allow default/prometheus -l metrics=9100/stats.txt busybox:1.37";
@@ -131,7 +132,7 @@ describe.skipIf(missing.length > 0)("the examples", () => {
   afterAll(async () => fleet?.down());
 
   for (const [file, check] of Object.entries(checks))
-    test(`${file} does what it says`, async () => {
+    test(`${file} works as described`, async () => {
       await applied.get(file);
       await check();
     });
@@ -143,18 +144,18 @@ describe.skipIf(missing.length > 0)("the examples", () => {
     expect(out).toContain("plan: 3 to create, 0 to change");
   });
 
-  test("Prometheus finds machines and labelled replicas by /targets", async () => {
+  test("Prometheus discovers machines and labelled replicas through /targets", async () => {
     await untilFound("n1", 'up{job="muster",instance=~"n[123]"} == 1', "== 3");
     await untilFound("n1", 'muster_build_info{node=~"n[123]",exported_node=""}', "== 3");
     await untilFound("n1", 'shop_orders{namespace="shop",deployment="till",replica="0"} == 7');
   });
 
-  test("an alert fires when a machine loses power, and every query of the dashboard finds something", async () => {
+  test("an alert fires when a machine loses power, and every dashboard query returns data", async () => {
     const home = fleet.containers("prometheus")[0]?.machine ?? "";
     const victim = home === "n1" ? "n2" : "n1";
     const run = (words: string): Promise<string> =>
       fleet.text(home, "run", "--wait", ...words.split(" "), fleet.image);
-    // For the dashboard: one deployment fails over, and one has a trouble that stays.
+    // For the dashboard: one deployment fails over, and one has a lasting problem.
     await Promise.all([
       run(`--name moves --prefer node=${victim}`),
       run(`--name stays --constraint node=${victim}`),
@@ -173,7 +174,7 @@ describe.skipIf(missing.length > 0)("the examples", () => {
         expr.replaceAll("$__rate_interval", "1m").replaceAll(/\$(namespace|deployment)/g, ".*"),
       ),
     );
-    // In one request, since each costs a process. The answer names the queries that find nothing.
+    // Use one request, since each costs a process. The response names the queries without data.
     const empty = queries.map(
       (query, at) => `label_replace(absent(count(${query})), "query", "${at}", "", "")`,
     );
