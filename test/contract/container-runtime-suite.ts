@@ -155,7 +155,7 @@ export function runContainerRuntimeSuite(
         return undefined;
       });
       // On a real machine, a signal is lost if it arrives before the program installs its handler.
-      const ended = await waitFor("a-0 exited", async () => {
+      const ended = await waitFor("a-0 has exited", async () => {
         await runtime.signal("a-0", terminateSignal);
         const status = await statusOf("a-0");
         return status?.phase === "exited" ? status : undefined;

@@ -72,7 +72,9 @@ export function runContainerStreamsSuite(
       expect((await rejection(runtime.attach("c-0"))).info.code).toBe("no-such-container");
       await run("c-1", { kind: "wait" });
       await runtime.signal("c-1", killSignal);
-      await waitFor("c-1 ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
+      await waitFor("c-1 has exited", async () =>
+        (await runtime.list()).find(({ phase }) => phase === "exited"),
+      );
       expect((await rejection(runtime.attach("c-1"))).info.code).toBe("not-running");
     });
 
@@ -80,7 +82,7 @@ export function runContainerStreamsSuite(
       await run("d-0", { kind: "wait" }, { memoryBytes: 64 * 1024 * 1024 });
       await run("d-1", { kind: "wait" });
       await runtime.signal("d-1", killSignal);
-      const usages = await waitFor("one usage", async () => {
+      const usages = await waitFor("only one container reports usage", async () => {
         const now = await runtime.usage();
         return now.length === 1 ? now : undefined;
       });

@@ -43,7 +43,7 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
     const phaseOf = async (id: string): Promise<string | undefined> =>
       (await harness.runtime.list()).find((one) => one.id === id)?.phase;
     const ended = async (id: string): Promise<true> =>
-      waitFor(`${id} has ended`, async () => ((await phaseOf(id)) === "running" ? undefined : true));
+      waitFor(`${id} has exited`, async () => ((await phaseOf(id)) === "running" ? undefined : true));
 
     test("kills all containers of an instance when its lease expires, and no others", async () => {
       const { guard } = harness;

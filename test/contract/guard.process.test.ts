@@ -52,9 +52,9 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       await guard.hold("web-0-a", guard.now() - 60_000);
-      await waitFor("no guard", async () => (isThere(first) ? undefined : true));
+      await waitFor("the guard has exited", async () => (isThere(first) ? undefined : true));
       await guard.hold("web-0-a", guard.now() + 3_600_000);
-      const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));
+      const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
       expect(isThere(next)).toBe(true);
     } finally {
       await dispose();
@@ -67,7 +67,7 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       process.kill(first, "SIGKILL");
-      const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));
+      const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
       expect(readFileSync(`/proc/${next}/comm`, "utf8")).toBe("muster-guard\n");
     } finally {
       await dispose();

@@ -16,7 +16,7 @@ let copying = 0;
 beforeAll(async () => {
   const copyIn = async (id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> => {
     if (path === "/read-only") {
-      await waitFor("a full window", async () => sent > 0 || undefined);
+      await waitFor("the flow control window is full", async () => sent > 0 || undefined);
       throw new RuntimeError("read-only", { code: "bad-path", id, path, detail: "read-only" });
     }
     copying += 1;
@@ -80,7 +80,7 @@ test("a program that closes stdin keeps running, and its exit closes both stream
   await session.closeInput();
   await Array.fromAsync(session.output);
   expect(await session.exitCode).toBe(0);
-  await waitFor("both ends end", async () => open.size === 0 || undefined);
+  await waitFor("both stream ends are closed", async () => open.size === 0 || undefined);
 });
 
 test("a program that does not read stdin can still be killed", async () => {

@@ -178,7 +178,7 @@ describe("sqlite store", () => {
       for (let version = 0; version < 5; version++) await put(`PASSWORD=hunter2 ${version}`);
       await put("deleted");
       expect(isKept()).toBe(true);
-      await waitFor("it is written over", async () => (isKept() ? undefined : true));
+      await waitFor("the old value is overwritten", async () => (isKept() ? undefined : true));
       await put("later");
       cpSync(directory, copy, { recursive: true });
     } finally {

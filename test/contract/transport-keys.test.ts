@@ -150,7 +150,7 @@ test("calls between members succeed during key rotation, and the forgotten node 
   /** Waits until new calls have succeeded in both directions. */
   const talkOn = async (): Promise<void> => {
     const enough = answers.length + 4;
-    await waitFor("they talk on", async () => (answers.length >= enough ? true : undefined));
+    await waitFor("more calls have succeeded", async () => (answers.length >= enough ? true : undefined));
   };
   const chain = await without(n1, n3, [n1, n2]);
   expect(await n2.keyring.adopt(chain)).toBe(true);
@@ -164,7 +164,7 @@ test("calls between members succeed during key rotation, and the forgotten node 
 
   n3.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n3"));
   n2.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n2"));
-  await waitFor("n1 has heard something", () => n1.heard.length > 0);
+  await waitFor("n1 has received a message", () => n1.heard.length > 0);
   expect(n1.heard).toEqual(["from n2"]);
   expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
   expect(await call(n1, n3)).toContain("the fleet has forgotten n3");

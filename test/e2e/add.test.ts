@@ -50,7 +50,7 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
 
     const added = await lab.withInput("n1", "sesame\n", "add", "tasks", "token=-");
     expect(added.errors).not.toContain("muster:");
-    await waitFor("the token is asked for", async () => {
+    await waitFor("the API requires the token", async () => {
       const said = await curl("n2", "localhost:8000/raft").catch(String);
       return (said.includes("Bearer") && lab.containers("tasks").length === 1) || notYet(said);
     });
@@ -76,7 +76,7 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     await lab.text(before.nodeName, "image", "prune", "--all");
     expect(await inside()).toContain(`task-${ID}`);
     const token = ["-H", "Authorization: Bearer sesame"];
-    await waitFor("the port leads to the restarted replica", () =>
+    await waitFor("the port routes to the restarted replica", () =>
       curl(before.nodeName, "localhost:8000/nodes", ...token).catch(() => undefined),
     );
     expect(await curl(before.nodeName, "-X", "DELETE", `localhost:8000/tasks/${ID}`, ...token)).toContain(ID);

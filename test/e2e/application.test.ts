@@ -60,7 +60,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     defined((await services(machine)).get(service)?.replicas[0]?.nodeName, service);
   /** Sends an order through the web server, queue and worker, and waits for its delivery. */
   const deliver = async (machine: string, order: string): Promise<void> => {
-    await waitFor(`${order} is taken`, async () => {
+    await waitFor(`${order} is accepted`, async () => {
       const { out, errors } = await ask(machine, "cgi-bin/orders", "--data", order);
       return /^\d+$/m.test(out) || notYet(out + errors);
     });

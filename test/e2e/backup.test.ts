@@ -191,12 +191,12 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     const left = db?.machine ?? "";
     await fleet.text(left, "exec", "db", "--", "sh", "-c", "echo kept > /data/file");
     await Promise.all(fleet.machines.filter((one) => one !== left).map((one) => fleet.lab("kill", one)));
-    await waitFor("the others are missed", async () => {
+    await waitFor("the other machines are no longer alive", async () => {
       const { alive } = (await fleet.json<StatusView>(left, "status")).members;
       return alive === 1 || notYet(`${alive} alive`);
     });
     // The machine cannot create a backup until it leads all deployments.
-    await waitFor("a backup of what is left", async () => {
+    await waitFor("the surviving machine creates a backup", async () => {
       const { code, errors } = await backup(left, last);
       return code === 0 || notYet(errors);
     });
@@ -248,7 +248,7 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
         stdio: ["ignore", "ignore", "ignore"],
       });
       await waitFor(
-        `${moment} is there`,
+        `${moment} exists`,
         async () => existsSync(join(data, moment)) || agent.exitCode !== null,
       );
       agent.kill("SIGKILL");

@@ -207,7 +207,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       const movedMs = Math.round(performance.now() - cutAt);
       // An isolated node keeps running the replicas that it promised.
       expect(fleet.containers("web").filter((one) => one.machine === victim)).toEqual(kept);
-      await waitFor(`${victim} takes the others for dead`, async () => {
+      await waitFor(`${victim} declares the others dead`, async () => {
         const dead = (await fleet.nodes(victim)).filter(({ status }) => status === "dead");
         return dead.length === 2 || notYet(`${dead.length} are`);
       });
@@ -242,7 +242,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       const witness = anyOf(other(victim));
       await fleet.lab("kill", victim);
       await fleet.untilDead(witness, victim);
-      await waitFor("deleted", async () => {
+      await waitFor("the deployment is deleted", async () => {
         const said = await fleet.on(witness, "delete", "gone");
         // An earlier attempt that timed out may have taken effect.
         return said.code === 0 || /there is no deployment/.test(said.errors) || notYet(said.errors);
@@ -253,7 +253,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       );
       await fleet.lab("start", victim);
       await fleet.untilWhole();
-      await waitFor("nothing of it is left anywhere", async () => {
+      await waitFor("nothing of the deployment is left", async () => {
         const live = fleet.containers("gone").length;
         if (live > 0) return notYet(`${live} containers run`);
         for (const machine of fleet.machines) {
@@ -275,7 +275,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
     await Promise.all(fleet.machines.map((machine) => fleet.lab("kill", machine)));
     expect(fleet.containers("web")).toEqual([]);
     await Promise.all(others.map((machine) => fleet.lab("start", machine)));
-    await waitFor("the others miss the machine that stays off, and its replica", async () => {
+    await waitFor("the others report the powered-off machine and its replica as lost", async () => {
       const one = (await fleet.nodes(witness)).find(({ name }) => name === missing);
       const { running } = await fleet.inspect(witness, "web");
       return (

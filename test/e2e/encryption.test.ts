@@ -84,7 +84,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     // moment later.
     for (const url of urls) {
       const heard = new Set<string>();
-      await waitFor(`all replicas answer at ${url}`, async () => {
+      await waitFor(`all replicas respond at ${url}`, async () => {
         await fleet.inSwitch("curl", "-fsS", "--max-time", "2", url).then(
           (name) => heard.add(name),
           () => heard.clear(),
@@ -100,7 +100,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     );
     const requests = new Requests(fleet, urls);
     for (const machine of machines) await restart(machine, "on");
-    await untilNetwork("all is encrypted", ({ nodes }) =>
+    await untilNetwork("all traffic is encrypted", ({ nodes }) =>
       nodes.every(({ encryption }) => encryption === "wireguard"),
     );
     const { answered, failures } = await requests.end();
@@ -114,7 +114,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
 
   test("a machine without encryption does not affect encryption between the others", async () => {
     await restart("n3", "off");
-    await untilNetwork("only what goes to it is plain", ({ nodes }) =>
+    await untilNetwork("only traffic to n3 is unencrypted", ({ nodes }) =>
       nodes.every(({ nodeName, encryption, plain }) => {
         if (nodeName === "n3") return encryption === "none";
         return encryption === "partly" && plain?.map(({ peer }) => peer).join() === "n3";
@@ -125,7 +125,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     );
     const address = await addressOf(2);
     for (const replica of [0, 1])
-      await waitFor("it is reached", async () => {
+      await waitFor("the replica is reachable", async () => {
         const asked = ["curl", "-sS", "--max-time", "2", `http://[${address}]/hostname`];
         const { out, errors } = await run(["nsenter", networkOf(replica), ...asked]);
         return out.trim() === "web-2" || notYet(`${out}${errors}`);

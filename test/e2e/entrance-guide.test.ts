@@ -63,7 +63,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
     await untilSeen("n1", "lists the wiki", (text) => /wiki\.example\.org.*wiki\/wiki/.test(text));
     // The wiki has no probe, and each proxy learns of its replicas a moment after they run.
     for (const machine of lab.fleet.machines)
-      await waitFor(`${machine} leads to the wiki`, async () => {
+      await waitFor(`${machine} routes to the wiki`, async () => {
         const { out, errors } = await lab.curlAt(machine, `https://${host}`);
         return out === wikiPage || notYet(out + errors);
       });

@@ -41,7 +41,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
     expect(await lab.authorityCounts()).toEqual({ orders: 1, proofs: 1, certificates: 1 });
     for (const machine of lab.fleet.machines) {
       // A proxy may have the certificate before it knows of a ready replica.
-      const out = await waitFor(`${machine} leads to a replica`, async () => {
+      const out = await waitFor(`${machine} routes to a replica`, async () => {
         const got = await lab.curlAt(
           machine,
           `https://${host}/`,
@@ -76,7 +76,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
       { host, machines, streams: false },
       async (betweenRequests) => {
         await lab.apply(await siteManifest([host, second], version), survivor);
-        await waitFor("the proof has begun", async () => (await lab.authorityCounts()).proofs >= 2);
+        await waitFor("the validation has begun", async () => (await lab.authorityCounts()).proofs >= 2);
         // Take the link down first, to know the exact time of the failure.
         await betweenRequests(async () => {
           await onSwitch("ip", "link", "set", `p${orderer.slice(1)}`, "down");
@@ -121,7 +121,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
       programs: { entrance: [{ host: mail, protocol: "tls", proxyProtocol: "v2" }] },
     });
     for (const machine of lab.fleet.machines) {
-      await waitFor(`${machine} passes ${mail} on`, async () => {
+      await waitFor(`${machine} passes ${mail} through`, async () => {
         const { out, errors } = await lab.curlAt(machine, `https://${mail}/`, "--cacert", trusted);
         return out === switchAddress4 || notYet(out + errors);
       });

@@ -66,7 +66,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
       "a first process",
     );
     process.kill(first, "SIGTERM");
-    await waitFor("the site ends on its stop signal", () => !isAlive(first));
+    await waitFor("the site exits on its stop signal", () => !isAlive(first));
     await fleet.text("n2", "delete", "site", "--wait");
   },
   "wiki.yaml": async () => {
@@ -87,7 +87,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
   },
   "report.yaml": async () => {
     // At 02:30 Berlin time the scheduled run is active, and a second run is rejected.
-    const begun = await waitFor("no scheduled run is at work", async () => {
+    const begun = await waitFor("no scheduled run is active", async () => {
       const said = await fleet.on("n2", "runs", "begin", "report", "--wait");
       return said.errors.includes("is still active") ? notYet(said.errors) : said;
     });

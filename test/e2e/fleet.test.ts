@@ -292,7 +292,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const most = `${Math.floor((defined(node, "a node").capacity.memoryBytes * 0.6) / 2 ** 20)}Mi`;
     await fleet.text("n1", "run", fleet.image, "--name", "large", "-r", "3", "--memory", most, "--wait");
     await fleet.text("n3", "scale", "large", "4");
-    await waitFor("it says why", async () => {
+    await waitFor("the deployment reports the reason", async () => {
       const { unplaced } = await fleet.inspect("n2", "large");
       return unplaced.some((reason) => /not enough memory/.test(reason)) || notYet(unplaced.join());
     });
@@ -367,7 +367,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
   /** Asserts that each replica reports why the image is unusable, and that the deployment can be deleted. */
   async function refusesToRun(name: string, image: string, why: RegExp): Promise<void> {
     await fleet.text("n1", "run", image, "--name", name, "-r", "2");
-    await waitFor(`${name} says why`, async () => {
+    await waitFor(`${name} reports the reason`, async () => {
       const { replicas } = await fleet.inspect("n2", name);
       const said = replicas.map((replica) => replica.message ?? "");
       return (said.length > 0 && said.every((message) => why.test(message))) || notYet(said.join(" | "));

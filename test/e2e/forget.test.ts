@@ -53,7 +53,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
 
     await fleet.lab("start", "n3");
     await waitFor(
-      "n3 is told why",
+      "n3 reports why it is rejected",
       async () => (await fleet.json<StatusView>("n3", "status")).refusal !== undefined,
     );
     expect((await fleet.json<StatusView>("n3", "status")).refusal).toContain("the fleet has forgotten n3");

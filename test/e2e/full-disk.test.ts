@@ -53,7 +53,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     // Compare only PID 1, because its sleeping child keeps changing.
     const shells = () => fleet.containers("talk").map(({ container, pids }) => [container, pids[0]]);
     const talker = shells();
-    await waitFor("the store has set room aside", async () => {
+    await waitFor("the store has reserved disk space", async () => {
       const { size } = statSync(join(disk, "muster.db-wal"));
       return size >= 6 * 1024 * 1024 || notYet(`its log has ${size} bytes`);
     });
@@ -128,7 +128,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     const lastLine = async (): Promise<string | undefined> =>
       (await fleet.on(machine, "logs", "talk", "--tail", "1")).out.trim().split("\n").at(-1);
     const before = await lastLine();
-    await waitFor("its log goes on", async () => {
+    await waitFor("the log grows", async () => {
       const now = await lastLine();
       return (now !== undefined && now !== "" && now !== before) || notYet(`still ${before}`);
     });

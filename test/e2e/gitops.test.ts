@@ -71,7 +71,7 @@ async function labOf(machines: number) {
         ...[`key=@${fleet.directory}/key`, `host-key=@${fleet.directory}/${hostKey}.pub`],
       );
     const shows = (machine: string, words: RegExp, command = "gitops") =>
-      waitFor(`${command} says ${words}`, async () => {
+      waitFor(`${command} prints ${words}`, async () => {
         const { out, errors } = await fleet.on(machine, ...command.split(" "), "-n", "shop");
         return words.test(out + errors) || notYet(out + errors);
       });

@@ -188,12 +188,12 @@ describe.skipIf(missing.length > 0)("lab", () => {
     const reaches = async (): Promise<boolean> =>
       (await lab("exec", "n1", "--", "timeout", "0.3", "bash", "-c", ": </dev/tcp/10.99.0.2/7440")).code ===
       0;
-    await waitFor("reached", async () => await reaches());
+    await waitFor("n2 is reachable", async () => await reaches());
     await mustLab("cut", "n1", "n2");
     expect(await statusOf("n2")).toMatchObject({ cutFrom: ["n1"] });
     expect(await reaches()).toBe(false);
     await mustLab("heal", "n2", "n1");
-    await waitFor("healed", async () => (await reaches()) || notYet("cut"));
+    await waitFor("the partition has healed", async () => (await reaches()) || notYet("cut"));
     await mustLab("cut", "n2");
     expect(await statusOf("n1")).toMatchObject({ cutFrom: ["n2"] });
     await mustLab("heal");
@@ -220,7 +220,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     const onSwitch = Number(await mustLab("exec", "switch", "--", "sh", "-c", server));
     expect(isAlive(onSwitch)).toBe(true);
     await mustLab("down");
-    await waitFor("its end", async () => !isAlive(onSwitch));
+    await waitFor("the process on the switch has exited", async () => !isAlive(onSwitch));
     expect(leftovers()).toEqual([]);
     expect(existsSync(join(directory, "lab"))).toBe(false);
     expect(await mustLab("down")).toContain("there was no lab");

@@ -108,7 +108,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
       user: "daemon",
       command: ["/bin/sh", "-c", "echo I am $(id -un); exec sleep 100000"],
     });
-    await waitFor("its words", async () => {
+    await waitFor("both replicas have logged their user", async () => {
       const logs = await fleet.text("n1", "logs", "tool");
       return logs.match(/I am daemon/g)?.length === 2 || notYet(logs);
     });

@@ -59,7 +59,7 @@ describe.skipIf(missing.length > 0)("names", () => {
 
   test("a replica reaches a deployment and each of its replicas by name", async () => {
     const reached = new Set<string>();
-    await waitFor("the service leads to all replicas", async () => {
+    await waitFor("the service routes to all replicas", async () => {
       reached.add(await hostAt("db"));
       return ["db-0", "db-1", "db-2"].every((one) => reached.has(one)) || notYet([...reached].join(", "));
     });

@@ -59,7 +59,7 @@ test.skipIf(isSkipped)(
     for (const program of [await buildRelease(), binaryPath])
       for (const machine of lab.machines) {
         await lab.text(machine, "down", "--keep");
-        await waitFor(`the agent of ${machine} has ended`, () => lab.agentPids(machine).length === 0);
+        await waitFor(`the agent of ${machine} has exited`, () => lab.agentPids(machine).length === 0);
         await lab.lab("start-agent", machine, "--program", program);
         await lab.untilWhole();
       }

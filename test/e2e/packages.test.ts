@@ -83,7 +83,7 @@ describe.skipIf(isSkipped)("packages", () => {
     const program = ["sh", "-c", "trap exit TERM; echo runs; while :; do sleep 1; done"];
     await muster("run", "busybox:1", "--name", "web", "--wait", "--", ...program);
     await waitFor(
-      "the container speaks",
+      "the container has logged a line",
       async () => (await muster("logs", "web")).includes("runs") || notYet("it said nothing"),
     );
     return containerPid();
@@ -171,7 +171,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.write("/usr/bin/systemctl", systemctl, 0o755);
     await debian.copy(await buildRelease(), "/usr/local/bin/muster");
     await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
-    await waitFor("the last release's agent answers", async () => {
+    await waitFor("the last release's agent responds", async () => {
       const { errors } = await debian.run("muster", "status");
       return errors === "" || notYet(errors);
     });

@@ -39,7 +39,7 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
   test("fails over to another machine, including its log view, when the connected machine loses power", async () => {
     const page = await browser.open(await linkOf(server));
     const untilText = (words: string): Promise<unknown> =>
-      waitFor(`the page says ${words}`, async () => {
+      waitFor(`the page shows ${words}`, async () => {
         const text = await page.locator("body").innerText();
         return text.includes(words) || notYet(text);
       });

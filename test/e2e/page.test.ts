@@ -42,7 +42,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
   afterEach(() => expect(browser.faults.splice(0)).toEqual([]));
 
   const shows = (place: Locator, words: string): Promise<unknown> =>
-    waitFor(`the page says ${words}`, async () => {
+    waitFor(`the page shows ${words}`, async () => {
       const text = (await place.allInnerTexts()).join("\n");
       return text.includes(words) || notYet(text);
     });

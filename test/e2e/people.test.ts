@@ -160,7 +160,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     await fleet.text("n1", "access", "add", "bob", "--role", "viewer", "-n", "shop");
     expect(await shell.exited).not.toBe(0);
     expect(await shell.stderr.text()).toContain("the access of bob has changed");
-    await waitFor("the session's process has ended", async () => {
+    await waitFor("the session's process has exited", async () => {
       const processes = await fleet.text("n1", "exec", "web", "-n", "shop", "--", "ps");
       return !processes.includes("sleep 600") || notYet(processes);
     });

@@ -30,7 +30,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
       ...["--", "sh", "-c", `${askSelf}; echo; exec "$@"`, "first", ...idle],
     );
   const untilSaid = (name: string, words: string) =>
-    waitFor(`${name} says ${words}`, async () => {
+    waitFor(`${name} logs ${words}`, async () => {
       const { out, errors } = await fleet.on("n1", "logs", name);
       return out.includes(words) || notYet(out + errors);
     });
@@ -139,7 +139,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     const before = fleet.containers("plain").map(({ container }) => container);
     await restartAgent();
     for (const [name] of usable)
-      await waitFor(`${name} is answered`, async () => {
+      await waitFor(`${name} gets a response`, async () => {
         const { out, errors } = await fleet.on("n1", "exec", `shop/${name}/0`, "--", "sh", "-c", askSelf);
         return out.includes(`shop/${name}/0`) || notYet(errors);
       });
@@ -170,7 +170,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     await muster("restart", name, "--wait");
     await untilSaid(name, "watching");
     await restartAgent();
-    await waitFor("ill is made well", async () => {
+    await waitFor("ill is made healthy", async () => {
       const { code, errors } = await fleet.on("n1", "exec", "ill", "--", "touch", "/well");
       return code === 0 || notYet(errors);
     });

@@ -136,7 +136,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
       ]);
       await untilLine(lines().length + 20);
       await waitFor(
-        "the death is told",
+        "the machine's death is reported",
         async () =>
           events.lines().some((line) => line.includes("n1 is dead, last heard")) ||
           notYet(events.lines().join("\n")),

@@ -1,4 +1,4 @@
-"""A proxy that follows its routes, with a client of its own. A route's `takesMs` is how long the proxy needs for a change."""
+"""A proxy that follows its routes, with a built-in client. A route's `takesMs` is how long the proxy takes to apply a change."""
 import http.client, json, os, queue, random, socket, threading, time
 
 targets, lock, lines = [], threading.Lock(), queue.Queue()

@@ -45,7 +45,7 @@ describe.skipIf(missing.length > 0)("routes", () => {
     times: number,
   ): Promise<{ log: string; found: readonly number[] }> {
     let [log, found] = ["", [0]];
-    await waitFor(`the proxy says ${pattern.source}`, async () => {
+    await waitFor(`the proxy logs ${pattern.source}`, async () => {
       const { out, errors } = await fleet.on("n1", "logs", "muster/proxy");
       log = out + errors;
       found = [...log.matchAll(pattern)].map(([, number]) => Number(number));

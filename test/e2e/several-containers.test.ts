@@ -71,7 +71,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
   /** Waits until exactly these lines follow the first `from` lines. */
   async function untilStory(from: number, lines: readonly string[]): Promise<void> {
     await waitFor(
-      "all of it is written",
+      "all lines are written",
       async () => story().length >= from + lines.length || notYet(story().join(", ")),
     );
     expect(story().slice(from)).toEqual([...lines]);
@@ -133,7 +133,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
   test("only the container that fails its liveness probe is restarted", async () => {
     const helper = pidOf(2);
     await fleet.text(machine, "exec", name, "--", "touch", "/tmp/sick");
-    await waitFor("it is restarted", async () => (await containers()).get("app")?.restarts === 1);
+    await waitFor("the container is restarted", async () => (await containers()).get("app")?.restarts === 1);
     expect(pidOf(2)).toBe(defined(helper));
     await makeReady();
     await untilRunning(1);
@@ -152,11 +152,14 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
   test("a container whose conmon is killed is replaced, and the old process is stopped", async () => {
     const helper = defined(pidOf(2));
     process.kill(monitorOf(helper), "SIGKILL");
-    await waitFor("it is replaced", async () => (await containers()).get("helper")?.restarts === 1);
+    await waitFor(
+      "the container is replaced",
+      async () => (await containers()).get("helper")?.restarts === 1,
+    );
     await untilRunning(1);
     expect(fleet.containers(name).length).toBe(2);
     expect(pidOf(2)).not.toBe(helper);
-    await waitFor("it has begun", async () => story().at(-1) === "helper");
+    await waitFor("the replacement has started", async () => story().at(-1) === "helper");
   });
 
   test("restarts from the beginning after a power loss, and keeps its volume", async () => {

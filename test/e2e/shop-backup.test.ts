@@ -30,7 +30,7 @@ describe.skipIf(!isLong || !canRun("an application with all add-ons", programs))
         return alerts.length === 0 || notYet(JSON.stringify(alerts));
       });
     const untilHook = (name: string, state: string) =>
-      waitFor(`a webhook calls ${name} ${state}`, async () => {
+      waitFor(`a webhook reports ${name} as ${state}`, async () => {
         const item = await lab.lastHook(name);
         return item?.state === state ? item : notYet(JSON.stringify(item));
       });

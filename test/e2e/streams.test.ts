@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     });
     await waitFor("attached", async () => said.includes("control-P control-Q") || notYet(said));
     child.terminal?.write("stty size; echo $((6 * 7))\n");
-    await waitFor("an answer", async () => /33 91\r\n42\r\n/.test(said) || notYet(said));
+    await waitFor("the shell has responded", async () => /33 91\r\n42\r\n/.test(said) || notYet(said));
     child.terminal?.write(Uint8Array.of(16, 17));
     expect(await child.exited).toBe(0);
     const view = await fleet.inspect("n1", "shell");
@@ -138,7 +138,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     for (const machine of fleet.machines) {
       let rates: readonly Rate[] = [];
       // On a loaded machine, the replica may get little CPU during the half second that is measured.
-      await waitFor("it is busy", async () => {
+      await waitFor("the replica uses CPU", async () => {
         rates = await fleet.json<readonly Rate[]>(machine, "stats", "busy");
         return (rates[0]?.cpuMillis ?? 0) > 20 || notYet(JSON.stringify(rates));
       });

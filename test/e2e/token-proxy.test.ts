@@ -28,7 +28,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
   const envOf = (token: string) => ({ MUSTER_TOKEN: token, NODE_EXTRA_CA_CERTS: lab.rootFile });
   const ci = (words: string, input?: string) => run(command(words.split(" ")), envOf(tokens.ci), input);
   const shows = (tab: Page, words: string): Promise<unknown> =>
-    waitFor(`the page says ${words}`, async () => {
+    waitFor(`the page shows ${words}`, async () => {
       const text = await tab.locator("body").innerText();
       return text.includes(words) || notYet(text);
     });
@@ -156,7 +156,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     const { replicas } = await lab.fleet.inspect("n1", "muster/ui");
     expect(new Set(replicas.map(({ node }) => node)).size).toBe(2);
     await lab.fleet.lab("kill", "n2");
-    await waitFor("CI is answered", async () => {
+    await waitFor("CI gets a response", async () => {
       const { code, errors } = await ci("whoami");
       return code === 0 || notYet(errors);
     });

@@ -152,7 +152,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectChildrenWork(machine);
       await writes.avoid(machine);
       await fleet.text(machine, "down", "--keep");
-      await waitFor(`the agent of ${machine} has ended`, async () => fleet.agentPids(machine).length === 0);
+      await waitFor(`the agent of ${machine} has exited`, async () => fleet.agentPids(machine).length === 0);
       await fleet.lab("start-agent", machine);
       changes += 1;
       await fleet.untilWhole();
@@ -180,7 +180,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       for (const machine of fleet.machines)
         for (const program of [release, binaryPath]) {
           const ask = (...words: readonly string[]) => by(program, fleet, machine, ...words);
-          const web = await waitFor(`${machine} says that web runs`, async () => {
+          const web = await waitFor(`${machine} reports that web runs`, async () => {
             const view: DeploymentView = JSON.parse(await ask("inspect", "web", "--json"));
             return view.running === 3 ? view : undefined;
           });
@@ -223,7 +223,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       };
       let counted = await heard();
       let since = performance.now();
-      await waitFor(`no news for ${quietMs} ms`, async () => {
+      await waitFor(`there is no gossip for ${quietMs} ms`, async () => {
         const now = await heard();
         if (now !== counted) {
           console.log(counted, now);
@@ -399,7 +399,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         await by(program, fleet, machine, "run", fleet.image, ...flags, "--", "sh", "-c", serve);
         await fleet.untilExactly("n1", machine, 2);
         for (const { name, address } of await fleet.status())
-          await waitFor(`the port of ${machine} answers on ${name}`, () =>
+          await waitFor(`the port of ${machine} responds on ${name}`, () =>
             fleet.lab("exec", "switch", "--", "curl", "-sS", "-m", "2", `http://${address}:${port}/`).then(
               () => true,
               (error: unknown) => notYet(String(error)),

@@ -171,7 +171,7 @@ test.skipIf(!isAble)("a detached agent logs only JSON lines, from start to exit"
   expect([up.errors, up.code]).toEqual(["", 0]);
   expect((await muster("down", "--data-dir", dataDirectory)).code).toBe(0);
   const log = join(dataDirectory, "agent.log");
-  const messages = await waitFor("the agent has ended", async () => {
+  const messages = await waitFor("the agent has exited", async () => {
     const lines = readFileSync(log, "utf8").trimEnd().split("\n");
     const said = lines.map((line): unknown => JSON.parse(line).message);
     return said.at(-1) === "agent stopped" ? said : undefined;
@@ -252,7 +252,7 @@ test.skipIf(!isAble)("a detached agent does not expose its invite on its command
   try {
     expect(readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")).toContain(listen);
     expect(readFileSync(`/proc/${pid}/cmdline`, "utf8")).not.toContain(token);
-    await waitFor("the fleet knows it", async () =>
+    await waitFor("the fleet lists the new node", async () =>
       (await first.client.nodes()).some((node) => node.id === id) ? true : undefined,
     );
   } finally {

@@ -84,7 +84,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     // Simulate a power loss: the peer sends no FIN or RST.
     await rig.ip(a.namespace, "link set eth0 down");
     const isReset = callers.map((caller) =>
-      waitFor("it is reset", async () => {
+      waitFor("the connection is reset", async () => {
         const [answer] = namesOf(await caller.ask("briefly again"));
         return answer === "ECONNRESET" ? true : undefined;
       }),

@@ -134,7 +134,9 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       };
       expect(await ownerOf()).toBe("7 8");
       await runtime.signal("shifted", 9);
-      await waitFor("it ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
+      await waitFor("the container has exited", async () =>
+        (await runtime.list()).find(({ phase }) => phase === "exited"),
+      );
       expect(await ownerOf()).toBe("7 8");
     });
 
@@ -156,7 +158,9 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
         "7 8\n".repeat(3) + "green\n".repeat(3),
       );
       await runtime.signal("mapped", 9);
-      await waitFor("it ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
+      await waitFor("the container has exited", async () =>
+        (await runtime.list()).find(({ phase }) => phase === "exited"),
+      );
       await runtime.copyIn("mapped", "/v/late", pieces(tree));
       const { uid, gid } = statSync(join(volume, "late/leaf"));
       expect([uid, gid]).toEqual([7, 8]);
@@ -164,7 +168,9 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
 
     test("files can be copied from an exited container", async () => {
       await run("over", ["/bin/sh", "-c", "echo left > /left"]);
-      await waitFor("over ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
+      await waitFor("the container has exited", async () =>
+        (await runtime.list()).find(({ phase }) => phase === "exited"),
+      );
       const to = await unpacked(await gather(await runtime.copyOut("over", "/left")));
       expect(readFileSync(join(to, "left"), "utf8")).toBe("left\n");
     });
@@ -186,7 +192,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
           await run("m", runtimeName === "runsc" ? forever : ends, { mounts, runtime: runtimeName });
           if (runtimeName === "runsc") await sh("m", "echo said > /data/word");
           else
-            await waitFor("m ended", async () =>
+            await waitFor("the container has exited", async () =>
               (await runtime.list()).find(({ phase }) => phase === "exited"),
             );
           await runtime.copyIn("m", "/data", pieces(await packed("letter")));

@@ -26,12 +26,14 @@ describe.if(canRun("sockets for echo messages", networkPrograms))("an ICMP echo 
     own.hearOnly(Buffer.from("mine"));
     const sentAtMs = own.send(request("else"), loopback);
     own.send(request("mine"), loopback);
-    expect(await waitFor("a first answer", next(all))).toBe(`${echoTypes.reply} else`);
-    expect(await waitFor("another answer", next(all))).toBe(`${echoTypes.reply} mine`);
-    expect(await waitFor("the own answer", next(own))).toBe(`${echoTypes.reply} mine`);
+    expect(await waitFor("the first reply arrives", next(all))).toBe(`${echoTypes.reply} else`);
+    expect(await waitFor("the second reply arrives", next(all))).toBe(`${echoTypes.reply} mine`);
+    expect(await waitFor("the filtered socket receives its reply", next(own))).toBe(
+      `${echoTypes.reply} mine`,
+    );
     expect(own.receive(heard)).toBeUndefined();
     own.send(request("mine"), loopback);
-    const answer = await waitFor("when it came", async () => own.receive(heard));
+    const answer = await waitFor("a timestamped reply arrives", async () => own.receive(heard));
     expect(answer.source).toBe(loopback);
     expect(answer.atMs).toBeGreaterThan(sentAtMs);
     own.close();

@@ -164,7 +164,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("a slow validation is requested only once", async () => {
     const [host, before] = ["distant.test", pebble.counts()];
     await point(host);
-    onProof = () => waitFor("the feeder looks again", () => pebble.counts().looks >= before.looks + 3);
+    onProof = () => waitFor("the controller polls again", () => pebble.counts().looks >= before.looks + 3);
     feeder([host]);
     await isServed(host);
     expect(pebble.counts().proofs - before.proofs).toBe(1);
@@ -185,10 +185,10 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     await feeder([host], {}, (key) => key === keyOf("ordered", host)).done;
     expect((await stored("ordered", host))["pem"]).toBe(old);
     feeder([host]);
-    await waitFor("it is renewed", () => pemOf(host) !== old);
+    await waitFor("the certificate is renewed", () => pemOf(host) !== old);
     expect(cost()).toEqual([2, 2]);
     await waitFor(
-      "the unwanted one is marked",
+      "the unused certificate is marked",
       async () => "unwantedSinceMs" in (await stored("ordered", "shop.test")),
     );
   });

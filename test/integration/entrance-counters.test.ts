@@ -58,7 +58,7 @@ backend mail
     return text(socket);
   };
   try {
-    await waitFor("the proxy answers", () => readCounters(ask).catch(() => undefined));
+    await waitFor("the proxy responds", () => readCounters(ask).catch(() => undefined));
     for (const url of ["shop/200", "shop/200", "shop/404", "shop/500", "empty/200", "locked/200"])
       await (await fetch(`http://${url}`, { unix: at("web.sock") })).text();
     await text(connect(at("tcp.sock"))).catch(() => "");

@@ -105,7 +105,7 @@ test.skipIf(!hasHaproxy)("a route change is acknowledged only after the proxy ha
   await declare("zoo", "x.test");
   const stop = start();
   try {
-    await waitFor("the status reports a silent machine", async () =>
+    await waitFor("the status reports an unresponsive machine", async () =>
       JSON.stringify(await status()).includes('"silent"'),
     );
     expect(answers).toEqual([]);
@@ -202,7 +202,7 @@ test.skipIf(!hasHaproxy)(
     const stop = start();
     const leadsTo = (target: string) =>
       waitFor(
-        `x.test leads to ${target}`,
+        `x.test redirects to ${target}`,
         async () => (await leadOf("x.test")) === `https://${target}.test/`,
       );
     const apply = async (name: string, entrance: readonly object[], more: object = {}) => {

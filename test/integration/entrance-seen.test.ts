@@ -107,7 +107,7 @@ describe("a fleet of two", () => {
     const over = new AbortController();
     const running = watching.run(["deployment", "node"], over.signal, () => {});
     try {
-      return await waitFor("the view has it", async () => [watching.fleet()].find(isSo));
+      return await waitFor("the dashboard has the expected state", async () => [watching.fleet()].find(isSo));
     } finally {
       over.abort();
       await running;
@@ -274,7 +274,7 @@ test("when the only voter is dead, the output notes its missing figures and sugg
     const socketPath = `${node.directory}/n2.sock`;
     const api = await createApi(defined(world.node(2).agent, "n2's agent"), { socketPath });
     world.powerOff(world.node(1));
-    const listed = await waitFor("n2 says so", async () =>
+    const listed = await waitFor("n2 reports the expected state", async () =>
       [(await runAgainst(socketPath, ["entrance"])).out].find((one) => one.includes("the machine is dead")),
     ).finally(() => api.close(0));
     expect(listed).toMatch(/shop.example.org +shop\/web:80 .* 200 /);

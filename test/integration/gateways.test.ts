@@ -31,7 +31,7 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
    * must then be probed again.
    */
   const untilSilent = (): Promise<true> =>
-    waitFor("the gateway is silent", async () => {
+    waitFor("the gateway is unresponsive", async () => {
       if (areGatewaysSilent()) return true;
       if ((await run("ip", "neigh", "show", "10.77.0.1")) !== "") return false;
       await run("ip", ..."neigh add 10.77.0.1 dev eth0 lladdr 02:00:00:00:77:99 nud stale".split(" "));
@@ -64,6 +64,6 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     askGateways(libc);
     await untilSilent();
     askGateways(libc);
-    await waitFor("the gateway is heard", async () => !areGatewaysSilent() || undefined);
+    await waitFor("the gateway responds", async () => !areGatewaysSilent() || undefined);
   });
 });

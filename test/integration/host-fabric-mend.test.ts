@@ -177,7 +177,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("host fabric 
     ];
     for (const damage of damages) {
       await damage();
-      await waitFor(`all is as it was after ${String(damage)}`, works);
+      await waitFor(`everything is repaired after ${String(damage)}`, works);
     }
     expect(readFileSync("/proc/sys/net/ipv4/ip_forward", "utf8")).toBe("1\n");
   });

@@ -219,7 +219,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
     ]);
     // Docker sets such a policy when it starts, possibly after the agent.
     await chain("LATER", "forward", "drop");
-    await waitFor("the later one is told of", async () => (said.length === 2 ? true : undefined));
+    await waitFor("the later chain is reported", async () => (said.length === 2 ? true : undefined));
     expect(said[1]).toMatchObject([expect.any(String), { chains: "ip filter FORWARD, ip filter LATER" }]);
     await fabric.detach("a");
     await fabric.detach("b");
@@ -286,7 +286,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
     const a = await attach("a", 1, [web], fabric);
     await parties.tell(a.networkNamespace, 80, "a");
     await run("nft", "flush", "ruleset");
-    await waitFor("the published port answers again", () =>
+    await waitFor("the published port responds again", () =>
       parties.askBriefly(undefined, "tcp", "127.0.0.1", 18080),
     );
     await run("nft", "flush", "ruleset");

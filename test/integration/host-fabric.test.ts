@@ -60,7 +60,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     servers.push(
       Bun.spawn(["nsenter", `--net=${namespace}`, ...command], { stdio: ["ignore", "ignore", "ignore"] }),
     );
-    await waitFor("the server answers", () =>
+    await waitFor("the server responds", () =>
       fetchFrom(namespace, `http://127.0.0.1:${port}/${name}.txt`).then(
         () => true,
         () => undefined,
@@ -192,7 +192,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     ];
     const script = `[${sockets[0]}].map(${sockets[1]}).at(-1).on('error', () => {})`;
     servers.push(Bun.spawn(["nsenter", `--net=${networkNamespace}`, process.execPath, "--eval", script]));
-    const seen = await waitFor("all listen", async () => {
+    const seen = await waitFor("all sockets listen", async () => {
       const listeners = await rig.fabric.listeners("a");
       return listeners.length === 3 ? listeners : undefined;
     });

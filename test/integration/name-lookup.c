@@ -1,4 +1,4 @@
-/* Looks a name up as programs do, and prints its addresses; built with musl, whose resolver differs from glibc's. */
+/* Resolves a name as applications do, and prints its addresses. Built with musl, whose resolver differs from glibc's. */
 #include <arpa/inet.h>
 #include <netdb.h>
 #include <stdio.h>

@@ -61,7 +61,7 @@ if (canRun("the host's name server", networkPrograms))
       expect(codeOf(await ask())).toBe(codes.failed);
       await rig.resolve("127.0.0.2", (packet) => answerWith(packet, "0.0.0.0", codes.noSuchName));
       rig.name("127.0.0.2", "127.0.0.1");
-      await waitFor("no such name is an answer", async () =>
+      await waitFor("NXDOMAIN is passed on", async () =>
         codeOf(await ask()) === codes.noSuchName ? true : undefined,
       );
     });
@@ -102,7 +102,7 @@ if (canRun("the host's name server", networkPrograms))
       const [pid = ""] = readFileSync(rig.holderPath, "utf8").split(" ");
       expect(existsSync(`/proc/${pid}`)).toBe(true);
       await server.leave();
-      await waitFor("it has ended", async () => (existsSync(`/proc/${pid}`) ? undefined : true));
+      await waitFor("the process has exited", async () => (existsSync(`/proc/${pid}`) ? undefined : true));
       expect(existsSync(rig.holderPath)).toBe(false);
     });
   });

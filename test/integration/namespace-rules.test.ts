@@ -73,7 +73,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       for (const machine of rig.machines) await machine.overlayCall("setPeers", peers);
       if (encryption === "on")
         for (const machine of rig.machines)
-          await waitFor("all is encrypted", async () =>
+          await waitFor("all traffic is encrypted", async () =>
             (await machine.view()).encryption === "wireguard" ? true : undefined,
           );
       for (const { name, machine, ports = [] } of parties) {

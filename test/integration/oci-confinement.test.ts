@@ -46,7 +46,7 @@ async function dispose(rig: OciRig, runtime: ContainerRuntime): Promise<void> {
 for (const program of ociPrograms()) {
   /** gVisor runs its own kernel in each container, which exposes less. */
   const isSandbox = program === "runsc";
-  const what = `confinement by ${program}`;
+  const what = `confinement with ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
     /** A test of something that Muster does before any runtime starts. Only the long run repeats it for each runtime. */
     const testOnce = test.if(isLong || program === "runc");
@@ -65,7 +65,7 @@ for (const program of ociPrograms()) {
       await runtime.start(spec.id);
     };
     const ended = (id: string): Promise<ContainerStatus> =>
-      waitFor(`${id} ended`, async () => {
+      waitFor(`${id} has exited`, async () => {
         const status = (await runtime.list()).find((each) => each.id === id);
         return status?.phase === "exited" || status?.phase === "unknown" ? status : undefined;
       });
@@ -339,7 +339,7 @@ for (const program of ociPrograms()) {
           });
 
         for (const user of users)
-          testOnce(`fill a new volume there, once ${JSON.stringify(user)}`, async () => {
+          testOnce(`populate a new volume at their path, once ${JSON.stringify(user)}`, async () => {
             const source = directory("volume");
             const changes = {
               ...user,
@@ -353,7 +353,7 @@ for (const program of ociPrograms()) {
             expect(await outputOf("ls /kept; cat /kept/new", changes)).toBe("new\nown\n");
           });
 
-        testOnce("fill a new volume on another disk, and leave nothing beside it", async () => {
+        testOnce("populate a new volume on another disk, and leave nothing next to it", async () => {
           const disk = mkdtempSync("/dev/shm/muster-volumes-");
           try {
             const source = join(disk, "volume");
@@ -428,7 +428,7 @@ for (const program of ociPrograms()) {
       test("shares IPC, /dev/shm and hostname between its containers, and is removed with the last", async () => {
         const hold = "busybox touch /dev/shm/ready; busybox readlink /proc/self/ns/ipc; exec sleep 100000";
         await start({ ...rig.spec("holder", ["/bin/sh", "-c", hold]), ...shared });
-        await waitFor("the first is there", async () =>
+        await waitFor("the first container is ready", async () =>
           existsSync(join(rig.options.root, "sandboxes/replica-7/shm/ready")) ? true : undefined,
         );
         const script = "ls /dev/shm; busybox readlink /proc/self/ns/ipc; hostname";
@@ -444,7 +444,7 @@ for (const program of ociPrograms()) {
         expect(readdirSync(join(rig.options.root, "sandboxes"))).toEqual([]);
       });
 
-      testOnce("what a lost machine leaves of it is made anew", async () => {
+      testOnce("is recreated from the leftovers of a power loss", async () => {
         await runtime.list();
         mkdirSync(join(rig.options.root, "sandboxes/replica-7/shm"), { recursive: true });
         writeFileSync(join(rig.options.root, "sandboxes/replica-7/ipc"), "");
@@ -454,7 +454,7 @@ for (const program of ociPrograms()) {
         expect((await runtime.list()).map(({ phase }) => phase)).toEqual(["running", "running", "running"]);
       });
 
-      testOnce("has bounded memory of its own where the data directory is in memory already", async () => {
+      testOnce("has its own size-limited /dev/shm when the data directory is already on tmpfs", async () => {
         await runtime.list();
         const sandboxes = join(rig.options.root, "sandboxes");
         await Bun.$`mount -t tmpfs tmpfs ${sandboxes}`.quiet();

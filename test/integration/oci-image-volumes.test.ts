@@ -33,7 +33,7 @@ describe.if(runsHere)("image volumes", () => {
     const volumes = { layers: [...spec.layers, layer], imageVolumes: ["/data", "/new/deep"] };
     await runtime.create({ ...spec, ...volumes, ...more });
     await runtime.start(id);
-    await waitFor(`${id} ended`, async () =>
+    await waitFor(`${id} has exited`, async () =>
       (await runtime.list()).find((one) => one.id === id)?.phase === "exited" ? true : undefined,
     );
     const lines: string[] = [];

@@ -39,7 +39,7 @@ describe.if(runsHere)("OCI container logs", () => {
     await runtime.start("chatty");
   };
   const ended = (): Promise<true> =>
-    waitFor("it ended", async () => {
+    waitFor("the container has exited", async () => {
       const [status] = await runtime.list();
       return status?.phase === "exited" ? true : undefined;
     });
@@ -164,7 +164,7 @@ describe.if(runsHere)("OCI container logs", () => {
       const place = before === undefined ? {} : { replaces: before };
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", script]), logs, ...place });
       await runtime.start(id);
-      await waitFor("it ended", async () =>
+      await waitFor("the container has exited", async () =>
         (await runtime.list()).every(({ phase }) => phase === "exited") ? true : undefined,
       );
       before = id;
@@ -196,7 +196,7 @@ describe.if(runsHere)("OCI container logs", () => {
   test("without an agent, the log grows by at most two files", async () => {
     const fileBytes = 256 * 1024;
     await start("exec yes again and again", { fileBytes, files: 5 });
-    await waitFor("one kept", async () => (files().includes("log.kept") ? true : undefined));
+    await waitFor("a log file is saved", async () => (files().includes("log.kept") ? true : undefined));
     await runtime.close();
     const before = bytesOnDisk();
     // The fault: the container writes for this long without an agent.

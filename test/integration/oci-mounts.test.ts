@@ -21,7 +21,7 @@ const mountsHere = (): number => readFileSync("/proc/self/mountinfo", "utf8").sp
 
 for (const program of ociPrograms()) {
   const isSandbox = program === "runsc";
-  const what = `mounts by ${program}`;
+  const what = `mounts with ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
     let rig: OciRig;
     let runtime: ContainerRuntime;
@@ -55,7 +55,7 @@ for (const program of ociPrograms()) {
       const id = `script-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
       await runtime.start(id);
-      await waitFor(`${id} ended`, async () =>
+      await waitFor(`${id} has exited`, async () =>
         (await runtime.list()).find((each) => each.id === id)?.phase === "exited" ? true : undefined,
       );
       let text = "";

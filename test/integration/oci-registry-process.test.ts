@@ -65,16 +65,16 @@ describe.skipIf(isSkipped)("the registry client process", () => {
     harness.store.ensure(`${server.host}/${name}:1`, { signal: new AbortController().signal });
   const own = async (): Promise<readonly number[]> => speakers(process.pid, directory);
   const firstSpeaker = async (among = own): Promise<number> =>
-    waitFor("a process speaks to the registry", async () => (await among())[0]);
+    waitFor("a registry client process runs", async () => (await among())[0]);
   const layerIsAsked = async (): Promise<unknown> =>
-    waitFor("the layer is asked for", async () => (server.asked.some(isLayer) ? true : undefined));
+    waitFor("the layer is requested", async () => (server.asked.some(isLayer) ? true : undefined));
 
   test("serves overlapping pulls, fails them when it dies, and exits after the last", async () => {
     const first = pull("first");
     const speaker = await firstSpeaker();
     await layerIsAsked();
     const second = pull("second");
-    await waitFor("the second pull is at it", async () =>
+    await waitFor("the second pull has started", async () =>
       server.asked.some((path) => path.includes("/second/")) ? true : undefined,
     );
     // A terminal sends SIGINT to the whole process group, and only the agent should act on it.
@@ -110,7 +110,7 @@ describe.skipIf(isSkipped)("the registry client process", () => {
       await layerIsAsked();
       agent.kill("SIGKILL");
       await agent.exited;
-      await waitFor("it has ended", () => isGone(speaker));
+      await waitFor("the process has exited", () => isGone(speaker));
     } finally {
       agent.kill("SIGKILL");
     }

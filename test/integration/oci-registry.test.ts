@@ -305,12 +305,12 @@ describe.skipIf(isSkipped)("registries", () => {
     const reference = await serve((path) => (isLayer(path) ? silent() : undefined));
     const abort = new AbortController();
     const pulling = refusal(ensure(reference, abort.signal));
-    await waitFor("the layer is asked for", async () =>
+    await waitFor("the layer is requested", async () =>
       requests.some((request) => request.url.includes(image.layerDigest)) ? true : undefined,
     );
     abort.abort();
     expect((await pulling).info.code).toBe("failed");
-    await waitFor("nothing in the making", async () =>
+    await waitFor("the staging directory is empty", async () =>
       (await readdir(join(harness.root, "staging"))).length === 0 ? true : undefined,
     );
     await expectNothingKept();

@@ -36,7 +36,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     await runtime.start(spec.id);
   };
   const ended = (id: string): Promise<ContainerStatus> =>
-    waitFor(`${id} ended`, async () => {
+    waitFor(`${id} has exited`, async () => {
       const status = (await runtime.list()).find((each) => each.id === id);
       return status?.phase === "exited" || status?.phase === "unknown" ? status : undefined;
     });
@@ -251,7 +251,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     runtime.watch((status) => seen.push(status));
     const monitor = Number(readFileSync(join(rig.options.root, "containers/orphan/conmon.pid"), "utf8"));
     process.kill(monitor, "SIGKILL");
-    const told = await waitFor("the loss told", async () => seen[0]);
+    const told = await waitFor("the loss is reported", async () => seen[0]);
     expect(told).toMatchObject({ id: "orphan", phase: "unknown", pid });
     expect(hasThreads(pid)).toBe(true);
     expect((await ended("orphan")).phase).toBe("unknown");
@@ -292,7 +292,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(readdirSync(join(rig.options.root, "runtime"))).toEqual([]);
       expect(readdirSync(join(rig.options.root, "exits"))).toEqual([]);
       // A process that the agent was just starting exits on its own.
-      await waitFor("the end of its processes", async () =>
+      await waitFor("its processes have exited", async () =>
         processesNaming(rig.options.root).length === 0 ? true : undefined,
       );
       await runtime.close();

@@ -13,7 +13,7 @@ import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 for (const program of ociPrograms()) {
   const isSandbox = program === "runsc";
-  const what = `settings by ${program}`;
+  const what = `settings with ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
     let rig: OciRig;
     let runtime: ContainerRuntime;
@@ -35,7 +35,7 @@ for (const program of ociPrograms()) {
       const id = `script-${process.pid}-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
       await runtime.start(id);
-      await waitFor(`${id} ended`, async () =>
+      await waitFor(`${id} has exited`, async () =>
         (await runtime.list()).find((each) => each.id === id)?.phase === "exited" ? true : undefined,
       );
       let text = "";
@@ -75,7 +75,7 @@ for (const program of ociPrograms()) {
       });
       const wait = "until cat /www/page 2>/dev/null; do sleep 0.05; done; busybox stat -c %a /www";
       const reader = outputOf(wait, mounted("/www"));
-      await waitFor("it runs", async () =>
+      await waitFor("the reader runs", async () =>
         (await runtime.list()).some(({ phase }) => phase === "running") ? true : undefined,
       );
       const filler = { layers: [rig.layer, layer ?? ""], ...mounted("/assets") };

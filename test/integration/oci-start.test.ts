@@ -35,7 +35,7 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
   test("the program starts, and runc reports it as running", async () => {
     expect(await runcSays()).toBe("created");
     await runtime.start("one");
-    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program starts", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
@@ -43,7 +43,7 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
     const reader = openSync(gate(), "r");
     expect(readSync(reader, new Uint8Array(1))).toBe(1);
     closeSync(reader);
-    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program starts", async () => program() === "/bin/sleep" || undefined);
     expect(existsSync(gate())).toBe(true);
     const before = pid();
     const next = rig.open();
@@ -70,20 +70,20 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
   test("the program starts even if the FIFO's reader was killed", async () => {
     for (const id of readers()) process.kill(id, "SIGKILL");
     await runtime.start("one");
-    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program starts", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
   test("removing a container before its start also stops the FIFO's reader", async () => {
-    await waitFor("somebody waits", async () => readers().length === 1 || undefined);
+    await waitFor("the FIFO has a reader", async () => readers().length === 1 || undefined);
     await runtime.remove("one");
-    await waitFor("nobody waits", async () => readers().length === 0 || undefined);
+    await waitFor("the FIFO has no reader", async () => readers().length === 0 || undefined);
   });
 
   test("a container killed before its start is reported as exited", async () => {
     process.kill(pid(), "SIGKILL");
     await runtime.start("one").catch(() => {});
-    const status = await waitFor("its end is known", async () =>
+    const status = await waitFor("the exit is reported", async () =>
       (await runtime.list()).find(({ phase }) => phase === "exited"),
     );
     expect(status).toMatchObject({ id: "one", exitCode: 137 });

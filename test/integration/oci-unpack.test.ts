@@ -303,7 +303,7 @@ test.skipIf(isSkipped)("the unpack process exits with the agent that started it"
     const pid = Number(new TextDecoder().decode(value).trim());
     const status = () => readFile(`/proc/${pid}/stat`, "utf8").catch(() => "");
     // The child sets its niceness after it has tied its lifetime to the agent.
-    await waitFor("the child is on its way", async () =>
+    await waitFor("the child has started", async () =>
       (await status()).split(" ")[18] === "5" ? true : undefined,
     );
     agent.kill("SIGKILL");

@@ -153,14 +153,14 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       const hear = async (end: string): Promise<void> => {
         for (const talk of talks) await talk.ask();
         await waitFor(
-          "the answers come",
+          "the responses arrive",
           async () => talks.every(({ heard }) => heard.endsWith(end)) || undefined,
         );
       };
       await hear("\n");
       await rig.in(machine.namespace, "ip", "link", "set", "eth0", "mtu", "1400");
       await waitFor(
-        "the tunnel is narrower",
+        "the tunnel's MTU has shrunk",
         async () => (await machine.view()).mtuBytes === 1_330 || undefined,
       );
       await hear("\n30000\n");

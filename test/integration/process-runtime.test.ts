@@ -29,7 +29,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
     });
 
     const ended = (id: string): Promise<ContainerStatus> =>
-      waitFor(`${id} ended`, async () => {
+      waitFor(`${id} has exited`, async () => {
         const status = (await runtime.list()).find((one) => one.id === id);
         return status?.phase === "exited" ? status : undefined;
       });

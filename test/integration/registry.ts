@@ -79,7 +79,7 @@ export async function startRegistry(address = "127.0.0.1"): Promise<TestRegistry
     await rm(directory, { recursive: true, force: true });
   };
   try {
-    await waitFor(`registry at ${host}`, async () => {
+    await waitFor(`the registry at ${host} responds`, async () => {
       if (child.exitCode !== null) throw new Error("docker-registry ended at once");
       const response = await fetch(`http://${host}/v2/`).catch(() => undefined);
       return response?.status === 200 ? true : undefined;

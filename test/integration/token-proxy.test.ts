@@ -279,7 +279,7 @@ test("uploads and session output are subject to backpressure", async () => {
   socket.addEventListener("open", () => (socket.pause(), socket.send("{}")));
   expect(await settled(() => printed)).toBeLessThan(heldPiecesMax);
   socket.resume();
-  await waitFor("all output", async () => got === 2 * heldPiecesMax || undefined);
+  await waitFor("all output has arrived", async () => got === 2 * heldPiecesMax || undefined);
 });
 
 test("concurrent requests per token are limited, and finished requests free their slots", async () => {
@@ -290,7 +290,10 @@ test("concurrent requests per token are limited, and finished requests free thei
   expect(held.filter(({ ok }) => !ok).length).toBe(0);
   expect([await statusOf(editor, "/v1/self"), await statusOf(viewer, "/v1/self")]).toEqual([429, 200]);
   over.abort();
-  await waitFor("a place", async () => (await statusOf(editor, "/v1/self")) === 200 || undefined);
+  await waitFor(
+    "a request slot is free",
+    async () => (await statusOf(editor, "/v1/self")) === 200 || undefined,
+  );
 });
 
 test("all requests are denied if the agent is down or responds with the program's own identity", async () => {

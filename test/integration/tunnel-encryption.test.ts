@@ -105,7 +105,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         return undefined;
       });
     const allEncrypted = (tunnels: readonly Tunnel[]): Promise<true> =>
-      untilAll("all is encrypted", tunnels, (tunnel) => tunnel.state().encryption === "wireguard");
+      untilAll("all traffic is encrypted", tunnels, (tunnel) => tunnel.state().encryption === "wireguard");
 
     test("machines switch to WireGuard one by one without packet loss", async () => {
       rig = await makeTunnelRig(6);
@@ -218,7 +218,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         second.machine,
         `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
       );
-      const way = await waitFor("it is silent", async () => {
+      const way = await waitFor("the peer is unresponsive", async () => {
         await tunnels[0]?.measure();
         const found = tunnels[0]?.state().ways.find(({ node }) => node === second.place.node);
         return found?.roundTripMs === undefined ? found : undefined;

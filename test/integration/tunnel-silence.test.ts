@@ -28,7 +28,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     await rig.connect();
     const [first, second, third] = rig.nodes;
     for (const to of [second, third])
-      await waitFor("the way is measured", async () => {
+      await waitFor("the path is measured", async () => {
         const way = await wayOf(first, to);
         return way?.roundTripMs !== undefined && way.roundTripMs < 1_000;
       });
@@ -37,11 +37,11 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
       third.machine,
       `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
     );
-    await waitFor("it is known which way is closed", async () => {
+    await waitFor("the blocked direction is known", async () => {
       const there = await wayOf(first, third);
       return there !== undefined && there.roundTripMs === undefined && there.isHeard ? there : undefined;
     });
-    const back = await waitFor("the other end is silent too", async () => {
+    const back = await waitFor("the other end gets no reply either", async () => {
       const way = await wayOf(third, first);
       return way !== undefined && way.roundTripMs === undefined ? way : undefined;
     });
@@ -49,6 +49,6 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     expect((await wayOf(first, second))?.roundTripMs).toBeNumber();
 
     await inside(third.machine, "nft", "delete", "table", "inet", "shut");
-    await waitFor("it answers again", async () => (await wayOf(first, third))?.roundTripMs);
+    await waitFor("the peer responds again", async () => (await wayOf(first, third))?.roundTripMs);
   });
 });

@@ -115,7 +115,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     // This address is unused, which only a timeout reveals.
     await first.tunnel.setPeers([{ ...second.peer, address: "10.77.0.99", otherAddresses: ["fd77::2"] }]);
     expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
-    await waitFor("it is looked for at the next address", async () => {
+    await waitFor("the next address is tried", async () => {
       await first.tunnel.repair();
       return (await ping(first, second.replica.ipv6, 1)) ? true : undefined;
     });

@@ -1,9 +1,9 @@
-// A replica behind the entrance, with all that a web application keeps open. At its stop it says goodbye on each stream.
+// A web application behind the ingress, with long-lived streams. On shutdown it sends a goodbye on each stream.
 const version = process.env.V;
 const goodbyes = new Set();
 let isStopping = false;
 
-// A request that was under way at the signal may open its stream afterwards.
+// A request that was in flight when the signal arrived may open its stream afterwards.
 function atStop(goodbye) {
   if (isStopping) goodbye();
   else goodbyes.add(goodbye);
@@ -60,7 +60,7 @@ function block() {
 }
 if (process.env.BUSY === "true") block();
 
-// It has no delay of its own: it ends as soon as what is under way has been answered.
+// The server adds no delay: it exits as soon as all in-flight requests have a response.
 process.on("SIGTERM", async () => {
   isStopping = true;
   for (const goodbye of goodbyes) goodbye();
