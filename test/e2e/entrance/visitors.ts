@@ -69,7 +69,7 @@ export async function visitsDuring(
 ): Promise<Visits> {
   const words = [
     process.execPath,
-    join(import.meta.dir, "visitor.ts"),
+    join(import.meta.dir, "load-generator.ts"),
     host,
     lab.rootFile,
     String(streams),

@@ -149,7 +149,7 @@ test("requests to loopback bypass the HTTP proxy", async () => {
     return new Response(null, { status: 502 });
   });
   const host = serve(() => undefined);
-  const script = join(import.meta.dir, "../../../../test/integration/ask-registry.ts");
+  const script = join(import.meta.dir, "../../../../test/integration/print-digest.ts");
   const child = Bun.spawn([process.execPath, script, `${host}/app:1`], {
     env: { ...process.env, HTTP_PROXY: `http://${proxy}`, http_proxy: `http://${proxy}`, NO_PROXY: "" },
     stdio: ["ignore", "pipe", "inherit"],
