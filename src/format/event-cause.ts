@@ -10,6 +10,8 @@ import { createRewording, lookUp, type Table } from "./rewording.ts";
 const cause: Table = {
   // Awards and admissions.
   "offered when the deployment was founded": "scheduled when the deployment was created",
+  "best of 1 offers, 1 nodes asked": "the only offer, from the only candidate node",
+  "best of 1 offers, {nodes} nodes asked": "the only offer from {nodes} queried nodes",
   "best of {offers} offers, {nodes} nodes asked": "best of {offers} offers from {nodes} queried nodes",
   "it was ready before the old one went": "the node was prepared before the old replica stopped",
   "less important replicas make room": "preempts lower-priority replicas",
