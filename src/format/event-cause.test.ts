@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { cpuMsOf } from "../../test/cpu-time.ts";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { World } from "../core/cohort/testing/played-fleet.ts";
@@ -151,9 +152,10 @@ test.each(["a: ", "a ", "restart 1: ", "may have run halfway: ", "version 1 has 
   "a megabyte of %p is formatted in linear time",
   (piece) => {
     const cause = piece.repeat(1_000_000 / piece.length);
-    const startMs = performance.now();
-    for (const kind of ["running", "failed", "unplaceable"] as const) formatCause({ kind, cause });
-    expect(performance.now() - startMs).toBeLessThan(5_000);
+    const cpuMs = cpuMsOf(() => {
+      for (const kind of ["running", "failed", "unplaceable"] as const) formatCause({ kind, cause });
+    });
+    expect(cpuMs).toBeLessThan(5_000);
   },
 );
 
