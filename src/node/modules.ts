@@ -45,7 +45,7 @@ import { Watching } from "./watch/watching.ts";
 import type { FleetView } from "./cohorts/views.ts";
 import { Moving } from "./moving/moving.ts";
 import { Stores } from "./stores/stores.ts";
-import { ConfigShelf } from "./configs/config-shelf.ts";
+import { ConfigRepository } from "./configs/config-shelf.ts";
 import { ConfigValues } from "./configs/config-values.ts";
 import { Configs } from "./configs/configs.ts";
 import { withFirstCopies } from "./configs/first-copies.ts";
@@ -164,13 +164,13 @@ export class Modules {
     const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
     this.stores = new Stores({ ...founding, recovery: this.recovery });
-    const shelf = new ConfigShelf(new ConfigValues(this.stores, entropy), ports.seal);
+    const store = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {
         ...founding,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
-        withFirstCopies: (deployments, spec) => withFirstCopies({ shelf }, deployments, spec),
+        withFirstCopies: (deployments, spec) => withFirstCopies({ repository: store }, deployments, spec),
         following: this.following,
         network: this.network,
         reporter: this.reporter,
@@ -184,7 +184,7 @@ export class Modules {
     );
     const { deployments } = this.requests;
     this.moving = new Moving({ ...parts, deployments, change: (...asked) => deployments.change(...asked) });
-    this.configs = new Configs({ ...founding, deployments, shelf });
+    this.configs = new Configs({ ...founding, deployments, repository: store });
     this.watching = this.#createWatching(view);
     peers.handleRaw(twinMethod, async (from, payload) => this.twins.answer(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));

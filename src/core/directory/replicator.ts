@@ -20,7 +20,7 @@ import {
   type DirectoryRecord,
   type RecordRef,
 } from "./record.ts";
-import { hashOf, Shelf, sizeOf, type Held } from "./shelf.ts";
+import { hashOf, RecordStore, sizeOf, type Held } from "./shelf.ts";
 
 /** Delay between the response to a full page and sending the next page. */
 const NEXT_PAGE_MS = 50;
@@ -40,7 +40,7 @@ export interface ReplicatorParts {
 export class Replicator {
   readonly #parts: ReplicatorParts;
   readonly #options: DirectoryOptions;
-  readonly #shelf: Shelf;
+  readonly #store: RecordStore;
   /** Records that some guardian may lack, by ref text. */
   readonly #unsettled = new Map<string, RecordRef>();
   /** All live nodes, sorted, including this one. */
@@ -61,7 +61,7 @@ export class Replicator {
     this.#live = [parts.id];
     // Start at a random number, so that responses meant for an earlier agent run do not match.
     this.#sequence = parts.rng.int(0x8000_0000);
-    this.#shelf = new Shelf(options.tombstoneMs, (key) => this.guardiansOf(key));
+    this.#store = new RecordStore(options.tombstoneMs, (key) => this.guardiansOf(key));
   }
 
   guardiansOf(key: string): readonly NodeId[] {
@@ -69,15 +69,15 @@ export class Replicator {
   }
 
   get(ref: RecordRef): Held | undefined {
-    return this.#shelf.get(ref);
+    return this.#store.get(ref);
   }
 
   all(): IterableIterator<Held> {
-    return this.#shelf.all();
+    return this.#store.all();
   }
 
   copyOf(held: Held, now: Instant, about?: DirectoryRecord): Copy {
-    return this.#shelf.copyOf(held, now, about);
+    return this.#store.copyOf(held, now, about);
   }
 
   nextSequence(): number {
@@ -87,7 +87,7 @@ export class Replicator {
 
   start(records: readonly DirectoryRecord[], now: Instant): void {
     for (const record of records) {
-      const merged = this.#shelf.merge({ record, gone: [] }, now);
+      const merged = this.#store.merge({ record, gone: [] }, now);
       if (merged !== undefined) this.#review(merged.held);
     }
     this.#scheduleCompare(now);
@@ -98,7 +98,7 @@ export class Replicator {
     this.#live = [...new Set([...live, this.#parts.id])].sort();
     if (this.#live.join() !== before.join()) this.#stir(now);
     const present = new Set(this.#live);
-    for (const held of this.#shelf.all()) {
+    for (const held of this.#store.all()) {
       held.guardians = this.guardiansOf(held.record.key);
       for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
       this.#review(held);
@@ -115,7 +115,7 @@ export class Replicator {
 
   /** Merges a copy. Returns undefined if the result has only expired tombstones. */
   merge(copy: Copy, now: Instant): Held | undefined {
-    const merged = this.#shelf.merge(copy, now);
+    const merged = this.#store.merge(copy, now);
     if (merged === undefined) return undefined;
     const { held, before } = merged;
     const { outbox } = this.#parts;
@@ -150,7 +150,7 @@ export class Replicator {
   }
 
   confirm(by: NodeId, digest: Digest): void {
-    const held = this.#shelf.get(digest);
+    const held = this.#store.get(digest);
     if (held === undefined || held.confirmed.has(by) || hashOf(held) !== digest.hash) return;
     held.confirmed.add(by);
     this.#review(held);
@@ -163,7 +163,7 @@ export class Replicator {
     const named = new Set<string>();
     for (const digest of message.digests) {
       named.add(refText(digest));
-      const held = this.#shelf.get(digest);
+      const held = this.#store.get(digest);
       if (held !== undefined && hashOf(held) === digest.hash) {
         this.confirm(from, digest);
         same.push(digest);
@@ -175,7 +175,7 @@ export class Replicator {
     if (wanted.length > 0) this.#stir(now);
     if (message.range !== undefined) {
       const { after, through } = message.range;
-      for (const held of this.#shelf.all()) {
+      for (const held of this.#store.all()) {
         const text = refText(held.record);
         if (copies.length >= this.#options.batch) break;
         if (text <= after || text > through || named.has(text) || !held.guardians.includes(from)) continue;
@@ -195,7 +195,7 @@ export class Replicator {
     if (message.wanted.length > 0 || message.copies.length > 0) this.#stir(now);
     const copies: Copy[] = [];
     for (const ref of message.wanted.slice(0, this.#options.batch)) {
-      const held = this.#shelf.get(ref);
+      const held = this.#store.get(ref);
       if (held !== undefined) copies.push(this.copyOf(held, now));
     }
     if (copies.length > 0)
@@ -205,7 +205,7 @@ export class Replicator {
   }
 
   deadline(): Instant | undefined {
-    if (this.#live.length === 1) return this.#shelf.hasTombstones ? this.#compareAt : undefined;
+    if (this.#live.length === 1) return this.#store.hasTombstones ? this.#compareAt : undefined;
     return this.#unsettled.size > 0 ? Math.min(this.#compareAt, this.#retryAt) : this.#compareAt;
   }
 
@@ -234,7 +234,7 @@ export class Replicator {
     this.#retryAt = now + this.#options.retryMs * (0.75 + this.#parts.rng.next() / 2);
     const pages = new Map<NodeId, Digest[]>();
     for (const ref of this.#unsettled.values()) {
-      const held = this.#shelf.get(ref);
+      const held = this.#store.get(ref);
       if (held === undefined) continue;
       for (const id of held.guardians) {
         if (id === this.#parts.id || held.confirmed.has(id)) continue;
@@ -257,7 +257,7 @@ export class Replicator {
     const peer = others[rng.int(Math.max(1, others.length))];
     if (peer === undefined) return;
     const after = this.#compareAfter;
-    const rest = Array.from(this.#shelf.all())
+    const rest = Array.from(this.#store.all())
       .filter(({ record, guardians }) => guardians.includes(peer) && refText(record) > after)
       .sort((a, b) => (refText(a.record) < refText(b.record) ? -1 : 1));
     const page = rest.slice(0, this.#options.batch);
@@ -270,7 +270,7 @@ export class Replicator {
   }
 
   #sweep(now: Instant): void {
-    const { gone, changed } = this.#shelf.sweep(now);
+    const { gone, changed } = this.#store.sweep(now);
     for (const { record } of gone) this.#drop(record, "expired");
     for (const { held, dropped } of changed) {
       this.#parts.outbox.push({ kind: "unpersist", record: dropped });
@@ -280,7 +280,7 @@ export class Replicator {
 
   #drop(record: DirectoryRecord, reason: "handed-over" | "expired"): void {
     const ref = refOf(record);
-    this.#shelf.remove(ref);
+    this.#store.remove(ref);
     this.#unsettled.delete(refText(ref));
     this.#parts.outbox.push({ kind: "unpersist", record });
     this.#parts.outbox.event({ kind: "record-dropped", ref, reason });

@@ -52,7 +52,7 @@ export function hashOf(held: Held): string {
   return (held.hash ??= recordHash(held.record));
 }
 
-export class Shelf {
+export class RecordStore {
   readonly #tombstoneMs: number;
   readonly #guardiansOf: (key: string) => readonly NodeId[];
   readonly #held = new Map<string, Held>();

@@ -37,12 +37,12 @@ import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
-import { copyFrom, type ConfigShelf, type ShelvedVersion } from "./config-shelf.ts";
+import { copyFrom, type ConfigRepository, type ShelvedVersion } from "./config-shelf.ts";
 import { copiesProblem } from "./first-copies.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 
 export interface ConfigRequestsPorts {
-  readonly shelf: ConfigShelf;
+  readonly repository: ConfigRepository;
   readonly clock: Clock;
   readonly fleet: () => Members;
   readonly deployments: Pick<DeploymentRequests, "list" | "listPatiently">;
@@ -63,9 +63,9 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   async list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]> {
-    const { shelf, deployments } = this.#ports;
+    const { repository: store, deployments } = this.#ports;
     const [newest, views] = await Promise.all([
-      shelf.newest(namespace, undefined, true),
+      store.newest(namespace, undefined, true),
       deployments.list(namespace),
     ]);
     if (!newest.ok) return newest;
@@ -107,7 +107,7 @@ export class ConfigRequests implements ConfigsApi {
     if (fault !== undefined)
       return refused({ code: "invalid-request", message: `the ${words(key)} ${fault}` });
     const bytes = bytesOfContent(given);
-    const sealed = key.kind === "secret" ? { content: this.#ports.shelf.sealed(key, bytes) } : {};
+    const sealed = key.kind === "secret" ? { content: this.#ports.repository.sealed(key, bytes) } : {};
     return this.#write(key, { ...contentOfBytes(bytes), ...sealed }, again, options);
   }
 
@@ -142,13 +142,13 @@ export class ConfigRequests implements ConfigsApi {
       });
     const unknown = unknownUserProblem(views, key);
     return unknown === undefined
-      ? this.#ports.shelf.remove(key, versions.value[0]?.version ?? 0)
+      ? this.#ports.repository.remove(key, versions.value[0]?.version ?? 0)
       : refused(unknown);
   }
 
   /** Returns the stored versions, newest first. Fails if there are none. */
   async #versions(key: KindedKey, stale: boolean): Asked<readonly ShelvedVersion[]> {
-    const versions = await this.#ports.shelf.versions(key, configVersionsMax, stale);
+    const versions = await this.#ports.repository.versions(key, configVersionsMax, stale);
     if (!versions.ok) return versions;
     const [newest] = versions.value;
     const { kind, namespace, name } = key;
@@ -167,7 +167,7 @@ export class ConfigRequests implements ConfigsApi {
     again: boolean,
     options: ConfigWriteOptions,
   ): Asked<ConfigAnswer> {
-    const { shelf, clock, deployments, delivery, fleet } = this.#ports;
+    const { repository: store, clock, deployments, delivery, fleet } = this.#ports;
     const behind = namesBehind(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
@@ -177,7 +177,7 @@ export class ConfigRequests implements ConfigsApi {
       delivery.deliver(key.namespace, { copy: copyFrom(version), by: options.by });
     const views = await deployments.listPatiently(key.namespace);
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
-      const versions = await shelf.versions(key, 1, false);
+      const versions = await store.versions(key, 1, false);
       if (!versions.ok) return versions;
       const [before] = versions.value;
       if (before !== undefined && kindOf(before) !== key.kind) return refused(otherKindProblem(key, before));
@@ -198,7 +198,7 @@ export class ConfigRequests implements ConfigsApi {
           ? undefined
           : await replacementProblem(this.#ports.promisesOn, views, next, words(key));
       if (loss !== undefined) return refused(loss);
-      const added = await shelf.add(key.namespace, next);
+      const added = await store.add(key.namespace, next);
       if (!added.ok) return added;
       if (added.value) return ok({ version: next.version, changed: true, users: await deliver(next) });
     }

@@ -30,7 +30,7 @@ const headSchema = v.object({
   restores: v.exactOptional(countSchema),
 });
 
-export class ConfigShelf {
+export class ConfigRepository {
   readonly #values: ConfigValues;
   readonly #seal: FileSeal;
 

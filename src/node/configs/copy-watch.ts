@@ -9,10 +9,10 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import type { Group } from "../cohorts/group.ts";
-import { copyFrom, type ConfigShelf } from "./config-shelf.ts";
+import { copyFrom, type ConfigRepository } from "./config-shelf.ts";
 
 export interface CopyWatchPorts {
-  readonly shelf: ConfigShelf;
+  readonly repository: ConfigRepository;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: { get(id: GroupId): Group | undefined };
@@ -76,7 +76,7 @@ export class CopyWatch {
     if (group.state === undefined) return undefined;
     const { spec, index } = group.state;
     const names = (spec.template.configs ?? []).map(({ name }) => name);
-    const newest = await this.#ports.shelf.newest(spec.namespace, names, false);
+    const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
     const copies = newsFor(spec.template, newest.value.map(copyFrom));
     if (copies.length === 0) return undefined;

@@ -16,14 +16,14 @@ import {
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { copyFrom, type ConfigShelf } from "./config-shelf.ts";
+import { copyFrom, type ConfigRepository } from "./config-shelf.ts";
 
 export interface FirstCopiesPorts {
-  readonly shelf: ConfigShelf;
+  readonly repository: ConfigRepository;
 }
 
 export async function withFirstCopies(
-  { shelf }: FirstCopiesPorts,
+  { repository: store }: FirstCopiesPorts,
   deployments: Pick<DeploymentsApi, "inspect">,
   spec: DeploymentSpec,
 ): Promise<Outcome<DeploymentSpec, Problem>> {
@@ -38,7 +38,7 @@ export async function withFirstCopies(
     });
   const source = template.oneOff?.from;
   const [read, held] = await Promise.all([
-    shelf.newest(namespace, names, true),
+    store.newest(namespace, names, true),
     deployments.inspect({ namespace, name: source ?? spec.name }),
   ]);
   if (source !== undefined && !held.ok) return held;
