@@ -124,7 +124,7 @@ async function load(name: Name, { method, bodyBytes }: Workload): Promise<Round>
       ? [`https://${host}:${ports[name]}/`]
       : ["--timeout", "30s", "-s", script, `https://${uploadHost}:${ports[name]}/`];
   const before = cpuNs(name);
-  const said = await mustRun(lab.asVisitor("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
+  const said = await mustRun(lab.asClient("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
   if (/Non-2xx|Socket errors/.test(said)) throw new Error(`requests to ${name} failed:\n${said}`);
   return {
     perSecond: Number(/Requests\/sec:\s+([\d.]+)/.exec(said)?.[1]),

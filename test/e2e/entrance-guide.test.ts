@@ -27,7 +27,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
   let lab: EntranceLab;
 
   function type(machine: string, line: string): Promise<Ran> {
-    return run(lab.asVisitor("bash", "-c", `cd "$0" && ${line}`, lab.fleet.directory), {
+    return run(lab.asClient("bash", "-c", `cd "$0" && ${line}`, lab.fleet.directory), {
       ...lab.fleet.environment(machine),
       PATH: `${dirname(binaryPath)}:${process.env["PATH"]}`,
       CURL_CA_BUNDLE: lab.rootFile,

@@ -135,14 +135,14 @@ export class EntranceLab {
   }
 
   /** Returns a command that runs a program as an external client: on the switch, with its DNS. */
-  asVisitor(...words: readonly string[]): readonly string[] {
+  asClient(...words: readonly string[]): readonly string[] {
     const script = 'mount --bind "$0" /etc/resolv.conf && exec "$@"';
     return this.#onSwitch("unshare", "--mount", "sh", "-c", script, this.#file("resolv.conf"), ...words);
   }
 
   /** Runs curl as an external client that trusts only the CA's root. */
   curl(...args: readonly string[]): Promise<Ran> {
-    return run(this.asVisitor(...curl, "--cacert", this.rootFile, ...args));
+    return run(this.asClient(...curl, "--cacert", this.rootFile, ...args));
   }
 
   /** Like `curl`, but sends an HTTPS request to one machine regardless of DNS. */

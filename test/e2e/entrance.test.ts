@@ -22,7 +22,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
   let lab: EntranceLab;
   let firstSerial: string;
   let version = 1;
-  const onSwitch = (...words: readonly string[]) => mustRun(lab.asVisitor(...words));
+  const onSwitch = (...words: readonly string[]) => mustRun(lab.asClient(...words));
   const everywhere = () => ({ host, machines: lab.fleet.machines });
 
   beforeAll(async () => {

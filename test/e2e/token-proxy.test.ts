@@ -24,7 +24,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
   let page: Page;
   const tokens = { ci: "", wall: "" };
   const root = (...words: readonly string[]) => lab.fleet.text("n1", ...words);
-  const command = (words: readonly string[]) => lab.asVisitor(binaryPath, "--host", origin, ...words);
+  const command = (words: readonly string[]) => lab.asClient(binaryPath, "--host", origin, ...words);
   const envOf = (token: string) => ({ MUSTER_TOKEN: token, NODE_EXTRA_CA_CERTS: lab.rootFile });
   const ci = (words: string, input?: string) => run(command(words.split(" ")), envOf(tokens.ci), input);
   const shows = (tab: Page, words: string): Promise<unknown> =>

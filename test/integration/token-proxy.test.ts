@@ -9,7 +9,7 @@ import type { Logger } from "../../src/ports/logger.ts";
 import { aimedBy } from "../../src/addons/ui/aims.ts";
 import { serveTokenProxy, type TokenProxy } from "../../src/addons/ui/token-proxy/token-proxy.ts";
 import { requestHeaders } from "../../src/addons/ui/token-proxy/passage.ts";
-import { placesMax, visitorsOf } from "../../src/addons/ui/token-proxy/visitor.ts";
+import { placesMax, tokenHolderFactory } from "../../src/addons/ui/token-proxy/visitor.ts";
 import { strangerLimits } from "../../src/addons/ui/token-proxy/visitors.ts";
 import { subprotocol } from "../../src/addons/ui/page-messages.ts";
 import { guardHeaders } from "../../src/addons/ui/server/admission.ts";
@@ -48,7 +48,13 @@ let proxy: TokenProxy;
 
 function serve(agent: string): void {
   const listen = { hostname: "127.0.0.1", port: 0 };
-  const own = (proxy = serveTokenProxy({ host, files, makeVisitor: visitorsOf(agent), listen, beatMs: 50 }));
+  const own = (proxy = serveTokenProxy({
+    host,
+    files,
+    makeClient: tokenHolderFactory(agent),
+    listen,
+    beatMs: 50,
+  }));
   cleanUps.push(() => own.stop(0));
 }
 beforeEach(() => serve(socketOf("proxy")));

@@ -63,7 +63,7 @@ export const ui: Shipped = {
   },
   async run({ client, values, signal, say }) {
     // Imported lazily, because every command loads the add-on table and most need no server.
-    const [{ serveTokenProxy }, { visitorsOf }, { pageFiles }] = await Promise.all([
+    const [{ serveTokenProxy }, { tokenHolderFactory: clientsOf }, { pageFiles }] = await Promise.all([
       import("./token-proxy/token-proxy.ts"),
       import("./token-proxy/visitor.ts"),
       import("./server/page-files.ts"),
@@ -71,7 +71,7 @@ export const ui: Shipped = {
     const proxy = serveTokenProxy({
       host: hostIn(values),
       files: await pageFiles(),
-      makeVisitor: visitorsOf((await client.way()).socketPath),
+      makeClient: clientsOf((await client.way()).socketPath),
       listen: { hostname: "::", port },
     });
     say(`serving https://${hostIn(values)} through the ingress`);

@@ -75,17 +75,17 @@ export async function visitsDuring(
     String(streams),
     ...machines.map(addressOf),
   ];
-  const visitor = Bun.spawn([...lab.asVisitor(...words)], { stdio: ["pipe", "pipe", "inherit"] });
+  const client = Bun.spawn([...lab.asClient(...words)], { stdio: ["pipe", "pipe", "inherit"] });
   try {
-    const output = visitor.stdout.values();
+    const output = client.stdout.values();
     await output.next();
     await work(async (act) => {
-      visitor.kill("SIGSTOP");
-      await act().finally(() => visitor.kill("SIGCONT"));
+      client.kill("SIGSTOP");
+      await act().finally(() => client.kill("SIGCONT"));
     });
-    await visitor.stdin.end();
+    await client.stdin.end();
     return JSON.parse(Buffer.concat(await Array.fromAsync(output)).toString());
   } finally {
-    visitor.kill("SIGKILL");
+    client.kill("SIGKILL");
   }
 }

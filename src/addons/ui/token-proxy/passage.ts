@@ -1,6 +1,6 @@
 /** Proxies an API request to the agent, and its response back. Both bodies are streamed. */
 import { guardHeaders } from "../server/admission.ts";
-import type { Visitor } from "./visitor.ts";
+import type { TokenHolder } from "./visitor.ts";
 
 /**
  * Allowlist of request headers. All others are dropped, in particular those with which a program acts on
@@ -30,15 +30,15 @@ const beats = new Map([
   ["text/event-stream", ":\n"],
 ]);
 
-export async function pass(visitor: Visitor, request: Request, beatMs: number): Promise<Response> {
+export async function pass(holder: TokenHolder, request: Request, beatMs: number): Promise<Response> {
   const { pathname, search } = new URL(request.url);
-  const leave = visitor.takePlace();
+  const leave = holder.takePlace();
   const over = new AbortController();
-  const signal = AbortSignal.any([over.signal, request.signal, visitor.ended]);
+  const signal = AbortSignal.any([over.signal, request.signal, holder.ended]);
   if (signal.aborted) leave();
   signal.addEventListener("abort", leave);
   try {
-    const answer = await visitor.fetch(pathname + search, {
+    const answer = await holder.fetch(pathname + search, {
       method: request.method,
       headers: picked(request.headers, requestHeaders),
       body: request.body,

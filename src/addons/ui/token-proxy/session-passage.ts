@@ -2,7 +2,7 @@
 import type { Server, ServerWebSocket } from "bun";
 import { ProblemError } from "../../../model/problem.ts";
 import { firstMessageMs, type SocketEnd } from "../server/visit.ts";
-import type { Visitor } from "./visitor.ts";
+import type { TokenHolder } from "./visitor.ts";
 
 /**
  * Limit on buffered input. A well-behaved client has at most a quarter of this unacknowledged, and the agent
@@ -27,13 +27,13 @@ export function isSession({ headers, url }: Request): boolean {
  * then yields the reason.
  */
 export async function passSession(
-  visitor: Visitor,
+  holder: TokenHolder,
   request: Request,
   server: Server<SocketEnd>,
 ): Promise<boolean> {
   const { pathname, search } = new URL(request.url);
-  const leave = visitor.takePlace();
-  const inner = visitor.connect(pathname + search);
+  const leave = holder.takePlace();
+  const inner = holder.connect(pathname + search);
   const closed = new AbortController();
   let outer: ServerWebSocket<SocketEnd> | undefined;
   let timer = setTimeout(() => inner.terminate(), openingMs);
@@ -44,7 +44,7 @@ export async function passSession(
     leave();
     outer?.close(code === 1000 ? code : 1011);
   });
-  visitor.ended.addEventListener("abort", () => inner.terminate(), { signal: closed.signal });
+  holder.ended.addEventListener("abort", () => inner.terminate(), { signal: closed.signal });
   const isOpen = await new Promise<boolean>((resolve) => {
     inner.addEventListener("open", () => resolve(true));
     inner.addEventListener("close", () => resolve(false));

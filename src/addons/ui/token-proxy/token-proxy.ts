@@ -3,7 +3,7 @@
  *
  * Only the ingress can reach the port (see ui.ts), and it overwrites a client's `X-Forwarded-Proto` and
  * `X-Forwarded-For`. This file has no API client or socket of its own: every request goes through a
- * `Visitor`, which attaches the caller's token.
+ * `TokenHolder`, which attaches the caller's token.
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problem.ts";
@@ -14,14 +14,14 @@ import { problemFor } from "../server/reach.ts";
 import { answerPage, socketHandler, type SocketEnd } from "../server/visit.ts";
 import { pass } from "./passage.ts";
 import { isSession, passSession } from "./session-passage.ts";
-import type { MakeVisitor } from "./visitor.ts";
-import { Visitors } from "./visitors.ts";
+import type { CreateTokenHolder } from "./visitor.ts";
+import { TokenHolders } from "./visitors.ts";
 
 export interface TokenProxyOptions {
   /** The public host name, in lower case. */
   readonly host: string;
   readonly files: PageFiles;
-  readonly makeVisitor: MakeVisitor;
+  readonly makeClient: CreateTokenHolder;
   readonly listen: { readonly hostname: string; readonly port: number };
   /** The keep-alive interval of an idle stream. */
   readonly beatMs?: number;
@@ -39,12 +39,12 @@ export interface TokenProxy {
 export function serveTokenProxy({
   host,
   files,
-  makeVisitor,
+  makeClient,
   listen,
   beatMs = 20_000,
 }: TokenProxyOptions): TokenProxy {
   const fileAnswer = fileAnswers(files);
-  const visitors = new Visitors(makeVisitor);
+  const holders = new TokenHolders(makeClient);
 
   async function answer(request: Request, server: Server<SocketEnd>): Promise<Response | undefined> {
     const { headers } = request;
@@ -60,16 +60,16 @@ export function serveTokenProxy({
     const file = fileAnswer(request);
     if (file !== undefined) return file;
 
-    const visitor = await visitors.admit(request);
+    const holder = await holders.admit(request);
     try {
-      if (path === "/session") return await visitor.confirm().then(() => json(null));
-      if (!isOfApi) return await answerPage(visitor, request, server);
-      if (isSession(request) && (await passSession(visitor, request, server))) return undefined;
+      if (path === "/session") return await holder.confirm().then(() => json(null));
+      if (!isOfApi) return await answerPage(holder, request, server);
+      if (isSession(request) && (await passSession(holder, request, server))) return undefined;
       // The ingress enforces the idle timeout for both sides.
       server.timeout(request, 0);
-      return await pass(visitor, request, beatMs);
+      return await pass(holder, request, beatMs);
     } catch (error) {
-      return refusal(problemFor(visitor.reach, error));
+      return refusal(problemFor(holder.reach, error));
     }
   }
 
@@ -96,7 +96,7 @@ export function serveTokenProxy({
       const timer = setTimeout(resolve, graceMs);
       await Promise.race([server.stop(), graceOver]);
       clearTimeout(timer);
-      visitors.close();
+      holders.close();
       void server.stop(true);
     },
   };

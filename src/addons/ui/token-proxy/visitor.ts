@@ -35,11 +35,11 @@ export interface Passed {
  * Creates the state for a token. `origin` is the URL that the client used, such as
  * `https://fleet.example.org`.
  */
-export type MakeVisitor = (token: string, origin: string) => Visitor;
+export type CreateTokenHolder = (token: string, origin: string) => TokenHolder;
 
-export function visitorsOf(socketPath: string): MakeVisitor {
+export function tokenHolderFactory(socketPath: string): CreateTokenHolder {
   const all = { taken: 0 };
-  return (token, origin) => new Visitor(socketPath, all, token, origin);
+  return (token, origin) => new TokenHolder(socketPath, all, token, origin);
 }
 
 const agentSilent: Problem = {
@@ -48,7 +48,7 @@ const agentSilent: Problem = {
   next: "try again in a moment",
 };
 
-class Visitor implements Visit {
+class TokenHolder implements Visit {
   readonly reach: Reach;
   readonly watch: OneWatch;
   readonly #socketPath: string;
@@ -149,4 +149,4 @@ class Visitor implements Visit {
   }
 }
 
-export type { Visitor };
+export type { TokenHolder };

@@ -5,7 +5,7 @@
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import { tokenPattern } from "../../../model/rights/token.ts";
 import { bearerOf, digestOf } from "../server/admission.ts";
-import type { MakeVisitor, Visitor } from "./visitor.ts";
+import type { CreateTokenHolder, TokenHolder } from "./visitor.ts";
 
 export const strangerLimits = {
   /** Maximum number of unknown tokens being verified at the same time. */
@@ -19,22 +19,22 @@ export const strangerLimits = {
 /** Time after its last request at which a token is dropped from memory. */
 const idleMs = 10 * 60_000;
 
-export class Visitors {
-  readonly #make: MakeVisitor;
+export class TokenHolders {
+  readonly #make: CreateTokenHolder;
   /** This map and the next two are keyed by token hash. */
-  readonly #known = new Map<string, Visitor>();
-  readonly #checks = new Map<string, Promise<Visitor>>();
+  readonly #known = new Map<string, TokenHolder>();
+  readonly #checks = new Map<string, Promise<TokenHolder>>();
   readonly #refused = new Map<string, Problem>();
   /** The number of rejected and pending checks per address. */
   #doubts = new Map<string, number>();
   readonly #rounds = setInterval(() => this.#beginRound(), strangerLimits.roundMs).unref();
 
-  constructor(make: MakeVisitor) {
+  constructor(make: CreateTokenHolder) {
     this.#make = make;
   }
 
   /** Returns the holder of the request's token. Rejects with ProblemError. */
-  async admit(request: Request): Promise<Visitor> {
+  async admit(request: Request): Promise<TokenHolder> {
     const token = bearerOf(request);
     if (token === undefined || !tokenPattern.test(token))
       throw new ProblemError({
@@ -57,10 +57,10 @@ export class Visitors {
   /** Closes the streams of all token holders. */
   close(): void {
     clearInterval(this.#rounds);
-    for (const visitor of this.#known.values()) visitor.end();
+    for (const holder of this.#known.values()) holder.end();
   }
 
-  async #check(token: string, digest: string, { headers }: Request): Promise<Visitor> {
+  async #check(token: string, digest: string, { headers }: Request): Promise<TokenHolder> {
     const address = networkOf(headers.get("x-forwarded-for") ?? "");
     const doubts = this.#doubts;
     const { checks, refusals, allRefusals, roundMs } = strangerLimits;
@@ -77,9 +77,9 @@ export class Visitors {
       else doubts.set(address, sum);
     };
     count(1);
-    const visitor = this.#make(token, `https://${headers.get("host")}`);
+    const holder = this.#make(token, `https://${headers.get("host")}`);
     try {
-      await visitor.confirm();
+      await holder.confirm();
     } catch (error) {
       if (error instanceof ProblemError && error.problem.code === "unauthorized")
         this.#refused.set(digest, error.problem);
@@ -87,15 +87,15 @@ export class Visitors {
       throw error;
     }
     count(-1);
-    this.#known.set(digest, visitor);
-    return visitor;
+    this.#known.set(digest, holder);
+    return holder;
   }
 
   #beginRound(): void {
     this.#refused.clear();
     this.#doubts = new Map();
-    for (const [digest, visitor] of this.#known)
-      if (visitor.ended.aborted || visitor.idleMs > idleMs) this.#known.delete(digest);
+    for (const [digest, holder] of this.#known)
+      if (holder.ended.aborted || holder.idleMs > idleMs) this.#known.delete(digest);
   }
 }
 
