@@ -12,7 +12,7 @@
  */
 import { readFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { freeOf, type BookLine, type BookSummary } from "../src/core/placement/book.ts";
+import { freeOf, type PromiseRow, type PromiseTableSummary } from "../src/core/placement/book.ts";
 import { createSpreadPolicy } from "../src/core/placement/policy.ts";
 import { quote } from "../src/core/placement/quote.ts";
 import { createRng, shuffled } from "../src/core/rng.ts";
@@ -37,13 +37,13 @@ const { values } = parseArgs({
 });
 
 class Fleet {
-  readonly #books = new Map<string, BookSummary & { readonly lines: BookLine[] }>();
+  readonly #tables = new Map<string, PromiseTableSummary & { readonly lines: PromiseRow[] }>();
   readonly #hints = new Map<string, { id: string; name: string; free: Resources }>();
 
   constructor(capacities: readonly Resources[]) {
     for (const [index, capacity] of capacities.entries()) {
       const node = `n${index}`;
-      this.#books.set(node, {
+      this.#tables.set(node, {
         ...{ node, capacity, site: { name: node }, lines: [], takenPorts: [], hasDisk: true },
         ...{ sharesPorts: true, unable: new Map(), isStopping: false, released: new Set() },
       });
@@ -68,16 +68,23 @@ class Fleet {
 
   #offers(nodes: readonly string[], request: PlacementRequest): readonly Offer[] {
     return nodes.flatMap((node) => {
-      const answer = quote(defined(this.#books.get(node), "a promise table"), request, true);
+      const answer = quote(defined(this.#tables.get(node), "a promise table"), request, true);
       return answer.kind === "offer" ? [answer.offer] : [];
     });
   }
 
   #promise(node: string, deployment: string, resources: Resources): void {
-    const book = defined(this.#books.get(node), "a promise table");
-    const promise = `${deployment}/${book.lines.length}`;
-    book.lines.push({ promise, deployment, holder: `shop/${deployment}`, epoch: 1, resources, ports: [] });
-    defined(this.#hints.get(node), "a hint").free = freeOf(book);
+    const promiseTable = defined(this.#tables.get(node), "a promise table");
+    const promise = `${deployment}/${promiseTable.lines.length}`;
+    promiseTable.lines.push({
+      promise,
+      deployment,
+      holder: `shop/${deployment}`,
+      epoch: 1,
+      resources,
+      ports: [],
+    });
+    defined(this.#hints.get(node), "a hint").free = freeOf(promiseTable);
   }
 }
 

@@ -14,7 +14,7 @@ import { SystemClock } from "../src/adapters/system/system-clock.ts";
 import { containerLabels } from "../src/core/keeper/container-ids.ts";
 import { KeeperMachine } from "../src/core/keeper/machine.ts";
 import type {
-  BookRecord,
+  PromiseTableRecord,
   ContainerRun,
   KeeperEffect,
   KeeperInput,
@@ -55,7 +55,9 @@ export class ExampleAgent {
   async start(): Promise<void> {
     this.#runtime.watch((status) => this.feed({ kind: "container-ended", status }));
     const stored = await this.#store.scan("promises");
-    const records: BookRecord[] = stored.map(({ value }) => JSON.parse(new TextDecoder().decode(value)));
+    const records: PromiseTableRecord[] = stored.map(({ value }) =>
+      JSON.parse(new TextDecoder().decode(value)),
+    );
     const [containers, endpoints] = await Promise.all([this.#runtime.list(), this.#fabric.list()]);
     this.feed({ kind: "start", records, containers, endpoints, wallMs: clock.wallMs() });
   }
@@ -89,7 +91,7 @@ export class ExampleAgent {
     this.#isBusy = false;
   }
 
-  #persist(records: readonly BookRecord[], removed: readonly string[]): Promise<void> {
+  #persist(records: readonly PromiseTableRecord[], removed: readonly string[]): Promise<void> {
     const puts = records.map((record) => ({
       kind: "put" as const,
       table: "promises" as const,

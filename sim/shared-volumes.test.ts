@@ -128,7 +128,8 @@ test("all deployments wait for the node that has their volume, and restart toget
 
 test("a node that was replaced before it created the volume creates no copy when it returns alone", async () => {
   const world = worldOf(1);
-  const hasPromised = ({ agent }: SimulatedNode): boolean => (agent?.bookSummary().lines.length ?? 0) > 0;
+  const hasPromised = ({ agent }: SimulatedNode): boolean =>
+    (agent?.promiseTableSummary().lines.length ?? 0) > 0;
   const runs = (): boolean => homes(world, "worker").length === 1;
   try {
     await world.boot();

@@ -37,7 +37,7 @@ test("in a fleet of 30, nodes outside a deployment store only its directory reco
     expect(await world.until(() => world.running().length === 15, 10_000)).toBe(true);
 
     const isInside = (node: SimulatedNode): boolean =>
-      (node.agent?.cohorts().length ?? 0) > 0 || (node.agent?.bookSummary().lines.length ?? 0) > 0;
+      (node.agent?.cohorts().length ?? 0) > 0 || (node.agent?.promiseTableSummary().lines.length ?? 0) > 0;
     const outside = world.nodes.filter((node) => !isInside(node));
     expect(outside.length).toBeGreaterThanOrEqual(30 - 15 - 5);
     for (const node of outside) {

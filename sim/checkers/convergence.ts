@@ -3,7 +3,7 @@ import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
 import { isWaiting } from "../../src/core/cohort/order.ts";
 import { isReached } from "../../src/model/order.ts";
 import { isWantedSlot } from "../../src/core/cohort/slots.ts";
-import { freeOf, type BookSummary } from "../../src/core/placement/book.ts";
+import { freeOf, type PromiseTableSummary } from "../../src/core/placement/book.ts";
 import { isSpent } from "../../src/core/cohort/once.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
@@ -80,7 +80,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     const isKept = isOutdated && state.unplaced.key !== "";
     if (promise.phase !== "running" && promise.phase !== "completed" && !isKept)
       return `${at} is ${promise.phase}`;
-    const marks = world.live.find(({ id }) => id === promise.node)?.agent?.bookSummary().site.marks;
+    const marks = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary().site.marks;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";
     if (isLeft && isMarkedAgainst(marks, state.spec.place) && placeFor(world, state) !== undefined)
       return `${at} is on a node that its placement rules exclude`;
@@ -132,7 +132,7 @@ function isMarkedAgainst(marks: NodeMarks | undefined, place: Place | undefined)
 
 /** Returns whether a node is excluded by its labels and taints, or by the replicas that it already runs. */
 function isAgainst(
-  { site, lines }: BookSummary,
+  { site, lines }: PromiseTableSummary,
   { spec: { namespace, name, place }, deployment }: CohortState,
 ): boolean {
   const apart = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
@@ -146,9 +146,9 @@ function isAgainst(
 }
 
 /** Returns a node's free capacity, plus that of lower-priority replicas that could be preempted. */
-function roomOf(book: BookSummary, place: Place | undefined): Resources {
-  const room = { ...freeOf(book) };
-  for (const line of book.lines) {
+function roomOf(promiseTable: PromiseTableSummary, place: Place | undefined): Resources {
+  const room = { ...freeOf(promiseTable) };
+  for (const line of promiseTable.lines) {
     if (line.isBound === true || rankOf(line.place) >= rankOf(place)) continue;
     room.cpuMillis += line.resources.cpuMillis;
     room.memoryBytes += line.resources.memoryBytes;
@@ -160,15 +160,15 @@ function roomOf(book: BookSummary, place: Place | undefined): Resources {
 function placeFor(world: World, state: CohortState): string | undefined {
   const { resources, ports } = needsOf(state.spec.template);
   for (const node of world.live) {
-    const book = node.agent?.bookSummary();
-    if (book === undefined || isAgainst(book, state)) continue;
-    const room = roomOf(book, state.spec.place);
+    const promiseTable = node.agent?.promiseTableSummary();
+    if (promiseTable === undefined || isAgainst(promiseTable, state)) continue;
+    const room = roomOf(promiseTable, state.spec.place);
     const isTaken = ports.some(
       ({ published, protocol }) =>
         published !== undefined &&
-        book.lines.some(
+        promiseTable.lines.some(
           (line) =>
-            (!book.sharesPorts || line.deployment !== state.deployment) &&
+            (!promiseTable.sharesPorts || line.deployment !== state.deployment) &&
             line.ports.some((own) => own.published === published && own.protocol === protocol),
         ),
     );
@@ -213,7 +213,8 @@ export function activity(world: World): string {
     for (const group of node.agent?.cohorts() ?? [])
       if (group.state?.status === "active") marks.push(`${node.name} ${group.id} ${group.state.index}`);
     for (const { spec, status } of node.machine.all()) marks.push(`${node.name} ${spec.id} ${status.phase}`);
-    for (const { promise } of node.agent?.bookSummary().lines ?? []) marks.push(`${node.name} ${promise}`);
+    for (const { promise } of node.agent?.promiseTableSummary().lines ?? [])
+      marks.push(`${node.name} ${promise}`);
   }
   return marks.sort().join("\n");
 }
@@ -224,13 +225,17 @@ export function activity(world: World): string {
  */
 export function isUneven(world: World): boolean {
   const isFull = ({ agent }: World["nodes"][number]): boolean => {
-    const book = agent?.bookSummary();
-    if (book === undefined) return false;
-    const { cpuMillis, memoryBytes } = freeOf(book);
-    return cpuMillis < book.capacity.cpuMillis / 10 || memoryBytes < book.capacity.memoryBytes / 10;
+    const promiseTable = agent?.promiseTableSummary();
+    if (promiseTable === undefined) return false;
+    const { cpuMillis, memoryBytes } = freeOf(promiseTable);
+    return (
+      cpuMillis < promiseTable.capacity.cpuMillis / 10 || memoryBytes < promiseTable.capacity.memoryBytes / 10
+    );
   };
   if (world.live.some(isFull)) return true;
-  const held = world.live.map(({ agent }) => agent?.bookSummary().lines.map((line) => line.deployment) ?? []);
+  const held = world.live.map(
+    ({ agent }) => agent?.promiseTableSummary().lines.map((line) => line.deployment) ?? [],
+  );
   const differ = (counts: readonly number[], by: number): boolean =>
     Math.max(...counts) - Math.min(...counts) >= by;
   const isOf = (deployment: string): readonly number[] =>

@@ -33,7 +33,7 @@ export class SafetyChecker {
   check(): void {
     for (const node of this.#world.live) {
       this.#checkGroups(node.name, node);
-      this.#checkBook(node);
+      this.#checkPromiseTable(node);
     }
     this.#checkPromises();
   }
@@ -104,8 +104,8 @@ export class SafetyChecker {
     });
   }
 
-  #checkBook(node: World["nodes"][number]): void {
-    const summary = node.agent?.bookSummary();
+  #checkPromiseTable(node: World["nodes"][number]): void {
+    const summary = node.agent?.promiseTableSummary();
     if (summary === undefined) return;
     let cpuMillis = 0;
     let memoryBytes = 0;

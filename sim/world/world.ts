@@ -36,7 +36,7 @@ import type { Entropy } from "../../src/ports/entropy.ts";
 import type { Fabric } from "../../src/ports/fabric.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
 import type { LogFields, Logger } from "../../src/ports/logger.ts";
-import { InviteBook } from "../../src/node/identity/invite-book.ts";
+import { InviteStore } from "../../src/node/identity/invite-book.ts";
 import { Agent } from "../../src/node/agent.ts";
 import { tokenVariable } from "../../src/node/promises/fencing.ts";
 import type { LogOptions } from "../../src/node/log-options.ts";
@@ -247,7 +247,7 @@ export class World {
       },
     );
     node.store = store;
-    const invites = new InviteBook(store);
+    const invites = new InviteStore(store);
     const runtime = slowRuntime(new MemoryRuntime({ machine: node.machine }), clock, life, {
       delayMs: () => 5 + this.rng.next() * 30,
       fails: () => {

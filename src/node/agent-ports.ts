@@ -18,7 +18,7 @@ import type { Logger } from "../ports/logger.ts";
 import type { Store } from "../ports/store.ts";
 import type { Address, Transport } from "../ports/transport.ts";
 import type { FileSeal } from "./identity/file-seal.ts";
-import type { InviteBook } from "./identity/invite-book.ts";
+import type { InviteStore } from "./identity/invite-book.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/network.ts";
 
@@ -47,7 +47,7 @@ export interface AgentPorts {
   readonly logger: Logger;
   readonly invites: {
     create(wanted: InviteWanted): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
-    readonly book: Pick<InviteBook, "good" | "takeBack" | "takenBack">;
+    readonly book: Pick<InviteStore, "good" | "takeBack" | "takenBack">;
   };
   /**
    * Records that the machine at `original` had this node's identity first, so that the next start fails with

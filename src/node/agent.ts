@@ -4,7 +4,7 @@
  */
 import { renewOwnImages } from "./promises/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
-import type { BookSummary } from "../core/placement/book.ts";
+import type { PromiseTableSummary } from "../core/placement/book.ts";
 import type { NodeId } from "../model/ids.ts";
 import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
@@ -56,7 +56,7 @@ export class Agent implements NodeApi {
   constructor(ports: AgentPorts, options: AgentOptions) {
     const modules = new Modules(ports, options, {
       conditionChanged: () => this.#conditionChanged(),
-      bookChanged: () => this.#bookChanged(),
+      promiseTableChanged: () => this.#promisesChanged(),
       fleetMoved: () => this.#fleetMoved(),
       isCopy: (original) => void this.#endAsCopy(original),
       down: async (how) => this.#down(how),
@@ -173,13 +173,22 @@ export class Agent implements NodeApi {
   }
 
   /** Returns this node's capacity and the resources that its promises reserve. */
-  bookSummary(): BookSummary {
+  promiseTableSummary(): PromiseTableSummary {
     return this.#modules.book.summary();
   }
 
   async #down(how: Descent): Promise<void> {
-    const { book, condition, following, groups, membership, network, peers } = this.#modules;
-    const all = { ...this.#ports, book, condition, following, groups, membership, network, peers };
+    const { book: promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
+    const all = {
+      ...this.#ports,
+      book: promiseTable,
+      condition,
+      following,
+      groups,
+      membership,
+      network,
+      peers,
+    };
     await goDown(all, this.#options.name, how);
     await this.close();
   }
@@ -189,7 +198,7 @@ export class Agent implements NodeApi {
    * replicas.
    */
   async #endAsCopy(original: Address): Promise<void> {
-    const { book, groups, membership, network, transport } = this.#modules;
+    const { book: promiseTable, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
     // Leave time for the response to the other machine's identity check to be sent.
@@ -197,7 +206,7 @@ export class Agent implements NodeApi {
     membership.close();
     groups.close();
     await transport.close();
-    await book.stopAll("this machine is a copy of another one");
+    await promiseTable.stopAll("this machine is a copy of another one");
     await network?.leave();
     await this.close();
   }
@@ -227,10 +236,10 @@ export class Agent implements NodeApi {
     }
   }
 
-  #bookChanged(): void {
+  #promisesChanged(): void {
     this.#modules.metaGossip.changed();
-    this.#modules.network?.bookChanged();
-    this.#modules.moving.fence.bookChanged();
+    this.#modules.network?.promiseTableChanged();
+    this.#modules.moving.fence.promiseTableChanged();
   }
 
   #fleetEvent(event: MembershipEvent): void {

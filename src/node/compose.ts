@@ -51,7 +51,7 @@ import { FileSeal } from "./identity/file-seal.ts";
 import { identityFor, type FleetInMaking, type OwnIdentity } from "./identity/own-identity.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import { openKeyring } from "./identity/own-keyring.ts";
-import { InviteBook } from "./identity/invite-book.ts";
+import { InviteStore } from "./identity/invite-book.ts";
 import { readRestored, type SavedDeployment } from "./identity/restored.ts";
 import { restoreFleet } from "./cohorts/restoring.ts";
 import type { NodeApi } from "./node-api.ts";
@@ -308,8 +308,8 @@ function openTransport(
   options: NodeOptions,
   { clock, logger, store, identity }: Parts,
   agentNow: () => Agent | undefined,
-): { readonly transport: TlsTransport; readonly keyring: Keyring; readonly invites: InviteBook } {
-  const invites = new InviteBook(store);
+): { readonly transport: TlsTransport; readonly keyring: Keyring; readonly invites: InviteStore } {
+  const invites = new InviteStore(store);
   const { keyring, proof } = openKeyring(identity, options.dataDirectory);
   const joins = new JoinService(
     {

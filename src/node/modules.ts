@@ -14,7 +14,7 @@ import type { Charter } from "../model/charter.ts";
 import { reportedProblemsSince } from "../model/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseQuestions } from "./promises/lease-questions.ts";
-import { Book, type BookPorts } from "./promises/book.ts";
+import { PromiseTableDriver, type PromiseTableDriverPorts } from "./promises/book.ts";
 import { Access } from "./fleet/access.ts";
 import { Detours } from "./peers/detours.ts";
 import { indexRefOf } from "./fleet/charter-records.ts";
@@ -53,7 +53,7 @@ import { withFirstCopies } from "./configs/first-copies.ts";
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
   readonly conditionChanged: () => void;
-  readonly bookChanged: () => void;
+  readonly promiseTableChanged: () => void;
   readonly fleetMoved: () => void;
   /** Called when another machine has this node's identity and had it first. */
   readonly isCopy: (original: Address) => void;
@@ -70,7 +70,7 @@ export class Modules {
   readonly peers: Peers;
   readonly directory: Directory;
   readonly enteredVolumes: EnteredVolumes;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
   readonly twins: Twins;
   readonly images: NodeImages;
@@ -124,10 +124,10 @@ export class Modules {
     const groups = (this.groups = this.#createGroups({ policy, fleet }));
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.enteredVolumes = data.volumes;
-    const portsOfOthers: BookPorts["portsOfOthers"] = (deployment, wanted) =>
+    const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
       this.network?.portsOfOthers(deployment, wanted) ?? [];
     const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
-    this.book = this.#createBook({ ...data, portsOfOthers, charterOf });
+    this.book = this.#createTable({ ...data, portsOfOthers, charterOf });
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
     this.images = new NodeImages({ ...ports, book: this.book, cohorts: () => this.groups.all() });
@@ -199,14 +199,16 @@ export class Modules {
     return fleetSnapshot(this.membership.members(), picture);
   }
 
-  #createBook(given: Pick<BookPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">): Book {
+  #createTable(
+    given: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
+  ): PromiseTableDriver {
     const { availability, marks } = this.condition;
     const questions = {
       peers: this.peers,
       groups: this.groups,
       mayBeCopy: () => this.twins.mayBeCopy || !this.membership.isSettled,
     };
-    return new Book(
+    return new PromiseTableDriver(
       {
         ...this.ports,
         ...given,
@@ -221,7 +223,7 @@ export class Modules {
         isClosed: () => availability.current !== "open",
         marks: () => marks.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.seen(report), cohort),
-        changed: this.#agent.bookChanged,
+        changed: this.#agent.promiseTableChanged,
         askLeases: leaseQuestions({ ...this.ports, ...questions }),
       },
       { ...this.#options, node: this.#options.id, keeper: keeperDefaults },

@@ -34,7 +34,7 @@ const containerEntrySchema = v.object({
   imageProbe: v.exactOptional(probeSchema),
 });
 
-export const bookRecordSchema = v.variant("kind", [
+export const promiseTableRecordSchema = v.variant("kind", [
   v.object({
     kind: v.literal("promise"),
     terms: termsSchema,

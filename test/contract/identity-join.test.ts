@@ -14,7 +14,7 @@ import { loadIdentity, saveIdentity, type Identity } from "../../src/node/identi
 import { IdentityError } from "../../src/node/identity/identity-error.ts";
 import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identity/invite.ts";
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
-import { InviteBook } from "../../src/node/identity/invite-book.ts";
+import { InviteStore } from "../../src/node/identity/invite-book.ts";
 import { freePort } from "./free-port.ts";
 import { patienceMs } from "./patience.ts";
 
@@ -43,17 +43,17 @@ const found = async (name: string, at = name): Promise<Identity> =>
   saveIdentity(join(directory, at), await createFleet({ name, nowMs }));
 
 /** Invite books by member ID. */
-const books = new Map<string, InviteBook>();
+const tables = new Map<string, InviteStore>();
 
 async function startMember(identity: Identity): Promise<TlsTransport> {
-  const book = new InviteBook(new MemoryStore({ disk: new MemoryDisk() }));
-  books.set(identity.id, book);
+  const promiseTable = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
+  tables.set(identity.id, promiseTable);
   const service: JoinService = new JoinService(
     {
       wallMs: Date.now,
       members: () => [{ id: identity.id, addresses: transport.addresses() }],
-      book,
-      isTakenBack: async (id) => (await book.takenBack()).some((one) => one.id === id),
+      book: promiseTable,
+      isTakenBack: async (id) => (await promiseTable.takenBack()).some((one) => one.id === id),
       chain: () => identity.chain,
     },
     { identity },
@@ -146,22 +146,22 @@ test("a single-use invite admits one machine, and only at the member that create
 test("the invite book lists valid invites, and a revoked invite is rejected", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
-  const book = defined(books.get(first.id), "the member's book");
+  const promiseTable = defined(tables.get(first.id), "the member's book");
   const make = async (isSingle: boolean) => {
     const invite = createInvite(first, { ttlMs, addresses, nowMs, isSingle });
-    await book.note(invite);
+    await promiseTable.note(invite);
     return invite;
   };
   const [many, single] = [await make(false), await make(true)];
-  const good = async () => (await book.good(nowMs)).map(({ id }) => id);
+  const good = async () => (await promiseTable.good(nowMs)).map(({ id }) => id);
   expect(await good()).toEqual([many.made.id, single.made.id]);
-  expect(await book.good(nowMs + ttlMs + 1_000)).toEqual([]);
+  expect(await promiseTable.good(nowMs + ttlMs + 1_000)).toEqual([]);
 
   const join1 = (at: string, token: string) =>
     joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, at), addresses: [], token });
   await join1("second", single.token);
   expect(await good()).toEqual([many.made.id]);
-  await book.takeBack(many.made, nowMs);
+  await promiseTable.takeBack(many.made, nowMs);
   expect(await good()).toEqual([]);
   await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
 });

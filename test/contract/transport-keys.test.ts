@@ -10,7 +10,7 @@ import { defined } from "../../src/model/assert.ts";
 import { issueNodeCertificate } from "../../src/node/identity/certificates.ts";
 import { createFleet } from "../../src/node/identity/found.ts";
 import { issuerOf, loadIdentity, saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
-import { InviteBook } from "../../src/node/identity/invite-book.ts";
+import { InviteStore } from "../../src/node/identity/invite-book.ts";
 import { createInvite } from "../../src/node/identity/invite.ts";
 import { joinFleet, JoinService } from "../../src/node/identity/join.ts";
 import { identityFor } from "../../src/node/identity/own-identity.ts";
@@ -51,7 +51,7 @@ async function start(name: string, identity: Identity): Promise<Machine> {
     {
       wallMs: Date.now,
       members: () => [{ id: identity.id, addresses: transport.addresses() }],
-      book: new InviteBook(new MemoryStore({ disk: new MemoryDisk() })),
+      book: new InviteStore(new MemoryStore({ disk: new MemoryDisk() })),
       isTakenBack: async () => false,
       chain: () => keyring.chain,
     },

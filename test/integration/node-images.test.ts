@@ -19,11 +19,16 @@ import { NodeImages, type NodeImagesPorts } from "../../src/node/containers/node
 
 const config: ImageConfig = { entrypoint: [], command: [], env: [], workingDirectory: "", user: "" };
 
-function open(book: NodeImagesPorts["book"] = { entries: () => [] }) {
+function open(promiseTable: NodeImagesPorts["book"] = { entries: () => [] }) {
   const registry = new MemoryRegistry();
   const images: MemoryImages = new Map();
   const store = new MemoryImageStore({ registry, images });
-  const node = new NodeImages({ cohorts: () => [], images: store, clock: new SystemClock(), book });
+  const node = new NodeImages({
+    cohorts: () => [],
+    images: store,
+    clock: new SystemClock(),
+    book: promiseTable,
+  });
   node.start();
   return { registry, store, node };
 }

@@ -50,8 +50,8 @@ async function viewOf(name: string): Promise<DeploymentView> {
 }
 
 const own = { volume: "own", target: "/own" };
-const books = { volume: "books", target: "/books", shared: true };
-const app = { name: "app", application: "shop", env: { WORD: { from: "word" } }, mounts: [own, books] };
+const tables = { volume: "books", target: "/books", shared: true };
+const app = { name: "app", application: "shop", env: { WORD: { from: "word" } }, mounts: [own, tables] };
 
 beforeAll(async () => {
   node = await createMemoryNode({ nodes: 5, doubles: { transport } });

@@ -183,15 +183,15 @@ export class Errands {
   /** Returns the promises to send now, and marks them as sent. */
   #due(
     step: StewardStep,
-    book: Map<PromiseId, Sent>,
+    sentById: Map<PromiseId, Sent>,
     waiting: readonly PromiseRecord[],
   ): readonly PromiseRecord[] {
     const { now, options } = step;
     return waiting.filter(({ id }) => {
-      const sent = book.get(id);
+      const sent = sentById.get(id);
       const isDue = sent === undefined || sent.dueAt <= now;
       const dueAt = isDue ? now + options.resendMs : sent.dueAt;
-      if (isDue) book.set(id, { firstAt: sent?.firstAt ?? now, dueAt });
+      if (isDue) sentById.set(id, { firstAt: sent?.firstAt ?? now, dueAt });
       this.#deadline = earlier(this.#deadline, dueAt);
       return isDue;
     });

@@ -198,7 +198,9 @@ describe("a cohort without faults", () => {
     const drained = world.nodes.filter((node) => node !== world.leader).slice(0, 2);
     for (const node of drained) world.drain(node, true);
     expect(least(5_000)).toBe(6);
-    const held = drained.flatMap(({ book }) => [...book.values()]).filter(({ phase }) => phase !== "stopped");
+    const held = drained
+      .flatMap(({ book: promiseTable }) => [...promiseTable.values()])
+      .filter(({ phase }) => phase !== "stopped");
     expect(held).toEqual([]);
     expectWhole(world, 6, "web:1", 5);
     const spec = specOf(6, 2);

@@ -14,7 +14,7 @@ import {
   setPartMessage,
   type Instance,
 } from "./instance.ts";
-import type { BookEntry, ObservedContainer, ObservedEndpoint, SweepTarget } from "./messages.ts";
+import type { PromiseEntry, ObservedContainer, ObservedEndpoint, SweepTarget } from "./messages.ts";
 import type { Part } from "./part.ts";
 import { noteStart } from "./progress.ts";
 import { beginProbing, resumeProbing } from "./probing.ts";
@@ -31,7 +31,7 @@ export interface Adoption {
  * have exited or are missing.
  */
 export function adoptAll(
-  entries: readonly BookEntry[],
+  entries: readonly PromiseEntry[],
   containers: readonly ObservedContainer[],
   endpoints: readonly ObservedEndpoint[],
   now: Instant,

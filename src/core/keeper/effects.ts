@@ -1,10 +1,10 @@
 import type { PromiseId } from "../../model/ids.ts";
-import type { BookRecord, KeeperEffect, KeeperEvent } from "./messages.ts";
+import type { PromiseTableRecord, KeeperEffect, KeeperEvent } from "./messages.ts";
 
 /** Collects the effects of one input and orders them around the `persist` effect, as K1 requires. */
 export class Effects {
   readonly #before: KeeperEffect[] = [];
-  readonly #records: BookRecord[] = [];
+  readonly #records: PromiseTableRecord[] = [];
   readonly #removed: PromiseId[] = [];
   readonly #after: KeeperEffect[] = [];
 
@@ -18,7 +18,7 @@ export class Effects {
     this.#after.push(effect);
   }
 
-  record(record: BookRecord): void {
+  record(record: PromiseTableRecord): void {
     this.#records.push(record);
   }
 

@@ -18,8 +18,8 @@ import {
 } from "./instance.ts";
 import {
   sameCohort,
-  type BookEntry,
-  type BookRecord,
+  type PromiseEntry,
+  type PromiseTableRecord,
   type HeldPromise,
   type KeeperInput,
   type Tombstone,
@@ -353,11 +353,11 @@ function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
 }
 
 /** Splits stored records into entries and tombstones. */
-export function sortRecords(records: readonly BookRecord[]): {
-  readonly entries: readonly BookEntry[];
+export function sortRecords(records: readonly PromiseTableRecord[]): {
+  readonly entries: readonly PromiseEntry[];
   readonly tombstones: readonly Tombstone[];
 } {
-  const entries: BookEntry[] = [];
+  const entries: PromiseEntry[] = [];
   const tombstones: Tombstone[] = [];
   for (const record of records)
     if (record.kind === "promise") entries.push(record);
@@ -365,7 +365,7 @@ export function sortRecords(records: readonly BookRecord[]): {
   return { entries, tombstones };
 }
 
-function heldPromise({ terms, cohort, desired }: BookEntry): HeldPromise {
+function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
   return {
     promise: terms.id,
     group: terms.group,

@@ -6,7 +6,7 @@ import type { InstancePhase } from "../../model/promise.ts";
 import { containerIdAt, endpointIdOf } from "./container-ids.ts";
 import type { ProblemReport } from "../../model/reported-problems.ts";
 import type { Instant } from "../machine.ts";
-import type { BookEntry, ContainerEntry, ObservedEndpoint } from "./messages.ts";
+import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "./messages.ts";
 import type { Lease } from "./lease.ts";
 import { isSidecar, partsOf, type Lane, type Part, type StepUnderWay } from "./part.ts";
 
@@ -14,7 +14,7 @@ export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
   limitAt?: Instant;
   /** The entry that is on disk or about to be written. */
-  entry: BookEntry;
+  entry: PromiseEntry;
   /** True if the entry has changes that must be passed to `persist`. */
   isDirty: boolean;
   /** Identity of the replica slot on this node. */
@@ -54,7 +54,7 @@ export interface Instance {
   /** A fingerprint of the latest report, used to detect changes. */
   reported: string;
   /** The last entry that was compared with `reported` and had no changes. */
-  reportedEntry: BookEntry | undefined;
+  reportedEntry: PromiseEntry | undefined;
   ackedSeq: number;
   resendAt: Instant | undefined;
   resendDelayMs: number;
@@ -62,7 +62,7 @@ export interface Instance {
   forgetAt: Instant | undefined;
 }
 
-export function createInstance(entry: BookEntry, reported = ""): Instance {
+export function createInstance(entry: PromiseEntry, reported = ""): Instance {
   return {
     entry,
     isDirty: false,
@@ -103,7 +103,7 @@ export function replacedIdOf({ endpointId }: Instance, { index, state }: Part): 
 }
 
 /** Changes the entry in memory. The change reaches the disk with the next change that must be persisted. */
-export function amend(instance: Instance, change: Partial<BookEntry>): void {
+export function amend(instance: Instance, change: Partial<PromiseEntry>): void {
   instance.entry = { ...instance.entry, ...change };
 }
 

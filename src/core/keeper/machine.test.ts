@@ -4,7 +4,7 @@ import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./container-ids.ts";
 import { KeeperMachine } from "./machine.ts";
 import type {
-  BookRecord,
+  PromiseTableRecord,
   KeeperEffect,
   KeeperInput,
   ObservedContainer,
@@ -21,13 +21,13 @@ const web = simulatedTerms(1, 0, "always");
 /** Drives a supervisor with a fake clock. `effects` holds the effects of the last input. */
 class Bench {
   readonly machine = new KeeperMachine(keeperDefaults);
-  readonly disk = new Map<string, BookRecord>();
+  readonly disk = new Map<string, PromiseTableRecord>();
   now = 0;
   effects: readonly KeeperEffect[] = [];
 
   constructor(
     found: {
-      records?: BookRecord[];
+      records?: PromiseTableRecord[];
       containers?: ObservedContainer[];
       endpoints?: ObservedEndpoint[];
       wallMs?: number;

@@ -28,7 +28,7 @@ import {
 } from "./instance.ts";
 import { endUnleased, granted } from "./lease.ts";
 import type {
-  BookView,
+  PromiseEntryView,
   HeldPromise,
   KeeperEffect,
   KeeperInput,
@@ -109,11 +109,11 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
   }
 
   /** Returns all promises in order of admission, including stopped ones that are not acked yet. */
-  entries(): readonly BookView[] {
+  entries(): readonly PromiseEntryView[] {
     return [...this.#held.instances.values()].map(viewOf);
   }
 
-  get(promise: PromiseId): BookView | undefined {
+  get(promise: PromiseId): PromiseEntryView | undefined {
     const instance = this.#held.instances.get(promise);
     return instance === undefined ? undefined : viewOf(instance);
   }

@@ -60,7 +60,7 @@ export interface ContainerEntry {
 }
 
 /** A promise as stored in the promise table on disk. */
-export interface BookEntry {
+export interface PromiseEntry {
   readonly kind: "promise";
   readonly terms: PromiseTerms;
   /** The cohort that receives the reports. */
@@ -97,7 +97,7 @@ export interface Tombstone {
 }
 
 /** One record of the promise table, keyed by promise id. */
-export type BookRecord = BookEntry | Tombstone;
+export type PromiseTableRecord = PromiseEntry | Tombstone;
 
 /** The container fields that the supervisor reads. A subset of the runtime port's `ContainerStatus`. */
 export interface ObservedContainer {
@@ -168,7 +168,7 @@ export type KeeperInput =
   /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
   | {
       readonly kind: "start";
-      readonly records: readonly BookRecord[];
+      readonly records: readonly PromiseTableRecord[];
       readonly containers: readonly ObservedContainer[];
       readonly endpoints: readonly ObservedEndpoint[];
       readonly wallMs: number;
@@ -331,7 +331,7 @@ export type KeeperEffect =
   /** Write all changes in one commit. A record replaces the existing record of the same promise. */
   | {
       readonly kind: "persist";
-      readonly records: readonly BookRecord[];
+      readonly records: readonly PromiseTableRecord[];
       readonly removed: readonly PromiseId[];
     }
   /**
@@ -494,7 +494,7 @@ export type KeeperEvent =
     };
 
 /** A read-only view of a promise in the table. */
-export interface BookView {
+export interface PromiseEntryView {
   readonly terms: PromiseTerms;
   readonly cohort: CohortRef;
   readonly desired: "running" | "released";

@@ -3,11 +3,11 @@ import type { Instant } from "../machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../model/promise.ts";
 import { amend, amendPart, entryOf, phaseOf, replacedIdOf, runIdOf, type Instance } from "./instance.ts";
-import type { BookEntry, BookView, ContainerEntry, HeldContainer } from "./messages.ts";
+import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "./messages.ts";
 import type { KeeperOptions } from "./options.ts";
 import { partPhaseOf } from "./part.ts";
 
-export function reportOf(entry: BookEntry): InstanceReport {
+export function reportOf(entry: PromiseEntry): InstanceReport {
   const { chosenPorts, network, containers, phase, ready, reported, sinceMs } = entry;
   const isStopping = phase === "stopping";
   // Omit the exit code while stopping. The final report includes it.
@@ -31,11 +31,11 @@ export function reportOf(entry: BookEntry): InstanceReport {
   };
 }
 
-function namesOf({ terms: { template } }: BookEntry): readonly string[] {
+function namesOf({ terms: { template } }: PromiseEntry): readonly string[] {
   return [...template.initContainers, ...template.containers].map(({ name }) => name);
 }
 
-function containerReports(entry: BookEntry): readonly ContainerReport[] {
+function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
   const names = namesOf(entry);
   return entry.containers.map((container, index) => ({
     name: names[index] ?? "",
@@ -58,7 +58,7 @@ function containerReports(entry: BookEntry): readonly ContainerReport[] {
  * Returns the first relevant container message, prefixed with the container's name if the replica has
  * several.
  */
-function troubleOf(entry: BookEntry): string | undefined {
+function troubleOf(entry: PromiseEntry): string | undefined {
   const names = namesOf(entry);
   const isTold = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
     message !== undefined && (!isDone || exitCode !== 0 || entry.phase === "completed");
@@ -68,7 +68,7 @@ function troubleOf(entry: BookEntry): string | undefined {
 }
 
 /** Serializes a report without its sequence number. Equal content needs no new report. */
-function contentOf(entry: BookEntry): string {
+function contentOf(entry: PromiseEntry): string {
   return JSON.stringify({ ...reportOf(entry), seq: 0 });
 }
 
@@ -76,7 +76,7 @@ function contentOf(entry: BookEntry): string {
  * Returns the view of a promise. Between two runs, it shows the exited container, because that container has
  * the logs.
  */
-export function viewOf(instance: Instance): BookView {
+export function viewOf(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
   const { terms, cohort, desired, releaseReason, reported } = entry;
   const containers = parts.map((part): HeldContainer => {
@@ -163,7 +163,7 @@ export function noteNews(instance: Instance, now: Instant, wallMs: number, optio
   instance.resendDelayMs = 0;
 }
 
-function isReady({ phase, containers, terms: { template } }: BookEntry): boolean {
+function isReady({ phase, containers, terms: { template } }: PromiseEntry): boolean {
   const own = containers.slice(template.initContainers.length);
   // A container that has failed permanently makes the replica not ready.
   return phase === "running" && own.every(({ isDone, ready, exitCode }) => (isDone ? exitCode === 0 : ready));

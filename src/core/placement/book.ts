@@ -15,7 +15,7 @@ export interface TakenPort extends PortPlace {
 }
 
 /** One promise that is not stopped. */
-export interface BookLine extends PortNeeds {
+export interface PromiseRow extends PortNeeds {
   readonly promise: PromiseId;
   readonly deployment: DeploymentId;
   readonly holder: DeploymentName;
@@ -35,14 +35,14 @@ export interface KeptRoom {
   readonly resources: Resources;
 }
 
-export interface BookSummary {
+export interface PromiseTableSummary {
   readonly node: NodeId;
   /** The node's name, zone and labels. The deployments that it runs are in `lines`. */
   readonly site: Omit<Site, "id" | "runs">;
   /** The node's admission policy. Without one it accepts any replica that fits. */
   readonly policy?: NodePolicy;
   readonly capacity: Resources;
-  readonly lines: readonly BookLine[];
+  readonly lines: readonly PromiseRow[];
   /** Capacity reserved for pending preemptions, if any. */
   readonly kept?: readonly KeptRoom[];
   /**
@@ -72,7 +72,7 @@ export const promisesMax = 500;
 /**
  * Returns the capacity minus all reservations, except capacity that is kept for `promise`. Never negative.
  */
-export function freeOf({ capacity, lines, kept = [] }: BookSummary, promise?: PromiseId): Resources {
+export function freeOf({ capacity, lines, kept = [] }: PromiseTableSummary, promise?: PromiseId): Resources {
   let { cpuMillis, memoryBytes } = capacity;
   for (const { resources } of [...lines, ...kept.filter((room) => room.promise !== promise)]) {
     cpuMillis -= resources.cpuMillis;
@@ -94,12 +94,12 @@ export function isFixed(published: number | undefined): published is number {
  * them.
  */
 export function portsInUse(
-  book: BookSummary,
+  table: PromiseTableSummary,
   { deployment, holdsPorts }: Pick<PortNeeds, "holdsPorts"> & { readonly deployment: DeploymentId },
 ): TakenPort[] {
-  const inUse = [...book.takenPorts];
-  const isLed = book.sharesPorts && holdsPorts !== true;
-  for (const line of book.lines)
+  const inUse = [...table.takenPorts];
+  const isLed = table.sharesPorts && holdsPorts !== true;
+  for (const line of table.lines)
     if (!isLed || line.holdsPorts === true || line.deployment !== deployment)
       for (const port of line.ports)
         if (isFixed(port.published)) inUse.push({ ...placeOf(port), holder: line.holder });

@@ -7,7 +7,7 @@ import type { PromiseId } from "../../model/ids.ts";
 import { rankOf, type Place } from "../../model/place.ts";
 import type { Refusal } from "../../model/placement.ts";
 import type { Resources } from "../../model/spec.ts";
-import type { BookLine, BookSummary } from "./book.ts";
+import type { PromiseRow, PromiseTableSummary } from "./book.ts";
 
 interface Need {
   readonly resources: Resources;
@@ -22,10 +22,10 @@ interface Need {
  * already stopping free enough, and undefined if evicting all candidates would not.
  */
 export function displacedBy(
-  { capacity, lines, kept = [] }: BookSummary,
+  { capacity, lines, kept = [] }: PromiseTableSummary,
   { reason }: Pick<Refusal, "reason">,
   { resources, place, promise }: Need,
-): readonly BookLine[] | undefined {
+): readonly PromiseRow[] | undefined {
   if (reason !== "cpu" && reason !== "memory") return undefined;
   const lesser = lines.filter((line) => rankOf(line.place) < rankOf(place));
   if (lesser.length === 0) return undefined;
@@ -45,7 +45,7 @@ export function displacedBy(
     .filter((line) => line.isGoing !== true && line.isBound !== true && !isNeighbour(line, place))
     .toReversed()
     .toSorted((a, b) => rankOf(a.place) - rankOf(b.place));
-  const gone: BookLine[] = [];
+  const gone: PromiseRow[] = [];
   for (const line of order) {
     if (fits()) break;
     add(line.resources, 1);
@@ -64,6 +64,6 @@ export function displacedBy(
 }
 
 /** Returns whether the new replica must run on the same node as this one. */
-function isNeighbour({ holder }: BookLine, place: Place | undefined): boolean {
+function isNeighbour({ holder }: PromiseRow, place: Place | undefined): boolean {
   return place?.on?.includes(`runs=${holder}`) === true;
 }

@@ -2,21 +2,24 @@ import { expect, test } from "bun:test";
 import type { Offer, PlacementRequest } from "../../model/placement.ts";
 import type { Place, Site } from "../../model/place.ts";
 import { createRng } from "../rng.ts";
-import type { BookLine, BookSummary } from "./book.ts";
+import type { PromiseRow, PromiseTableSummary } from "./book.ts";
 import { assign, sample } from "./choose.ts";
 import { explain } from "./explain.ts";
 import { quote } from "./quote.ts";
 
 const none = { cpuMillis: 0, memoryBytes: 0 };
 const capacity = { cpuMillis: 1000, memoryBytes: 1000 };
-const marked: BookSummary["site"] = {
+const marked: PromiseTableSummary["site"] = {
   name: "n2",
   zone: "a",
   architecture: "amd64",
   marks: { labels: { disk: "ssd", gpu: "" }, taints: [] },
 };
 
-function bookOf(site: BookSummary["site"], lines: readonly Partial<BookLine>[] = []): BookSummary {
+function promiseTableOf(
+  site: PromiseTableSummary["site"],
+  lines: readonly Partial<PromiseRow>[] = [],
+): PromiseTableSummary {
   const line = { promise: "p", deployment: "db", holder: "shop/db", epoch: 1, resources: none, ports: [] };
   return {
     ...{ node: "2", site, capacity, lines: lines.map((own) => ({ ...line, ...own })), takenPorts: [] },
@@ -29,8 +32,8 @@ function requestOf(place: Place | undefined, count = 1): PlacementRequest {
   return { deployment: "web", name: "shop/web", count, ...needs, ...(place === undefined ? {} : { place }) };
 }
 
-function answerTo(book: BookSummary, place: Place | undefined, count = 1): string | number {
-  const answer = quote(book, requestOf(place, count), true);
+function answerTo(promiseTable: PromiseTableSummary, place: Place | undefined, count = 1): string | number {
+  const answer = quote(promiseTable, requestOf(place, count), true);
   return answer.kind === "offer" ? answer.offer.slots : answer.refusal.detail;
 }
 
@@ -54,26 +57,26 @@ test.each<[string, string | number]>([
   ["runs!=shop/db", "with runs=shop/db"],
   ["runs=shop/cache", "without runs=shop/cache"],
 ])("a node evaluates %s against its labels and its replicas", (constraint, answer) => {
-  expect(answerTo(bookOf(marked, [{}]), { on: [constraint] })).toBe(answer);
+  expect(answerTo(promiseTableOf(marked, [{}]), { on: [constraint] })).toBe(answer);
 });
 
 test("a taint repels deployments that do not tolerate it", () => {
-  const book = bookOf({ name: "n3", marks: { labels: {}, taints: ["gpu"] } });
-  expect(answerTo(book, undefined)).toBe("tainted gpu");
-  expect(answerTo(book, { tolerate: ["gpu"] })).toBe(1);
+  const promiseTable = promiseTableOf({ name: "n3", marks: { labels: {}, taints: ["gpu"] } });
+  expect(answerTo(promiseTable, undefined)).toBe("tainted gpu");
+  expect(answerTo(promiseTable, { tolerate: ["gpu"] })).toBe(1);
 });
 
 test("anti-affinity applies whichever of the two deployments comes second", () => {
-  const book = bookOf(marked, [{ place: { on: ["runs!=shop/web"] } }]);
-  expect(answerTo(book, undefined)).toBe("with shop/db, which is to be apart from shop/web");
+  const promiseTable = promiseTableOf(marked, [{ place: { on: ["runs!=shop/web"] } }]);
+  expect(answerTo(promiseTable, undefined)).toBe("with shop/db, which is to be apart from shop/web");
 });
 
 test("a node accepts no more replicas than the deployment allows per node", () => {
   const own = { deployment: "web", holder: "shop/web" };
-  expect(answerTo(bookOf(marked), { on: ["runs!=shop/web"] }, 5)).toBe(1);
-  expect(answerTo(bookOf(marked, [own]), { on: ["runs!=shop/web"] })).toBe("with runs=shop/web");
-  expect(answerTo(bookOf(marked, [own]), { perNode: 3 }, 5)).toBe(2);
-  expect(answerTo(bookOf(marked, [own, own, own]), { perNode: 3 })).toMatch(
+  expect(answerTo(promiseTableOf(marked), { on: ["runs!=shop/web"] }, 5)).toBe(1);
+  expect(answerTo(promiseTableOf(marked, [own]), { on: ["runs!=shop/web"] })).toBe("with runs=shop/web");
+  expect(answerTo(promiseTableOf(marked, [own]), { perNode: 3 }, 5)).toBe(2);
+  expect(answerTo(promiseTableOf(marked, [own, own, own]), { perNode: 3 })).toMatch(
     /^at the limit of replicas per node/,
   );
 });
@@ -94,12 +97,12 @@ test("replicas are spread over zones before nodes, counting existing replicas", 
 });
 
 test("preferred nodes come first, and the first preference outweighs all others", () => {
-  const site = (zone: string, disk: string): BookSummary["site"] => ({
+  const site = (zone: string, disk: string): PromiseTableSummary["site"] => ({
     ...{ name: zone, zone, marks: { labels: { disk }, taints: [] } },
   });
   const place = { prefer: ["disk=ssd", "zone=a"] };
   const offers = [site("a", "hdd"), site("b", "ssd"), site("a", "ssd")].map((own, index) => {
-    const answer = quote({ ...bookOf(own), node: `${index}` }, requestOf(place), true);
+    const answer = quote({ ...promiseTableOf(own), node: `${index}` }, requestOf(place), true);
     if (answer.kind !== "offer") throw new Error(answer.refusal.detail);
     return answer.offer;
   });
@@ -137,18 +140,18 @@ test.each([
   ["localhost:5000/app", "localhost:5000/app", "takes no image localhost:5000/app"],
   ["registry.example.com/a.b", "registry.example.com/aXb", 1],
 ])("a node's policy that refuses %s is applied to the image %s", (pattern, image, answer) => {
-  const book = {
-    ...bookOf(marked),
+  const promiseTable = {
+    ...promiseTableOf(marked),
     policy: { refuseImages: [pattern], refuseNamespaces: [], refuseAccess: [] },
   };
-  const found = quote(book, { ...requestOf(undefined), images: [image] }, true);
+  const found = quote(promiseTable, { ...requestOf(undefined), images: [image] }, true);
   expect(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(answer);
 });
 
 test("a node accepts no replica from a namespace that it refuses", () => {
-  const book = {
-    ...bookOf(marked),
+  const promiseTable = {
+    ...promiseTableOf(marked),
     policy: { refuseImages: [], refuseNamespaces: ["shop"], refuseAccess: [] },
   };
-  expect(answerTo(book, undefined)).toBe("takes nothing of the namespace shop");
+  expect(answerTo(promiseTable, undefined)).toBe("takes nothing of the namespace shop");
 });

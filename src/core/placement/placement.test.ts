@@ -4,7 +4,7 @@ import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts"
 import type { PromiseTerms } from "../../model/promise.ts";
 import { anyPort, type PortSpec, type Resources } from "../../model/spec.ts";
 import { createRng } from "../rng.ts";
-import { freeOf, promisesMax, type BookLine, type BookSummary } from "./book.ts";
+import { freeOf, promisesMax, type PromiseRow, type PromiseTableSummary } from "./book.ts";
 import { assign, sample } from "./choose.ts";
 import { exhaustion, explain } from "./explain.ts";
 import { createSpreadPolicy } from "./policy.ts";
@@ -15,7 +15,7 @@ const mebibyte = 1024 * 1024;
 const none: Resources = { cpuMillis: 0, memoryBytes: 0 };
 const http: PortSpec = { container: 80, published: 8080, protocol: "tcp" };
 
-function bookOf(changes: Partial<BookSummary>): BookSummary {
+function promiseTableOf(changes: Partial<PromiseTableSummary>): PromiseTableSummary {
   return {
     node: "a",
     site: { name: "a" },
@@ -31,7 +31,7 @@ function bookOf(changes: Partial<BookSummary>): BookSummary {
   };
 }
 
-function lineOf(changes: Partial<BookLine>): BookLine {
+function lineOf(changes: Partial<PromiseRow>): PromiseRow {
   return {
     promise: "p",
     deployment: "other",
@@ -69,8 +69,8 @@ function termsOf(
   };
 }
 
-function refusalIn(book: BookSummary, request: PlacementRequest): Refusal | undefined {
-  const answer = quote(book, request, false);
+function refusalIn(promiseTable: PromiseTableSummary, request: PlacementRequest): Refusal | undefined {
+  const answer = quote(promiseTable, request, false);
   return answer.kind === "refusal" ? answer.refusal : undefined;
 }
 
@@ -103,7 +103,7 @@ describe("quote", () => {
   test("P2: offers as many slots as CPU and memory allow, up to the requested count", () => {
     const resources = { cpuMillis: 300, memoryBytes: 100 * mebibyte };
     const slots = (count: number): number => {
-      const answer = quote(bookOf({}), requestOf({ count, resources }), true);
+      const answer = quote(promiseTableOf({}), requestOf({ count, resources }), true);
       return answer.kind === "offer" ? answer.offer.slots : 0;
     };
     expect(slots(4)).toBe(4);
@@ -124,7 +124,7 @@ describe("quote", () => {
       lineOf({ promise: "1", deployment: "d", resources: { cpuMillis: 500, memoryBytes: 900 * mebibyte } }),
       lineOf({ promise: "2" }),
     ];
-    const answer = quote(bookOf({ lines }), requestOf({}), true);
+    const answer = quote(promiseTableOf({ lines }), requestOf({}), true);
     expect(answer).toMatchObject({
       kind: "offer",
       offer: {
@@ -135,7 +135,7 @@ describe("quote", () => {
       },
     });
     const refusal = refusalIn(
-      bookOf({ lines }),
+      promiseTableOf({ lines }),
       requestOf({ resources: { cpuMillis: 0, memoryBytes: 512 * mebibyte } }),
     );
     expect(refusal).toMatchObject({
@@ -146,44 +146,44 @@ describe("quote", () => {
 
   test("a forwarded port allows several replicas of one deployment on a node, but none of another", () => {
     const lines = [lineOf({ deployment: "d", holder: "shop/web", ports: [http] })];
-    const shared = bookOf({ lines, sharesPorts: true });
+    const shared = promiseTableOf({ lines, sharesPorts: true });
     expect(quote(shared, requestOf({ count: 3, ports: [http] }), true)).toMatchObject({
       offer: { slots: 3 },
     });
     expect(admit(shared, termsOf({}, { ports: [http] }))).toBeUndefined();
     expect(refusalIn(shared, requestOf({ deployment: "e", ports: [http] }))?.reason).toBe("port-taken");
-    expect(refusalIn(bookOf({ lines }), requestOf({ ports: [http] }))?.reason).toBe("port-taken");
+    expect(refusalIn(promiseTableOf({ lines }), requestOf({ ports: [http] }))?.reason).toBe("port-taken");
   });
 
   test("a port that the program binds itself allows one replica per node", () => {
     const own = { ports: [http], holdsPorts: true } as const;
-    const answer = quote(bookOf({ sharesPorts: true }), requestOf({ count: 3, ...own }), true);
+    const answer = quote(promiseTableOf({ sharesPorts: true }), requestOf({ count: 3, ...own }), true);
     expect(answer).toMatchObject({ offer: { slots: 1 } });
-    const held = bookOf({ lines: [lineOf({ deployment: "d", ...own })], sharesPorts: true });
+    const held = promiseTableOf({ lines: [lineOf({ deployment: "d", ...own })], sharesPorts: true });
     expect(refusalIn(held, requestOf(own))?.reason).toBe("port-taken");
     expect(refusalIn(held, requestOf({ ports: [http] }))?.reason).toBe("port-taken");
   });
 
   test("two host-network replicas of a deployment never share a node, whatever ports they declare", () => {
     const request = requestOf({ count: 3, holdsPorts: true });
-    const offer = quote(bookOf({}), request, true);
+    const offer = quote(promiseTableOf({}), request, true);
     expect(offer).toMatchObject({ offer: { slots: 1 } });
     if (offer.kind === "offer")
       expect(exhaustion(offer.offer, request).detail).toContain("only one replica per node");
-    const held = bookOf({ lines: [lineOf({ deployment: "d", holdsPorts: true })] });
+    const held = promiseTableOf({ lines: [lineOf({ deployment: "d", holdsPorts: true })] });
     expect(refusalIn(held, request)).toMatchObject({ reason: "port-taken" });
     expect(refusalIn(held, { ...request, deployment: "e" })).toBeUndefined();
   });
 
   test("a published port allows one replica per node, and none if it is in use", () => {
-    const answer = quote(bookOf({}), requestOf({ count: 3, ports: [http] }), false);
+    const answer = quote(promiseTableOf({}), requestOf({ count: 3, ports: [http] }), false);
     expect(answer).toMatchObject({ kind: "offer", offer: { slots: 1 } });
-    const byPromise = bookOf({ lines: [lineOf({ holder: "shop/web", ports: [http] })] });
+    const byPromise = promiseTableOf({ lines: [lineOf({ holder: "shop/web", ports: [http] })] });
     expect(refusalIn(byPromise, requestOf({ ports: [http] }))).toMatchObject({
       reason: "port-taken",
       detail: "port 8080/tcp is taken by shop/web",
     });
-    const byProgram = bookOf({ takenPorts: [{ port: 8080, protocol: "tcp", holder: "nginx" }] });
+    const byProgram = promiseTableOf({ takenPorts: [{ port: 8080, protocol: "tcp", holder: "nginx" }] });
     expect(refusalIn(byProgram, requestOf({ ports: [http] }))?.detail).toBe(
       "port 8080/tcp is taken by nginx",
     );
@@ -195,22 +195,24 @@ describe("quote", () => {
 
   test("a port that the node chooses never limits the replica count", () => {
     const any = { ...http, published: anyPort };
-    const book = bookOf({ lines: [lineOf({ holder: "shop/web", ports: [any] })] });
-    expect(quote(book, requestOf({ count: 3, ports: [any] }), false)).toMatchObject({ offer: { slots: 3 } });
+    const promiseTable = promiseTableOf({ lines: [lineOf({ holder: "shop/web", ports: [any] })] });
+    expect(quote(promiseTable, requestOf({ count: 3, ports: [any] }), false)).toMatchObject({
+      offer: { slots: 3 },
+    });
   });
 
   test("zero requests always fit, up to the node's promise limit", () => {
-    const empty = bookOf({ capacity: none });
+    const empty = promiseTableOf({ capacity: none });
     expect(quote(empty, requestOf({ count: 9_000 }), false)).toMatchObject({ offer: { slots: promisesMax } });
-    const full = bookOf({
+    const full = promiseTableOf({
       lines: Array.from({ length: promisesMax }, (_, i) => lineOf({ promise: `${i}` })),
     });
     expect(refusalIn(full, requestOf({}))?.reason).toBe("busy");
   });
 
   test("a leaving node or a node with a full disk offers nothing", () => {
-    expect(refusalIn(bookOf({ isStopping: true }), requestOf({}))?.reason).toBe("stopping");
-    expect(refusalIn(bookOf({ hasDisk: false }), requestOf({}))?.detail).toBe("its disk is full");
+    expect(refusalIn(promiseTableOf({ isStopping: true }), requestOf({}))?.reason).toBe("stopping");
+    expect(refusalIn(promiseTableOf({ hasDisk: false }), requestOf({}))?.detail).toBe("its disk is full");
   });
 });
 
@@ -218,10 +220,10 @@ describe("admit", () => {
   test("P3: is idempotent: an existing promise is admitted again even without free capacity", () => {
     const resources = { cpuMillis: 2000, memoryBytes: 0 };
     const terms = termsOf({}, { resources });
-    expect(admit(bookOf({}), terms)).toBeUndefined();
+    expect(admit(promiseTableOf({}), terms)).toBeUndefined();
     const lines = [lineOf({ promise: "g/1", deployment: "d", resources })];
-    expect(admit(bookOf({ lines }), terms)).toBeUndefined();
-    expect(admit(bookOf({ lines }), termsOf({ id: "g/2" }, { resources }))).toMatchObject({
+    expect(admit(promiseTableOf({ lines }), terms)).toBeUndefined();
+    expect(admit(promiseTableOf({ lines }), termsOf({ id: "g/2" }, { resources }))).toMatchObject({
       reason: "cpu",
       detail: "not enough CPU (needs 2, 0 free)",
     });
@@ -229,11 +231,11 @@ describe("admit", () => {
 
   test("P4: refuses an older epoch, and a promise that was released here", () => {
     const lines = [lineOf({ deployment: "d", epoch: 2 })];
-    expect(admit(bookOf({ lines }), termsOf({ epoch: 1 }))?.reason).toBe("stale-epoch");
-    expect(admit(bookOf({ lines }), termsOf({ epoch: 2 }))).toBeUndefined();
+    expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 1 }))?.reason).toBe("stale-epoch");
+    expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 2 }))).toBeUndefined();
     const unable = new Map([[termsOf({}).deployment, "this machine cannot run it: no disk"]]);
-    expect(admit(bookOf({ unable }), termsOf({}))?.detail).toContain("no disk");
-    expect(admit(bookOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
+    expect(admit(promiseTableOf({ unable }), termsOf({}))?.detail).toContain("no disk");
+    expect(admit(promiseTableOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
   });
 
   test("P1: never overcommits the node, whatever the order of admissions", () => {
@@ -248,24 +250,24 @@ describe("admit", () => {
     );
     fc.assert(
       fc.property(fc.array(fc.tuple(resources, ports), { maxLength: 30 }), (needs) => {
-        let book = bookOf({});
+        let promiseTable = promiseTableOf({});
         needs.forEach(([amount, wanted], index) => {
           const terms = termsOf({ id: `g/${index}` }, { resources: amount, ports: wanted });
           const offered =
-            quote(book, requestOf({ resources: amount, ports: wanted }), false).kind === "offer";
-          const refusal = admit(book, terms);
+            quote(promiseTable, requestOf({ resources: amount, ports: wanted }), false).kind === "offer";
+          const refusal = admit(promiseTable, terms);
           expect(offered).toBe(refusal === undefined);
           if (refusal === undefined)
-            book = {
-              ...book,
-              lines: [...book.lines, lineOf({ promise: terms.id, resources: amount, ports: wanted })],
+            promiseTable = {
+              ...promiseTable,
+              lines: [...promiseTable.lines, lineOf({ promise: terms.id, resources: amount, ports: wanted })],
             };
         });
         const sum = (of: keyof Resources): number =>
-          book.lines.reduce((total, line) => total + line.resources[of], 0);
-        expect(sum("cpuMillis") + freeOf(book).cpuMillis).toBe(book.capacity.cpuMillis);
-        expect(sum("memoryBytes") + freeOf(book).memoryBytes).toBe(book.capacity.memoryBytes);
-        const published = book.lines.flatMap((line) => line.ports.map((port) => port.published));
+          promiseTable.lines.reduce((total, line) => total + line.resources[of], 0);
+        expect(sum("cpuMillis") + freeOf(promiseTable).cpuMillis).toBe(promiseTable.capacity.cpuMillis);
+        expect(sum("memoryBytes") + freeOf(promiseTable).memoryBytes).toBe(promiseTable.capacity.memoryBytes);
+        const published = promiseTable.lines.flatMap((line) => line.ports.map((port) => port.published));
         expect(new Set(published).size).toBe(published.length);
       }),
       { numRuns: 200 },

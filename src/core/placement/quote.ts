@@ -27,17 +27,17 @@ import { areOne, placeOf, placeWords } from "../../model/network/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/spec.ts";
 import { displacedBy } from "./displacement.ts";
-import { freeOf, isFixed, portsInUse, promisesMax, type BookSummary } from "./book.ts";
+import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./book.ts";
 import { needsOf, type PortNeeds } from "../../model/template.ts";
 
 /**
  * Adds preemption details to a refusal: which replicas would have to be evicted, and which deployment
  * preempted this one earlier.
  */
-function withDisplacement(book: BookSummary, refusal: Refusal, request: PlacementRequest): Refusal {
+function withDisplacement(table: PromiseTableSummary, refusal: Refusal, request: PlacementRequest): Refusal {
   if (refusal.free === undefined) return refusal;
-  const gone = displacedBy(book, refusal, request);
-  const madeRoomFor = book.madeRoom?.get(request.deployment);
+  const gone = displacedBy(table, refusal, request);
+  const madeRoomFor = table.madeRoom?.get(request.deployment);
   return {
     ...refusal,
     ...(gone === undefined
@@ -60,23 +60,23 @@ interface Need extends PortNeeds {
  * Returns the response to a request for offers. `hasImages` is passed in because the promise table does not
  * track images.
  */
-export function quote(book: BookSummary, request: PlacementRequest, hasImages: boolean): CallAnswer {
-  const free = freeOf(book);
+export function quote(table: PromiseTableSummary, request: PlacementRequest, hasImages: boolean): CallAnswer {
+  const free = freeOf(table);
   const refusal =
-    closedRefusal(book) ?? unableRefusal(book, request.deployment) ?? refusalOf(book, free, request);
-  if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(book, refusal, request) };
-  const held = heldOf(book, request);
-  const preferred = preference(request.place, siteOf(book));
-  const { zone } = book.site;
+    closedRefusal(table) ?? unableRefusal(table, request.deployment) ?? refusalOf(table, free, request);
+  if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
+  const held = heldOf(table, request);
+  const preferred = preference(request.place, siteOf(table));
+  const { zone } = table.site;
   return {
     kind: "offer",
     offer: {
-      node: book.node,
-      slots: Math.min(request.count, slotsFor(book, free, request)),
+      node: table.node,
+      slots: Math.min(request.count, slotsFor(table, free, request)),
       held,
-      promises: book.lines.length,
+      promises: table.lines.length,
       free,
-      capacity: book.capacity,
+      capacity: table.capacity,
       hasImages,
       ...(zone === undefined ? {} : { zone }),
       ...(preferred === 0 ? {} : { preferred }),
@@ -88,24 +88,24 @@ export function quote(book: BookSummary, request: PlacementRequest, hasImages: b
  * Returns a refusal, or undefined if the node accepts these terms or already has the promise. `place` has the
  * deployment's placement rules.
  */
-export function admit(book: BookSummary, terms: PromiseTerms, place?: Place): Refusal | undefined {
-  if (book.lines.some((line) => line.promise === terms.id)) return undefined;
+export function admit(table: PromiseTableSummary, terms: PromiseTerms, place?: Place): Refusal | undefined {
+  if (table.lines.some((line) => line.promise === terms.id)) return undefined;
   const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
-    node: book.node,
+    node: table.node,
     reason,
     detail,
   });
-  if (book.released.has(terms.id))
+  if (table.released.has(terms.id))
     return refuse("stale-epoch", `promise ${terms.id} was already released on this node`);
-  for (const line of book.lines)
+  for (const line of table.lines)
     if (line.deployment === terms.deployment && line.epoch > terms.epoch)
       return refuse(
         "stale-epoch",
         `the cohort of ${line.holder} is at epoch ${line.epoch}, not ${terms.epoch}`,
       );
   return (
-    unableRefusal(book, terms.deployment) ??
-    refusalOf(book, freeOf(book, terms.id), {
+    unableRefusal(table, terms.deployment) ??
+    refusalOf(table, freeOf(table, terms.id), {
       ...needsOf(terms.template),
       deployment: terms.deployment,
       name: deploymentName(terms),
@@ -114,11 +114,11 @@ export function admit(book: BookSummary, terms: PromiseTerms, place?: Place): Re
   );
 }
 
-function heldOf({ lines }: BookSummary, { deployment }: Need): number {
+function heldOf({ lines }: PromiseTableSummary, { deployment }: Need): number {
   return lines.filter((line) => line.deployment === deployment).length;
 }
 
-function siteOf({ node, site, lines }: BookSummary): Site {
+function siteOf({ node, site, lines }: PromiseTableSummary): Site {
   return { ...site, id: node, runs: (deployment) => lines.some(({ holder }) => holder === deployment) };
 }
 
@@ -126,56 +126,56 @@ function siteOf({ node, site, lines }: BookSummary): Site {
  * Returns a refusal if the node violates the placement rules or runs a replica with an anti-affinity to this
  * deployment. The replica that came first stays.
  */
-function placeRefusal(book: BookSummary, need: Need): Refusal | undefined {
-  const refuse = (detail: string): Refusal => ({ node: book.node, reason: "place", detail });
+function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
+  const refuse = (detail: string): Refusal => ({ node: table.node, reason: "place", detail });
   const { name = "", place } = need;
-  const why = misfit(place, siteOf(book));
+  const why = misfit(place, siteOf(table));
   if (why !== undefined) return refuse(why);
-  const other = book.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
+  const other = table.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
   // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
   if (other !== undefined) return refuse(`with ${other.holder}, which is to be apart from ${name}`);
   const most = mostPerNode(place, name);
-  return heldOf(book, need) < most ? undefined : refuse("at the limit of replicas per node");
+  return heldOf(table, need) < most ? undefined : refuse("at the limit of replicas per node");
 }
 
-function closedRefusal({ node, isClosed }: BookSummary): Refusal | undefined {
+function closedRefusal({ node, isClosed }: PromiseTableSummary): Refusal | undefined {
   return isClosed === true ? closedRefusalOf(node) : undefined;
 }
 
-function unableRefusal({ node, unable }: BookSummary, deployment: DeploymentId): Refusal | undefined {
+function unableRefusal({ node, unable }: PromiseTableSummary, deployment: DeploymentId): Refusal | undefined {
   const detail = unable.get(deployment);
   return detail === undefined ? undefined : { node, reason: "policy", detail };
 }
 
-function slotsFor(book: BookSummary, free: Resources, need: Need): number {
+function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): number {
   const { cpuMillis, memoryBytes } = need.resources;
-  let slots = promisesMax - book.lines.length;
-  slots = Math.min(slots, mostPerNode(need.place, need.name ?? "") - heldOf(book, need));
+  let slots = promisesMax - table.lines.length;
+  slots = Math.min(slots, mostPerNode(need.place, need.name ?? "") - heldOf(table, need));
   if (cpuMillis > 0) slots = Math.min(slots, Math.floor(free.cpuMillis / cpuMillis));
   if (memoryBytes > 0) slots = Math.min(slots, Math.floor(free.memoryBytes / memoryBytes));
-  const isLed = book.sharesPorts || need.ports.every((port) => !isFixed(port.published));
+  const isLed = table.sharesPorts || need.ports.every((port) => !isFixed(port.published));
   if (!isLed || need.holdsPorts === true) slots = Math.min(slots, 1);
   return slots;
 }
 
-function refusalOf(book: BookSummary, free: Resources, need: Need): Refusal | undefined {
-  const { node } = book;
-  if (book.isStopping) return { node, reason: "stopping", detail: "the node is leaving" };
-  if (!book.hasDisk) return { node, reason: "busy", detail: "its disk is full" };
+function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Refusal | undefined {
+  const { node } = table;
+  if (table.isStopping) return { node, reason: "stopping", detail: "the node is leaving" };
+  if (!table.hasDisk) return { node, reason: "busy", detail: "its disk is full" };
   const namespace = need.name?.split("/")[0] ?? "";
-  const objection = book.policy && policyRefusal(book.policy, { ...need, namespace });
+  const objection = table.policy && policyRefusal(table.policy, { ...need, namespace });
   if (objection !== undefined) return { node, reason: "policy", detail: objection };
-  const unfit = placeRefusal(book, need);
+  const unfit = placeRefusal(table, need);
   if (unfit !== undefined) return unfit;
-  const port = portRefusal(book, need);
+  const port = portRefusal(table, need);
   if (port !== undefined) return port;
   const short = resourceRefusal(node, free, need.resources);
   if (short !== undefined) return short;
-  if (book.lines.length >= promisesMax)
+  if (table.lines.length >= promisesMax)
     return {
       node,
       reason: "busy",
-      detail: `has reached the limit of ${book.lines.length} replicas`,
+      detail: `has reached the limit of ${table.lines.length} replicas`,
     };
   return undefined;
 }
@@ -199,23 +199,23 @@ export function resourceRefusal(node: NodeId, free: Resources, needs: Resources)
   return undefined;
 }
 
-function portRefusal(book: BookSummary, need: Need): Refusal | undefined {
-  const inUse = portsInUse(book, need);
+function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
+  const inUse = portsInUse(table, need);
   for (const port of need.ports) {
     const taken = inUse.find((used) => areOne(used, placeOf(port)));
     if (taken !== undefined)
       return {
-        node: book.node,
+        node: table.node,
         reason: "port-taken",
         // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
         detail: `port ${placeWords(taken)} is taken by ${taken.holder}`,
       };
   }
   // A second replica would bind the same host ports, including undeclared ones.
-  const twin = book.lines.find((line) => line.holdsPorts === true && line.deployment === need.deployment);
+  const twin = table.lines.find((line) => line.holdsPorts === true && line.deployment === need.deployment);
   return need.holdsPorts === true && twin !== undefined
     ? {
-        node: book.node,
+        node: table.node,
         reason: "port-taken",
         // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
         detail: `${twin.holder} has ports of the machine for itself already`,

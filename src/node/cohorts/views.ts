@@ -11,7 +11,7 @@ import { isWaiting, waitsInVain } from "../../core/cohort/order.ts";
 import { hasRun } from "../../core/cohort/places/homes.ts";
 import { isSpent } from "../../core/cohort/once.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../../core/cohort/state.ts";
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -73,7 +73,7 @@ export function nodeView(member: MemberRecord, self: NodeId, own: NodeMarks): No
 
 /** The assessment is `late` if the replica is promised but currently not running or not ready. */
 export function promiseView(
-  { terms, report }: BookView,
+  { terms, report }: PromiseEntryView,
   node: { readonly id: NodeId; readonly name: string },
 ): PromiseView {
   const isUnready = report.phase === "running" && !report.ready;

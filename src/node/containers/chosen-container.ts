@@ -12,7 +12,7 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { mainContainer } from "../../model/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 export interface ChosenContainer {
   readonly replica: ReplicaView;
@@ -110,21 +110,21 @@ export function hasFiles({ replica: { phase } }: ChosenContainer): boolean {
  * init container.
  */
 export function runOf(
-  book: Pick<Book, "get">,
+  promiseTable: Pick<PromiseTableDriver, "get">,
   promise: PromiseId,
   container: string | undefined,
 ): string | undefined {
-  const containers = book.get(promise)?.containers;
+  const containers = promiseTable.get(promise)?.containers;
   return containers?.find((one) => (container === undefined ? !one.isInit : one.name === container))?.id;
 }
 
 /** Like `runOf`, but throws if the replica has left this node since the lookup. */
 export function heldRunOf(
-  book: Pick<Book, "get">,
+  promiseTable: Pick<PromiseTableDriver, "get">,
   promise: PromiseId,
   container: string | undefined,
 ): string {
-  const id = runOf(book, promise, container);
+  const id = runOf(promiseTable, promise, container);
   if (id !== undefined) return id;
   throw new ProblemError(movedAway("the node"));
 }

@@ -17,7 +17,7 @@ import { deploymentName } from "../../model/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
 import { Copies, type CopiesPorts } from "./copies.ts";
 import { brokenOff, problemFrom } from "./failures.ts";
@@ -44,7 +44,7 @@ export interface ContainersPorts
   extends CopiesPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly membership: { members(): readonly MemberRecord[] };
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
 }
 
 export interface ContainersOptions {

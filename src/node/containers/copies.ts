@@ -8,13 +8,13 @@ import { decodeAs } from "../../wire/codec.ts";
 import { copyFrameSchema, copyHeaderSchema, copyMethod } from "../../wire/stream-headers.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { brokenOff, problemFrom } from "./failures.ts";
 import { heldRunOf, type ChosenContainer } from "./chosen-container.ts";
 
 export interface CopiesPorts {
   readonly peers: Peers;
-  readonly book: Pick<Book, "get">;
+  readonly book: Pick<PromiseTableDriver, "get">;
   readonly runtime: ContainerRuntime;
   readonly logger: Logger;
 }
@@ -60,8 +60,8 @@ export class Copies {
 
   /** Returns the local container ID, or undefined if the replica is on another node. */
   #runHere({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
-    const { book, peers } = this.#ports;
-    return node === peers.self ? heldRunOf(book, promise, container) : undefined;
+    const { book: promiseTable, peers } = this.#ports;
+    return node === peers.self ? heldRunOf(promiseTable, promise, container) : undefined;
   }
 
   #open({ container, replica }: ChosenContainer, direction: "in" | "out", path: string): Promise<Duplex> {
@@ -70,11 +70,11 @@ export class Copies {
   }
 
   async #serve(header: Uint8Array, duplex: Duplex): Promise<void> {
-    const { book, logger, runtime } = this.#ports;
+    const { book: promiseTable, logger, runtime } = this.#ports;
     const stream = new MessageStream(duplex);
     try {
       const { promise, container, direction, path } = decodeAs(copyHeaderSchema, header);
-      const id = heldRunOf(book, promise, container);
+      const id = heldRunOf(promiseTable, promise, container);
       if (direction === "out") {
         const archive = await runtime.copyOut(id, path);
         await stream.send({ kind: "started" });

@@ -11,14 +11,14 @@ import type { Fabric } from "../../ports/fabric.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { forwardHeaderSchema, forwardMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { movedAway, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 
 export interface ForwardsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<Book, "get">;
+  readonly book: Pick<PromiseTableDriver, "get">;
   readonly fabric: Pick<Fabric, "list">;
   /** Connects to the first address that accepts the connection. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
@@ -52,8 +52,8 @@ export class Forwards {
   }
 
   async #connect(promise: string, port: number): Promise<ExecSession> {
-    const { book, fabric, connect } = this.#ports;
-    const terms = book.get(promise)?.terms;
+    const { book: promiseTable, fabric, connect } = this.#ports;
+    const terms = promiseTable.get(promise)?.terms;
     const ipv6 = terms && replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);
     if (endpoint === undefined) throw new ProblemError(movedAway("the node"));

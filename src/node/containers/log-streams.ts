@@ -18,7 +18,7 @@ import type { Duplex } from "../../ports/transport.ts";
 import { logLinesSchema, logsHeaderSchema, logsMethod } from "../../wire/stream-headers.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { inBatches } from "../peers/batches.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { brokenOff } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";
@@ -27,7 +27,7 @@ import type { Peers } from "../peers/peers.ts";
 
 export interface LogStreamsPorts {
   readonly peers: Peers;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly runtime: ContainerRuntime;
   readonly clock: Clock;
   readonly logger: Logger;

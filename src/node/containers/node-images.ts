@@ -53,7 +53,7 @@ const exposedPortsWithinMs = 10_000;
 export class NodeImages implements ImagesApi {
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
-  readonly #book: NodeImagesPorts["book"];
+  readonly #promiseTable: NodeImagesPorts["book"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
   /** The time of the last user pull or load, by digest, oldest first. */
   readonly #brought = new Map<string, number>();
@@ -61,13 +61,13 @@ export class NodeImages implements ImagesApi {
   constructor(ports: NodeImagesPorts) {
     this.#images = ports.images;
     this.#clock = ports.clock;
-    this.#book = ports.book;
+    this.#promiseTable = ports.book;
     this.#cohorts = ports.cohorts;
   }
 
   /** Starts protecting the images that the promise table needs from removal. */
   start(): void {
-    this.#images.protect(() => imagesInUse(this.#book.entries(), this.#cohorts()));
+    this.#images.protect(() => imagesInUse(this.#promiseTable.entries(), this.#cohorts()));
   }
 
   list(): Promise<readonly StoredImage[]> {

@@ -49,8 +49,10 @@ export class RunLogs {
   constructor(ports: RunLogsPorts, streams: LogStreams) {
     this.#ports = ports;
     this.#streams = streams;
-    const { peers, book } = ports;
-    peers.handle(methods.runTries, (_from, key) => ({ tries: [...book.outputs.tries(key, book.entries())] }));
+    const { peers, book: promiseTable } = ports;
+    peers.handle(methods.runTries, (_from, key) => ({
+      tries: [...promiseTable.outputs.tries(key, promiseTable.entries())],
+    }));
   }
 
   /**

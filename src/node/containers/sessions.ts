@@ -8,14 +8,14 @@ import { RuntimeError, type ContainerRuntime } from "../../ports/container-runti
 import { decodeAs } from "../../wire/codec.ts";
 import { attachHeaderSchema, attachMethod, execHeaderSchema, execMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { heldRunOf, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 
 export interface SessionsPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<Book, "get" | "attended">;
+  readonly book: Pick<PromiseTableDriver, "get" | "attended">;
   readonly runtime: ContainerRuntime;
 }
 
@@ -28,17 +28,17 @@ export class Sessions {
 
   constructor(ports: SessionsPorts) {
     this.#ports = ports;
-    const { book, peers, runtime } = ports;
+    const { book: promiseTable, peers, runtime } = ports;
     peers.handleStream(execMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, request } = decodeAs(execHeaderSchema, bytes);
-        return runtime.exec(heldRunOf(book, promise, container), request);
+        return runtime.exec(heldRunOf(promiseTable, promise, container), request);
       });
     });
     peers.handleStream(attachMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, terminal } = decodeAs(attachHeaderSchema, bytes);
-        return this.#attachHere(promise, heldRunOf(book, promise, container), terminal);
+        return this.#attachHere(promise, heldRunOf(promiseTable, promise, container), terminal);
       });
     });
   }
@@ -63,8 +63,8 @@ export class Sessions {
     id: string,
     terminal: TerminalSize | undefined,
   ): Promise<ExecSession> {
-    const { book, runtime } = this.#ports;
-    const template = book.get(promise)?.terms.template;
+    const { book: promiseTable, runtime } = this.#ports;
+    const template = promiseTable.get(promise)?.terms.template;
     if (template?.oneOff === undefined) return runtime.attach(id, { terminal });
     const ownsInput = mainContainer(template).stdin === true;
     if (this.#inputOwners.has(id))
@@ -84,7 +84,7 @@ export class Sessions {
           })
         : error;
     });
-    book.attended(promise, id);
+    promiseTable.attended(promise, id);
     if (ownsInput) this.#inputOwners.add(id);
     void session.exitCode.catch(() => undefined).then(() => this.#inputOwners.delete(id));
     // Signal errors are ignored, because the process may have exited. The methods are copied one by one,
@@ -105,8 +105,8 @@ export class Sessions {
     here: (id: string) => Promise<ExecSession>,
     there: { readonly method: string; readonly header: object },
   ): Promise<ExecSession> {
-    const { book, peers } = this.#ports;
-    if (node === peers.self) return here(heldRunOf(book, promise, container));
+    const { book: promiseTable, peers } = this.#ports;
+    if (node === peers.self) return here(heldRunOf(promiseTable, promise, container));
     const header = { promise, container, ...there.header };
     return openSession(
       this.#ports.clock,

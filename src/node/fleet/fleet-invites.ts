@@ -12,7 +12,7 @@ import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { knownInvitesSchema, type KnownInvites } from "../../wire/invites.ts";
 import type { Keyring } from "../identity/keyring.ts";
-import type { EndingInvite, InviteBook } from "../identity/invite-book.ts";
+import type { EndingInvite, InviteStore } from "../identity/invite-book.ts";
 import { inviteTtlMsMax } from "../identity/invite.ts";
 import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -22,7 +22,7 @@ export interface FleetInvitesPorts {
   readonly membership: Pick<Membership, "everybody">;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<InviteBook, "good" | "takeBack" | "takenBack">;
+  readonly book: Pick<InviteStore, "good" | "takeBack" | "takenBack">;
   readonly keyring: Pick<Keyring, "listen">;
   readonly logger: Logger;
 }
@@ -37,7 +37,7 @@ export class FleetInvites {
 
   constructor(ports: FleetInvitesPorts) {
     this.#ports = ports;
-    const { peers, book, clock, keyring, logger } = ports;
+    const { peers, book: promiseTable, clock, keyring, logger } = ports;
     keyring.listen(() => {
       this.#ended = this.#ended
         .then(() => this.#endOwn())
@@ -47,16 +47,16 @@ export class FleetInvites {
     });
     peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
     peers.handle(methods.takeBackInvite, async (_from, invite) => {
-      await book.takeBack(invite, clock.wallMs());
+      await promiseTable.takeBack(invite, clock.wallMs());
       return {};
     });
   }
 
   /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
   async #endOwn(): Promise<void> {
-    const { book, clock } = this.#ports;
+    const { book: promiseTable, clock } = this.#ports;
     const nowMs = clock.wallMs();
-    for (const invite of await book.good(nowMs)) await book.takeBack(invite, nowMs);
+    for (const invite of await promiseTable.good(nowMs)) await promiseTable.takeBack(invite, nowMs);
   }
 
   async list(): Promise<InvitesView> {
@@ -69,9 +69,9 @@ export class FleetInvites {
 
   /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
   async takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
-    const { membership, peers, clock, book } = this.#ports;
+    const { membership, peers, clock, book: promiseTable } = this.#ports;
     const invite = await this.#find(wanted);
-    await book.takeBack(invite, clock.wallMs());
+    await promiseTable.takeBack(invite, clock.wallMs());
     const others = membership.everybody().filter(({ id }) => id !== peers.self);
     const { unreachable } = await askMembers(others, ({ id }) =>
       peers.call(id, methods.takeBackInvite, invite, askTimeoutMs),
@@ -80,9 +80,9 @@ export class FleetInvites {
   }
 
   async isTakenBack(id: string): Promise<boolean> {
-    const { membership, peers, clock, book } = this.#ports;
+    const { membership, peers, clock, book: promiseTable } = this.#ports;
     const isIn = (list: readonly EndingInvite[]): boolean => list.some((one) => one.id === id);
-    if (isIn(await book.takenBack())) return true;
+    if (isIn(await promiseTable.takenBack())) return true;
     const others = membership
       .everybody()
       .filter((one) => one.id !== peers.self && one.status === "alive")
@@ -90,7 +90,7 @@ export class FleetInvites {
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
     const { answers } = await askMembers(others.slice(0, askedMax), (one) => this.#knownTo(one.id));
     const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
-    if (found !== undefined) await book.takeBack(found, clock.wallMs());
+    if (found !== undefined) await promiseTable.takeBack(found, clock.wallMs());
     return found !== undefined;
   }
 
@@ -116,8 +116,8 @@ export class FleetInvites {
   }
 
   async #known(): Promise<KnownInvites> {
-    const { book, clock } = this.#ports;
+    const { book: promiseTable, clock } = this.#ports;
     await this.#ended;
-    return { good: await book.good(clock.wallMs()), takenBack: await book.takenBack() };
+    return { good: await promiseTable.good(clock.wallMs()), takenBack: await promiseTable.takenBack() };
   }
 }

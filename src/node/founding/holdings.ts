@@ -16,17 +16,17 @@ import type { GroupId } from "../../model/ids.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 export interface HoldingsPorts {
   readonly groups: Groups;
-  readonly book: Pick<Book, "entries" | "held" | "get">;
+  readonly book: Pick<PromiseTableDriver, "entries" | "held" | "get">;
   readonly directory: Directory;
 }
 
-export function hereOf({ groups, book }: HoldingsPorts, group: GroupId): Here {
+export function hereOf({ groups, book: promiseTable }: HoldingsPorts, group: GroupId): Here {
   const member = groups.get(group);
-  const promises = book.entries().filter(({ terms }) => terms.group === group);
+  const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {
     member: member === undefined ? undefined : memberOf(member),
     promisees: promises.map(({ cohort }) => cohort),
@@ -34,9 +34,9 @@ export function hereOf({ groups, book }: HoldingsPorts, group: GroupId): Here {
   };
 }
 
-export function surveyOf({ groups, book, directory }: HoldingsPorts): Survey {
-  const lastOfEach = new Map(book.held().map(({ group, promise }) => [group, promise]));
-  const promisees = [...lastOfEach.values()].flatMap((promise) => book.get(promise)?.cohort ?? []);
+export function surveyOf({ groups, book: promiseTable, directory }: HoldingsPorts): Survey {
+  const lastOfEach = new Map(promiseTable.held().map(({ group, promise }) => [group, promise]));
+  const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
   return {
     kind: "surveyed",
     members: groups.all().map(keptOf),

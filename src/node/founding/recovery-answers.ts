@@ -12,12 +12,12 @@ import { askForChange } from "../cohorts/ask-for-change.ts";
 import { pollVoters } from "../cohorts/is-led.ts";
 import { askSteward } from "../cohorts/steward-route.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { heldOf } from "../promises/inheritance.ts";
 import { gatherRemains, readNewest, type FoundAnewPorts } from "./found-anew.ts";
 
 export interface AnswerPorts extends FoundAnewPorts {
-  readonly book: Pick<Book, "entries" | "releaseGroup" | "reportAgain">;
+  readonly book: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
   readonly machineNetwork: {
     readonly isLinked: (addresses: readonly string[]) => boolean;
     readonly askGateways: () => void;
@@ -103,10 +103,10 @@ async function meetFleet(
 }
 
 async function handOver(ports: AnswerPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
-  const { groups, book, peers, clock } = ports;
+  const { groups, book: promiseTable, peers, clock } = ports;
   const member = groups.get(group);
   const state = member?.remains()?.state ?? member?.state;
-  const met = { kind: "met", node: peers.self, held: heldOf(book, to.deployment, group) } as const;
+  const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
   const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
   if (state === undefined)
     return askFor(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });

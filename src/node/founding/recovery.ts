@@ -106,7 +106,7 @@ export class Recovery {
   }
 
   #carryOut(effect: RecoveryEffect): void {
-    const { groups, book, peers, machineNetwork, logger } = this.#ports;
+    const { groups, book: promiseTable, peers, machineNetwork, logger } = this.#ports;
     switch (effect.kind) {
       case "ask":
         return void this.#ask(effect);
@@ -115,7 +115,7 @@ export class Recovery {
       case "stand":
         return groups.get(effect.group)?.learn(effect.news);
       case "release":
-        return book.releaseGroup(effect.group, effect.reason);
+        return promiseTable.releaseGroup(effect.group, effect.reason);
       case "tell-steward": {
         const { steward, group, requestId, change } = effect;
         const request = { group, requestId, change, isRelayed: true };

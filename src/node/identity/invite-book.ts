@@ -14,7 +14,7 @@ export interface EndingInvite {
   readonly expiresAtMs: number;
 }
 
-export class InviteBook {
+export class InviteStore {
   readonly #made: NotedList<MadeInvite>;
   readonly #spent: NotedList<EndingInvite & { readonly publicKey: string }>;
   readonly #takenBack: NotedList<EndingInvite>;

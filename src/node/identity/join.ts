@@ -24,7 +24,7 @@ import {
 import { IdentityError } from "./identity-error.ts";
 import { parseInvite, verifyInvite, voidInvite, type Invite } from "./invite.ts";
 import { createKeyPem, isSignedText, parsePublicKey, publicKeyOf, signText } from "./keys.ts";
-import type { InviteBook } from "./invite-book.ts";
+import type { InviteStore } from "./invite-book.ts";
 
 /**
  * Sends `request` to the member at `address` and resolves with its response. The member must first prove,
@@ -269,7 +269,7 @@ export interface JoinServicePorts {
   readonly wallMs: () => number;
   /** Returns the seed members for a new node, starting with this node. */
   readonly members: () => readonly PeerAddress[];
-  readonly book: Pick<InviteBook, "spend">;
+  readonly book: Pick<InviteStore, "spend">;
   /** Returns whether this member, or one of the few that it queries, knows the invite as revoked. */
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
   /** Returns the fleet's current key chain. */

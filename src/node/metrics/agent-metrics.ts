@@ -1,5 +1,5 @@
 /** Metrics about an agent, its fleet and its cohorts. */
-import { freeOf, type BookSummary } from "../../core/placement/book.ts";
+import { freeOf, type PromiseTableSummary } from "../../core/placement/book.ts";
 import { single, type MetricFamily, type MetricSample } from "../../model/usage/metric.ts";
 import { instancePhases, type InstancePhase } from "../../model/promise.ts";
 import type { NodeView, StatusView } from "../../model/views.ts";
@@ -9,7 +9,7 @@ export interface AgentParts {
   readonly status: StatusView;
   readonly fleet: { members(): readonly { readonly status: string }[] };
   readonly book: {
-    summary(): BookSummary;
+    summary(): PromiseTableSummary;
     entries(): readonly { readonly report: { readonly phase: InstancePhase } }[];
   };
   readonly groups: { all(): readonly Cohort[] };
@@ -22,7 +22,12 @@ interface Cohort {
   status(): GroupStatus;
 }
 
-export function agentMetrics({ status, fleet, book, groups }: AgentParts): readonly MetricFamily[] {
+export function agentMetrics({
+  status,
+  fleet,
+  book: promiseTable,
+  groups,
+}: AgentParts): readonly MetricFamily[] {
   const left = fleet.members().filter((member) => member.status === "left").length;
   return [
     {
@@ -41,8 +46,8 @@ export function agentMetrics({ status, fleet, book, groups }: AgentParts): reado
         value,
       })),
     },
-    promisesByPhase(book.entries().map(({ report }) => report.phase)),
-    ...reservations(book.summary()),
+    promisesByPhase(promiseTable.entries().map(({ report }) => report.phase)),
+    ...reservations(promiseTable.summary()),
     ...cohorts(groups.all()),
   ];
 }
@@ -73,9 +78,9 @@ function promisesByPhase(held: Iterable<InstancePhase>): MetricFamily {
   };
 }
 
-function reservations(book: BookSummary): readonly MetricFamily[] {
-  const free = freeOf(book);
-  const { cpuMillis, memoryBytes } = book.capacity;
+function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[] {
+  const free = freeOf(promiseTable);
+  const { cpuMillis, memoryBytes } = promiseTable.capacity;
   return [
     single("gauge", "muster_capacity_cpu_cores", "CPU capacity of this node.", cpuMillis / 1000),
     single(

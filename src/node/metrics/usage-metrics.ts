@@ -3,7 +3,7 @@
  * hits.
  */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
 import type { ContainerReport } from "../../model/promise.ts";
 import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";
@@ -39,7 +39,7 @@ interface Container {
 }
 
 export function containerMetrics(
-  entries: readonly Pick<BookView, "terms" | "report">[],
+  entries: readonly Pick<PromiseEntryView, "terms" | "report">[],
   usages: readonly ContainerUsageView[],
 ): readonly MetricFamily[] {
   const all = containersOf(entries, usages);
@@ -101,7 +101,7 @@ export function containerMetrics(
 }
 
 function containersOf(
-  entries: readonly Pick<BookView, "terms" | "report">[],
+  entries: readonly Pick<PromiseEntryView, "terms" | "report">[],
   usages: readonly ContainerUsageView[],
 ): readonly Container[] {
   const usagesOf = Map.groupBy(usages, slotOf);

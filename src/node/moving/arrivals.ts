@@ -12,7 +12,7 @@ import { methods } from "../../wire/calls.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { mounts, unfinished } from "./fence.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { askTimeoutMs } from "./targets.ts";
@@ -23,7 +23,7 @@ export interface ArrivalsPorts extends TellingPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly copier: VolumeCopier;
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly dataPlaces: Pick<DataPlaces, "enter">;
@@ -64,12 +64,12 @@ export class Arrivals {
   }
 
   async #inTheWay({ cargo }: Move, bytes = 0): Promise<string | undefined> {
-    const { book, volumes, copier } = this.#ports;
+    const { book: promiseTable, volumes, copier } = this.#ports;
     const own = (await volumes.owners()).flatMap(({ owner, volumes: names }) =>
       names.map((volume) => volumeKey({ owner, volume })),
     );
     const twin = cargo.volumes.find((volume) => own.includes(volumeKey(volume)));
-    const user = unfinished(book).find((terms) => mounts(terms, cargo));
+    const user = unfinished(promiseTable).find((terms) => mounts(terms, cargo));
     if (user !== undefined)
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (twin !== undefined)

@@ -137,14 +137,14 @@ export class Departures {
 
   /** Waits for the replicas to stop. The fence halted them when this step began. */
   async #stop({ cargo }: Move, signal: AbortSignal): Promise<StepResult> {
-    const { book, clock } = this.#ports;
+    const { book: promiseTable, clock } = this.#ports;
     const isMeant = (terms: PromiseTerms): boolean => mounts(terms, cargo);
-    const stopsMs = book
+    const stopsMs = promiseTable
       .entries()
       .filter(({ terms }) => isMeant(terms))
       .map(({ terms: { template } }) => template.stopTimeoutMs * template.containers.length);
     const until = clock.now() + Math.max(0, ...stopsMs) + stopGraceMs;
-    while (!signal.aborted && !(await book.isStill(isMeant))) {
+    while (!signal.aborted && !(await promiseTable.isStill(isMeant))) {
       if (clock.now() > until) return { kind: "failed", reason: "a replica did not stop in time" };
       await pause(clock, lookMs, signal);
     }
@@ -178,12 +178,12 @@ export class Departures {
   }
 
   async #letGo({ id, cargo }: Move, signal: AbortSignal): Promise<StepResult> {
-    const { book, clock, logger } = this.#ports;
-    const left = () => unfinished(book).flatMap((terms) => (mounts(terms, cargo) ? terms.id : []));
+    const { book: promiseTable, clock, logger } = this.#ports;
+    const left = () => unfinished(promiseTable).flatMap((terms) => (mounts(terms, cargo) ? terms.id : []));
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted) await pause(clock, lookMs, signal);
     // The supervisor gets this input before the hold is lifted, and persists the two in that order.
-    book.giveBack(left(), movedReason);
+    promiseTable.giveBack(left(), movedReason);
     logger.info("volumes released after a move", { move: id });
     return done;
   }

@@ -12,12 +12,12 @@ import { deploymentName } from "../../model/spec.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/volume-places.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 
 export interface FencePorts {
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly ledger: LedgerLane;
   readonly view: FleetView;
   readonly volumes: Pick<VolumeStore, "owners">;
@@ -40,13 +40,13 @@ export class Fence {
 
   /** Updates the supervisor's hold. Called after each step of the move state machine. */
   renew(): void {
-    const { book, ledger } = this.#ports;
+    const { book: promiseTable, ledger } = this.#ports;
     const held = ledger.machine.held();
     const { forwardings } = ledger.machine;
     const text = [...held, ...[...forwardings.keys()].map((key) => `gone ${key}`)].join();
     if (text === this.#told) return;
     this.#told = text;
-    book.hold(
+    promiseTable.hold(
       (terms) =>
         placesOf(terms).some(({ key }) => held.has(key)) ||
         claimsOf(terms).some((key) => forwardings.has(key)),
@@ -57,18 +57,18 @@ export class Fence {
    * Gives back promises whose data has moved away. Such a promise was admitted during the move, or was
    * restarted after it had finished.
    */
-  bookChanged(): void {
-    const { book, ledger } = this.#ports;
+  promiseTableChanged(): void {
+    const { book: promiseTable, ledger } = this.#ports;
     const { forwardings } = ledger.machine;
     if (forwardings.size === 0) return;
     const held = ledger.machine.held();
-    const left = unfinished(book).filter(
+    const left = unfinished(promiseTable).filter(
       (terms) =>
         claimsOf(terms).some((key) => forwardings.has(key)) &&
         !placesOf(terms).some(({ key }) => held.has(key)),
     );
     if (left.length > 0)
-      book.giveBack(
+      promiseTable.giveBack(
         left.map(({ id }) => id),
         movedReason,
       );
@@ -178,9 +178,9 @@ export function mounts(terms: PromiseTerms, { volumes }: Cargo): boolean {
 }
 
 /** Returns the promises that are running or about to run. */
-export function unfinished(book: Book): readonly PromiseTerms[] {
+export function unfinished(promiseTable: PromiseTableDriver): readonly PromiseTerms[] {
   const over: readonly string[] = ["completed", "stopping", "stopped"];
-  return book.entries().flatMap(({ terms, report }) => (over.includes(report.phase) ? [] : terms));
+  return promiseTable.entries().flatMap(({ terms, report }) => (over.includes(report.phase) ? [] : terms));
 }
 
 /**

@@ -20,7 +20,7 @@ import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/unnamed-data
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 
 export interface PlanningPorts {
@@ -31,7 +31,7 @@ export interface PlanningPorts {
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
   readonly view: FleetView;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly runtime: UnnamedDataRuntime;
 }
 
@@ -111,8 +111,11 @@ async function concerned(
   return views;
 }
 
-async function refuseUnnamedData({ book, runtime }: PlanningPorts, parties: Cargo["parties"]): Promise<void> {
-  const moving = book
+async function refuseUnnamedData(
+  { book: promiseTable, runtime }: PlanningPorts,
+  parties: Cargo["parties"],
+): Promise<void> {
+  const moving = promiseTable
     .entries()
     .filter(({ terms }) =>
       parties.some(
@@ -145,12 +148,15 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
  * Returns the reason why replicas must not be stopped yet, if any. The caller must not await anything between
  * this check of the promise table and the stop.
  */
-export function reasonToWait({ book }: PlanningPorts, { cargo, views }: Plan): string | undefined {
+export function reasonToWait(
+  { book: promiseTable }: PlanningPorts,
+  { cargo, views }: Plan,
+): string | undefined {
   const updated = views.find(({ replicas, templateHash }) =>
     replicas.some((one) => one.phase !== "broken" && one.templateHash !== templateHash),
   );
   if (updated !== undefined) return `an update of ${deploymentName(updated)} is in progress`;
-  const users = unfinished(book).filter((terms) => mounts(terms, cargo));
+  const users = unfinished(promiseTable).filter((terms) => mounts(terms, cargo));
   const run = users.find(runsOnce);
   if (run !== undefined) return `a run of ${deploymentName(run)} is active`;
   const newcomer = users.find((terms) => !isAboard(terms, cargo));

@@ -15,13 +15,13 @@ import { portsOf } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Fabric, Listener } from "../../ports/fabric.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 export interface ListenedFamiliesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly fabric: Pick<Fabric, "listeners" | "families">;
-  readonly book: Pick<Book, "entries" | "get" | "familiesSeen">;
+  readonly book: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
 }
 
 const firstPauseMs = 100;
@@ -52,7 +52,7 @@ export class ListenedFamilies {
   }
 
   /** Updates the set of watched replicas after a change to the promise table. */
-  bookChanged(): void {
+  promiseTableChanged(): void {
     const now = this.#ports.clock.now();
     const watched = new Map<PromiseId, Watched>();
     for (const { terms, report } of this.#ports.book.entries()) {

@@ -29,7 +29,7 @@ import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { Followed, Following } from "../following/following.ts";
 import { NameService } from "../names/name-service.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { AskedDeployments } from "./asked-deployments.ts";
 import { blockText } from "./blocks.ts";
 import { FollowedNames } from "./followed-names.ts";
@@ -66,7 +66,7 @@ export interface NetworkPorts extends Omit<OwnPartPorts, "tellRules"> {
   readonly gossip: OwnPartPorts["gossip"] & SurroundingsPorts["gossip"];
   readonly membership: Pick<Membership, "everybody" | "isSettled" | "isCutOff" | "judgesAt">;
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
-  readonly book: ListenedFamiliesPorts["book"] & Pick<Book, "endpointsChanged">;
+  readonly book: ListenedFamiliesPorts["book"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "hear" | "open" | "listen">;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
@@ -113,7 +113,7 @@ export class Network {
   readonly #seen = new Map<NodeId, string>();
   /** Dirty flags for the next pass. */
   #isFleetNews = true;
-  #isBookNews = true;
+  #isTableDirty = true;
   /**
    * Nodes that do not respond through the overlay. Their agents may still respond, but packets to their
    * replicas are lost.
@@ -268,8 +268,8 @@ export class Network {
     void this.#passes.changed();
   }
 
-  bookChanged(): void {
-    this.#isBookNews = true;
+  promiseTableChanged(): void {
+    this.#isTableDirty = true;
     void this.#passes.changed();
   }
 
@@ -364,7 +364,7 @@ export class Network {
    * has been gone for a while.
    */
   #sweep(): void {
-    this.bookChanged();
+    this.promiseTableChanged();
     for (const deployment of this.#services.known())
       if (this.#ports.following.current(deployment) === undefined)
         void this.#followedChanged({ deployment, endpoints: undefined, isFresh: true });
@@ -376,7 +376,7 @@ export class Network {
     let failure = "";
     const attempt = async (act: () => Promise<void>): Promise<void> =>
       act().catch((error: unknown) => void (failure ||= String(error)));
-    if (this.#isBookNews) this.#lookAtBook();
+    if (this.#isTableDirty) this.#readTable();
     if (this.#isFleetNews || clock.now() >= this.#lookAt) await attempt(() => this.#tellFleet());
     // Start DNS even if joining the overlay failed, because replicas that start now keep their resolver
     // setting for life.
@@ -399,10 +399,10 @@ export class Network {
     await this.#reach.tell();
   }
 
-  #lookAtBook(): void {
-    this.#isBookNews = false;
+  #readTable(): void {
+    this.#isTableDirty = false;
     this.#services.mark(this.#replicas.look(this.#ports.clock.now()));
-    this.#listened.bookChanged();
+    this.#listened.promiseTableChanged();
     this.#services.mark(this.#published.runHere(this.#replicas.publishedPorts));
   }
 

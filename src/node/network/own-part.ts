@@ -5,7 +5,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import type { ClaimSurroundings } from "./block-claim.ts";
 import { blockText } from "./blocks.ts";
 import type { RememberedPorts } from "../turn/remembered.ts";
@@ -15,7 +15,7 @@ export interface OwnPartPorts extends RememberedPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
   /** Sends the access rules to the overlay. */
   readonly tellRules: () => Promise<void>;
-  readonly book: Pick<Book, "endpointsChanged">;
+  readonly book: Pick<PromiseTableDriver, "endpointsChanged">;
   /** Gossips this node's block and WireGuard key. */
   readonly gossip: Pick<MetaGossip, "blockIs" | "wireguardIs">;
 }
@@ -68,7 +68,7 @@ export class OwnPart {
   async join(): Promise<void> {
     const { block } = this.#own;
     if (block === undefined || block === this.#joined) return;
-    const { clock, tellRules, overlay, book } = this.#ports;
+    const { clock, tellRules, overlay, book: promiseTable } = this.#ports;
     const { id, fleetPrefix } = this.#options;
     // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
     await tellRules();
@@ -77,7 +77,7 @@ export class OwnPart {
     // Nodes route to a replica as soon as they learn its address, so delay the report until they all have a
     // route to the block.
     this.#cancelTelling();
-    this.#cancelTelling = clock.at(clock.now() + acquaintedMs, () => book.endpointsChanged());
+    this.#cancelTelling = clock.at(clock.now() + acquaintedMs, () => promiseTable.endpointsChanged());
   }
 
   close(): void {

@@ -8,7 +8,7 @@ import { claimedPlaces } from "../../model/network/port-claims.ts";
 import { placeWords, type PortPlace } from "../../model/network/port-place.ts";
 import { isEverywhere } from "../../model/place.ts";
 import { portsOf, resolversOf } from "../../model/template.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 /**
  * How long a replica is remembered after it stops. This is longer than it takes to stop a replica and start
@@ -29,7 +29,7 @@ export interface OwnResolvers {
 }
 
 export class OwnReplicas {
-  readonly #book: Pick<Book, "entries">;
+  readonly #promiseTable: Pick<PromiseTableDriver, "entries">;
   readonly #fleetPrefix: string;
   #ready: ReadonlySet<string> = new Set();
   #everywhere: ReadonlySet<DeploymentId> = new Set();
@@ -40,8 +40,8 @@ export class OwnReplicas {
   /** The resolvers of replicas that do not use the host's, by replica address. */
   #resolvers: ReadonlyMap<string, OwnResolvers> = new Map();
 
-  constructor(book: Pick<Book, "entries">, fleetPrefix: string) {
-    this.#book = book;
+  constructor(promiseTable: Pick<PromiseTableDriver, "entries">, fleetPrefix: string) {
+    this.#promiseTable = promiseTable;
     this.#fleetPrefix = fleetPrefix;
   }
 
@@ -94,7 +94,7 @@ export class OwnReplicas {
     const everywhere = new Set<DeploymentId>();
     const namespaces = new Map<string, string>();
     const resolvers = new Map<string, OwnResolvers>();
-    for (const { terms, report, cohort } of this.#book.entries()) {
+    for (const { terms, report, cohort } of this.#promiseTable.entries()) {
       const { deployment, replica, namespace } = terms;
       if (report.phase === "stopped") continue;
       this.#seenAt.set(deployment, now);

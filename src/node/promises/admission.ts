@@ -2,7 +2,7 @@
  * Admission control for an award. Each promise is admitted to the promise table or refused with a reason,
  * possibly after starting a preemption.
  */
-import type { BookLine, BookSummary } from "../../core/placement/book.ts";
+import type { PromiseRow, PromiseTableSummary } from "../../core/placement/book.ts";
 import { displacedBy } from "../../core/placement/displacement.ts";
 import { admit } from "../../core/placement/quote.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -14,7 +14,7 @@ import type { KeptRooms } from "./kept-rooms.ts";
 
 export interface AdmissionTerms {
   /** Returns the current summary of the promise table, without the promises that this call admits. */
-  readonly summary: () => BookSummary;
+  readonly summary: () => PromiseTableSummary;
   readonly rooms: KeptRooms;
   /** The refusals known so far. New refusals are added to this map. */
   readonly refusals: Map<PromiseId, Refusal>;
@@ -27,25 +27,25 @@ export function admissible(
   { place }: Pick<CohortRef, "place">,
   { summary, rooms, refusals, makesRoom }: AdmissionTerms,
 ): readonly PromiseTerms[] {
-  const admitted: BookLine[] = [];
+  const admitted: PromiseRow[] = [];
   const where = place === undefined ? {} : { place };
   return promises.filter((terms) => {
     const { id, deployment, epoch } = terms;
     const before = summary();
-    const book = { ...before, lines: [...before.lines, ...admitted] };
+    const promiseTable = { ...before, lines: [...before.lines, ...admitted] };
     const { images: _images, access: _access, ...needs } = needsOf(terms.template);
-    const refusal = refusals.get(id) ?? admit(book, terms, place);
+    const refusal = refusals.get(id) ?? admit(promiseTable, terms, place);
     if (refusal !== undefined) {
       const mayMakeRoom = makesRoom || rooms.has(id);
       const displaced = mayMakeRoom
-        ? displacedBy(book, refusal, { ...needs, ...where, promise: id })
+        ? displacedBy(promiseTable, refusal, { ...needs, ...where, promise: id })
         : undefined;
       const isMakingRoom = displaced !== undefined && rooms.keep(terms, displaced);
       refusals.set(id, isMakingRoom ? { ...refusal, isMakingRoom } : refusal);
       return false;
     }
     rooms.end(id);
-    if (!book.lines.some((line) => line.promise === id))
+    if (!promiseTable.lines.some((line) => line.promise === id))
       admitted.push({ promise: id, deployment, holder: deploymentName(terms), epoch, ...needs, ...where });
     return true;
   });

@@ -72,7 +72,7 @@ export class ApiSockets implements ProgramsApi {
     return this.#server.open(id, { deployment: deploymentName(terms), replica: terms.replica, api });
   }
 
-  bookChanged(): void {
+  promiseTableChanged(): void {
     for (const [promise, id] of this.#open) {
       if (lives(this.#ports.get(promise))) continue;
       this.#open.delete(promise);

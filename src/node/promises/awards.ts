@@ -3,7 +3,7 @@
  * step in the supervisor.
  */
 import type { KeeperInput } from "../../core/keeper/messages.ts";
-import type { BookSummary, TakenPort } from "../../core/placement/book.ts";
+import type { PromiseTableSummary, TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/placement.ts";
 import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
@@ -29,11 +29,11 @@ export interface AwardPorts {
 }
 
 /** The part of the promise table that awards need. */
-export interface AwardedBook {
+export interface AwardedTable {
   readonly node: NodeId;
   readonly rooms: KeptRooms;
   readonly has: (promise: PromiseId) => boolean;
-  readonly summary: (taken?: readonly TakenPort[]) => BookSummary;
+  readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
   /** Queues an input that is built just before the supervisor processes it. */
   readonly feedWith: (make: () => KeeperInput) => void;
 }
@@ -46,13 +46,13 @@ export interface Admission {
 
 export class Awards {
   readonly #ports: AwardPorts;
-  readonly #book: AwardedBook;
+  readonly #promiseTable: AwardedTable;
   /** Awards that are waiting for their `admission` effect, oldest first. */
   readonly #waiting: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
 
-  constructor(ports: AwardPorts, book: AwardedBook) {
+  constructor(ports: AwardPorts, promiseTable: AwardedTable) {
     this.#ports = ports;
-    this.#book = book;
+    this.#promiseTable = promiseTable;
   }
 
   /**
@@ -64,21 +64,21 @@ export class Awards {
     cohort: CohortRef,
     makesRoom = false,
   ): Promise<readonly Admission[]> {
-    const { rooms } = this.#book;
+    const { rooms } = this.#promiseTable;
     const ports = promises.flatMap(({ template }) => portNeedsOf(template).ports);
-    const programs = await takenPorts(this.#ports.fabric, this.#book.summary(), ports);
+    const programs = await takenPorts(this.#ports.fabric, this.#promiseTable.summary(), ports);
     const deployment = promises[0]?.deployment;
     const taken =
       deployment === undefined ? programs : [...programs, ...this.#ports.portsOfOthers(deployment, ports)];
     const refusals = await this.#takeVolumes(promises);
     const admitted = await new Promise<ReadonlySet<PromiseId>>((resolve) => {
-      this.#book.feedWith(() => {
+      this.#promiseTable.feedWith(() => {
         for (const one of promises) {
           const refusal =
-            this.#book.has(one.id) || refusals.has(one.id) ? undefined : this.#ports.postponed(one);
+            this.#promiseTable.has(one.id) || refusals.has(one.id) ? undefined : this.#ports.postponed(one);
           if (refusal !== undefined) refusals.set(one.id, refusal);
         }
-        const summary = (): BookSummary => this.#book.summary(taken);
+        const summary = (): PromiseTableSummary => this.#promiseTable.summary(taken);
         const terms = admissible(promises, cohort, { summary, rooms, refusals, makesRoom });
         this.#waiting.push(resolve);
         return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
@@ -102,7 +102,7 @@ export class Awards {
   async #takeVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
     const refusals = new Map<PromiseId, Refusal>();
     for (const terms of promises) {
-      if (this.#book.has(terms.id)) continue;
+      if (this.#promiseTable.has(terms.id)) continue;
       const { forwarded, volumeHomes } = this.#ports;
       const refusal = (await forwarded(terms)) ?? (await volumeHomes.take(sharedVolumesOf(terms)));
       if (refusal !== undefined) refusals.set(terms.id, refusal);
@@ -112,7 +112,7 @@ export class Awards {
 
   #lateRefusal(id: PromiseId): Refusal {
     return {
-      node: this.#book.node,
+      node: this.#promiseTable.node,
       reason: "stopping",
       detail: `promise ${id} was released here or is another one, or the node leaves`,
     };

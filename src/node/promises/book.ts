@@ -3,7 +3,7 @@
  * container runtime, the image store and the fabric. Of cohorts, it knows only where to send reports.
  */
 import type {
-  BookRecord,
+  PromiseTableRecord,
   HeldPromise,
   KeeperEffect,
   KeeperEvent,
@@ -13,7 +13,7 @@ import type {
 } from "../../core/keeper/messages.ts";
 import { KeeperMachine } from "../../core/keeper/machine.ts";
 import type { KeeperOptions } from "../../core/keeper/options.ts";
-import { type BookLine, type BookSummary, type TakenPort } from "../../core/placement/book.ts";
+import { type PromiseRow, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
@@ -25,7 +25,7 @@ import type { Prober } from "../../ports/prober.ts";
 import type { StoreWrite } from "../../ports/store.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
-import { bookRecordSchema } from "../../wire/book.ts";
+import { promiseTableRecordSchema } from "../../wire/book.ts";
 import { ApiSockets } from "./api-sockets.ts";
 import { Inventory } from "./inventory.ts";
 import { LastWords, type LastWordsPorts } from "./last-words.ts";
@@ -44,7 +44,8 @@ import { withPins } from "./pinned-images.ts";
 import { ProblemLeases, type ProblemLeasePorts } from "./problem-leases.ts";
 import { Reloads } from "./reloads.ts";
 
-export interface BookPorts extends AwardPorts, InstanceLeasePorts, LastWordsPorts, ProblemLeasePorts {
+export interface PromiseTableDriverPorts
+  extends AwardPorts, InstanceLeasePorts, LastWordsPorts, ProblemLeasePorts {
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly volumes: VolumeStore;
@@ -67,7 +68,7 @@ export interface BookPorts extends AwardPorts, InstanceLeasePorts, LastWordsPort
   readonly changed: () => void;
 }
 
-export interface BookOptions {
+export interface PromiseTableDriverOptions {
   readonly node: NodeId;
   /** The node's name. */
   readonly name: string;
@@ -83,15 +84,15 @@ export interface BookOptions {
 /** How long this node refuses a deployment that it failed to run, so that other nodes get to try. */
 const unableMs = 60_000;
 
-export class Book {
+export class PromiseTableDriver {
   readonly awards: Awards;
   readonly lastWords: LastWords;
   readonly outputs: RunOutputs;
   readonly sockets: ApiSockets;
   readonly reloads: Reloads;
   readonly problems: ProblemLeases;
-  readonly #ports: BookPorts;
-  readonly #options: BookOptions;
+  readonly #ports: PromiseTableDriverPorts;
+  readonly #options: PromiseTableDriverOptions;
   readonly #machine: KeeperMachine;
   readonly #lane: MachineLane<KeeperInput, KeeperEffect>;
   readonly #steps: InstanceSteps;
@@ -107,7 +108,7 @@ export class Book {
   #changeWaiters: (() => void)[] = [];
   #emptyWaiters: (() => void)[] = [];
 
-  constructor(ports: BookPorts, options: BookOptions) {
+  constructor(ports: PromiseTableDriverPorts, options: PromiseTableDriverOptions) {
     this.#ports = ports;
     this.#options = options;
     this.#machine = new KeeperMachine(options.keeper);
@@ -164,7 +165,9 @@ export class Book {
     await this.lastWords.start();
     await this.outputs.start();
     const stored = await store.scan("promises");
-    const decoded: BookRecord[] = stored.map(({ value }) => decodeAs(bookRecordSchema, value));
+    const decoded: PromiseTableRecord[] = stored.map(({ value }) =>
+      decodeAs(promiseTableRecordSchema, value),
+    );
     const records = await Promise.all(decoded.map((record) => withPins(this.#ports.images, record)));
     this.#unwatch = runtime.watch((status) => this.#lane.feed({ kind: "container-ended", status }));
     const found = await this.#inventory.first();
@@ -196,13 +199,15 @@ export class Book {
     return this.#machine.get(promise);
   }
 
-  summary(takenPorts: readonly TakenPort[] = []): BookSummary {
+  summary(takenPorts: readonly TakenPort[] = []): PromiseTableSummary {
     const { node, name, zone, architecture, capacity, policy } = this.#options;
     const { marks } = this.#ports;
-    const lines = this.#machine.summary().map(({ group: _group, replica: _replica, ...held }): BookLine => ({
-      ...held,
-      ...(this.#rooms.isGoing(held.promise) ? { isGoing: true } : {}),
-    }));
+    const lines = this.#machine
+      .summary()
+      .map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
+        ...held,
+        ...(this.#rooms.isGoing(held.promise) ? { isGoing: true } : {}),
+      }));
     return {
       node,
       site: { name, marks: marks(), ...(zone === undefined ? {} : { zone }), architecture },
@@ -458,7 +463,7 @@ export class Book {
   }
 
   #settled(): void {
-    this.sockets.bookChanged();
+    this.sockets.promiseTableChanged();
     this.#ports.changed();
     const waiters = this.#changeWaiters;
     this.#changeWaiters = [];

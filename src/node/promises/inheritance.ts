@@ -8,21 +8,24 @@ import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import { isLed } from "../cohorts/is-led.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "./book.ts";
+import type { PromiseTableDriver } from "./book.ts";
 
 export interface InheritancePorts {
   readonly peers: Peers;
-  readonly book: Pick<Book, "entries">;
+  readonly book: Pick<PromiseTableDriver, "entries">;
 }
 
 /**
  * Returns the cohort with `groupsBefore` limited to the predecessors that have promises here and no live
  * leader.
  */
-export async function heirOf({ peers, book }: InheritancePorts, cohort: CohortRef): Promise<CohortRef> {
+export async function heirOf(
+  { peers, book: promiseTable }: InheritancePorts,
+  cohort: CohortRef,
+): Promise<CohortRef> {
   const { groupsBefore = [], ...alone } = cohort;
   const held = new Map(
-    book
+    promiseTable
       .entries()
       .filter(({ terms }) => groupsBefore.includes(terms.group))
       .map(({ terms, cohort: own }) => [terms.group, own.voters]),
@@ -37,17 +40,20 @@ export async function heirOf({ peers, book }: InheritancePorts, cohort: CohortRe
 
 /** Returns whether the promise belongs to a lineage other than this cohort's and its predecessors'. */
 export function isForeign(
-  book: Pick<Book, "get">,
+  promiseTable: Pick<PromiseTableDriver, "get">,
   { group, groupsBefore = [] }: CohortRef,
   id: PromiseId,
 ): boolean {
-  const holder = book.get(id)?.terms.group;
+  const holder = promiseTable.get(id)?.terms.group;
   return holder !== undefined && holder !== group && !groupsBefore.includes(holder);
 }
 
 /** Returns whether this node runs a replica of the deployment for another lineage. */
-export function runsForOthers(book: Pick<Book, "entries">, { deployment, group }: CohortRef): boolean {
-  return book
+export function runsForOthers(
+  promiseTable: Pick<PromiseTableDriver, "entries">,
+  { deployment, group }: CohortRef,
+): boolean {
+  return promiseTable
     .entries()
     .some(
       ({ terms, desired }) =>
@@ -60,11 +66,11 @@ export function runsForOthers(book: Pick<Book, "entries">, { deployment, group }
  * them.
  */
 export function heldOf(
-  book: Pick<Book, "entries">,
+  promiseTable: Pick<PromiseTableDriver, "entries">,
   deployment: DeploymentId,
   group?: GroupId,
 ): readonly HeldInstance[] {
-  return book
+  return promiseTable
     .entries()
     .filter(({ terms, desired }) => terms.deployment === deployment && desired === "running")
     .filter(({ terms }) => group === undefined || terms.group === group)

@@ -3,7 +3,7 @@
  * Reservations are kept only in memory, because the leader retries for a replica that is still unscheduled.
  */
 import type { Instant } from "../../core/machine.ts";
-import type { BookLine, KeptRoom } from "../../core/placement/book.ts";
+import type { PromiseRow, KeptRoom } from "../../core/placement/book.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -60,7 +60,7 @@ export class KeptRooms {
    * Maps each preempted deployment to the deployment that preempted it, for as long as the latter is on this
    * node.
    */
-  madeRoom(lines: readonly Pick<BookLine, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
+  madeRoom(lines: readonly Pick<PromiseRow, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
     const here = new Set([...lines, ...this.#rooms.values()].map(({ holder }) => holder));
     for (const [deployment, holder] of this.#madeRoom)
       if (!here.has(holder)) this.#madeRoom.delete(deployment);
@@ -71,7 +71,7 @@ export class KeptRooms {
    * Preempts the `displaced` replicas and reserves their capacity for `terms`. Returns false if the
    * reservation has exceeded its maximum lifetime.
    */
-  keep(terms: PromiseTerms, displaced: readonly BookLine[]): boolean {
+  keep(terms: PromiseTerms, displaced: readonly PromiseRow[]): boolean {
     const { clock, withdraw, giveBack } = this.#ports;
     const now = clock.now();
     const before = this.#rooms.get(terms.id);

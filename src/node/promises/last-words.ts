@@ -3,7 +3,7 @@
  * removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret files. They never
  * enter a cohort's log, snapshot or backup.
  */
-import type { BookView, HeldContainer } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView, HeldContainer } from "../../core/keeper/messages.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { DeploymentId, PromiseId } from "../../model/ids.ts";
@@ -74,7 +74,7 @@ export class LastWords {
   }
 
   /** Saves a container's last lines, replacing those of its earlier run. */
-  keep(view: BookView, { name, id }: Pick<HeldContainer, "name" | "id">): void {
+  keep(view: PromiseEntryView, { name, id }: Pick<HeldContainer, "name" | "id">): void {
     const promise = view.terms.id;
     const reading: Promise<void> = Promise.resolve(this.#readings.get(promise))
       .then(() => this.#keep(originOf(view, name), id))
@@ -94,7 +94,7 @@ export class LastWords {
    * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
    * can fail through a replica that runs but never becomes ready.
    */
-  async answer(question: LastWordsQuestion, held: readonly BookView[]): Promise<LastWordsAnswer> {
+  async answer(question: LastWordsQuestion, held: readonly PromiseEntryView[]): Promise<LastWordsAnswer> {
     await Promise.all(this.#readings.values());
     for (const view of question.templateHash === undefined ? [] : held)
       for (const { name, id } of view.containers) {
@@ -210,7 +210,7 @@ export class LastWords {
   }
 }
 
-function originOf({ terms, cohort }: BookView, container: string): Origin {
+function originOf({ terms, cohort }: PromiseEntryView, container: string): Origin {
   const { deployment, templateHash, replica, id: promise } = terms;
   return {
     deployment,

@@ -1,7 +1,7 @@
 /** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
 import type { PreparationAnswer } from "../../core/cohort/messages.ts";
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
-import { isFixed, type BookSummary, type TakenPort } from "../../core/placement/book.ts";
+import { isFixed, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
 import { quote } from "../../core/placement/quote.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import { ownImage } from "../../model/images/own-image.ts";
@@ -16,17 +16,17 @@ import type { Fabric } from "../../ports/fabric.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { BookPorts } from "./book.ts";
+import type { PromiseTableDriverPorts } from "./book.ts";
 import { Preparations, type PreparationsPorts } from "./preparations.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly book: {
-    summary(takenPorts?: readonly TakenPort[]): BookSummary;
+    summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
   readonly fabric: Pick<Fabric, "portHolder">;
-  readonly portsOfOthers: BookPorts["portsOfOthers"];
+  readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
   readonly volumes: Pick<VolumeStore, "lacks">;
 }
@@ -93,26 +93,26 @@ export class Offers {
     volumes = [],
     paths = [],
   }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {
-    const { book, volumeHomes, volumes: store } = this.#ports;
+    const { book: promiseTable, volumeHomes, volumes: store } = this.#ports;
     const path = paths.length === 0 ? undefined : await store.lacks(paths);
     if (path === undefined) return volumeHomes.elsewhere(volumes);
-    return { node: book.summary().node, reason: "path", detail: `there is no ${path}` };
+    return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
   }
 
   async #summary(
     { deployment, ports }: Pick<PlacementRequest, "deployment" | "ports">,
     except?: string,
-  ): Promise<BookSummary> {
-    const { book, fabric, portsOfOthers } = this.#ports;
-    const programs = await takenPorts(fabric, book.summary(), ports, except);
-    return book.summary([...programs, ...portsOfOthers(deployment, ports)]);
+  ): Promise<PromiseTableSummary> {
+    const { book: promiseTable, fabric, portsOfOthers } = this.#ports;
+    const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
+    return promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
   }
 }
 
 /** Returns the requested ports that are in use by something outside the promise table. */
 export async function takenPorts(
   fabric: Pick<Fabric, "portHolder">,
-  { lines }: BookSummary,
+  { lines }: PromiseTableSummary,
   ports: readonly PortSpec[],
   except?: string,
 ): Promise<readonly TakenPort[]> {

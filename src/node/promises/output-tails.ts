@@ -2,14 +2,17 @@
  * Attaches the tail of a job attempt's output to its final report to the cohort. The tail is encrypted,
  * because it may contain secrets.
  */
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { outputBytesKept } from "../../model/jobs/job.ts";
 import type { InstanceReport } from "../../model/promise.ts";
 import type { LastWordsPorts } from "./last-words.ts";
 
 const readingMsMax = 2_000;
 
-export function hasOutput({ phase }: InstanceReport, view: BookView | undefined): view is BookView {
+export function hasOutput(
+  { phase }: InstanceReport,
+  view: PromiseEntryView | undefined,
+): view is PromiseEntryView {
   return phase === "completed" && view?.terms.run !== undefined;
 }
 
@@ -20,7 +23,7 @@ export function hasOutput({ phase }: InstanceReport, view: BookView | undefined)
 export async function withOutput(
   { clock, logger, runtime, seal }: Omit<LastWordsPorts, "charterOf" | "store">,
   report: InstanceReport,
-  view: BookView | undefined,
+  view: PromiseEntryView | undefined,
 ): Promise<InstanceReport> {
   if (!hasOutput(report, view)) return report;
   const failed = report.containers.find(({ exitCode = 0 }) => exitCode !== 0)?.name;

@@ -4,17 +4,17 @@ import type { Image } from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import { RuntimeError, type ContainerSpec } from "../../ports/container-runtime.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
-import type { Book } from "./book.ts";
+import type { PromiseTableDriver } from "./book.ts";
 
 /**
  * Restarts, in place, the containers that run an earlier agent's image. Containers whose restart policy is
  * not `always` are left to finish.
  */
 export async function renewOwnImages(
-  book: Pick<Book, "entries" | "restart">,
+  promiseTable: Pick<PromiseTableDriver, "entries" | "restart">,
   images: ImageStore,
 ): Promise<void> {
-  const running = book.entries().flatMap(({ terms: { id, template }, containers }) =>
+  const running = promiseTable.entries().flatMap(({ terms: { id, template }, containers }) =>
     template.containers.flatMap(({ name, image }, at) => {
       const digest = containers[template.initContainers.length + at]?.imageDigest;
       const follows = image === ownImage && template.restart === "always" && digest !== undefined;
@@ -26,7 +26,7 @@ export async function renewOwnImages(
   const image = await images.find(ownImage).catch(() => undefined);
   for (const { id, name, digest } of running)
     if (image !== undefined && digest !== image.digest)
-      book.restart(id, name, "the machine has another build");
+      promiseTable.restart(id, name, "the machine has another build");
 }
 
 /**

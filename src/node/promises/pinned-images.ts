@@ -2,7 +2,7 @@
  * Selects a container's image on this node. The digest that its version pinned is used, even if the tag has
  * moved since.
  */
-import type { BookRecord } from "../../core/keeper/messages.ts";
+import type { PromiseTableRecord } from "../../core/keeper/messages.ts";
 import { commandName } from "../../model/advice-words.ts";
 import type { Image } from "../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../model/images/pin.ts";
@@ -64,7 +64,7 @@ export async function ensurePinned(
  * Adds pins to a record written by a release without pins. The record has the image digests, and the image
  * store knows their origin.
  */
-export async function withPins(images: ImageStore, record: BookRecord): Promise<BookRecord> {
+export async function withPins(images: ImageStore, record: PromiseTableRecord): Promise<PromiseTableRecord> {
   if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;
   const { initContainers, containers } = record.terms.template;
   const all = [...initContainers, ...containers];

@@ -2,7 +2,7 @@
  * Tracks the leases of the problems that this node's replicas report. A renewal only resets a local timer.
  * The promise table, and through it the deployment's log, is written only when a list changes or expires.
  */
-import type { BookView, KeeperInput } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView, KeeperInput } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import {
@@ -21,9 +21,9 @@ export interface ProblemLeasePorts {
   readonly mayReportProblems: () => boolean;
 }
 
-interface BookAccess {
-  readonly entries: () => readonly BookView[];
-  readonly get: (promise: PromiseId) => BookView | undefined;
+interface PromiseTableAccess {
+  readonly entries: () => readonly PromiseEntryView[];
+  readonly get: (promise: PromiseId) => PromiseEntryView | undefined;
   readonly feed: (input: KeeperInput) => void;
 }
 
@@ -42,19 +42,19 @@ const noProblems: ProblemReport = { problems: [], ttlMs: problemTtlMs.default };
 
 export class ProblemLeases {
   readonly #ports: ProblemLeasePorts;
-  readonly #book: BookAccess;
+  readonly #promiseTable: PromiseTableAccess;
   readonly #leases = new Map<PromiseId, Lease>();
   #isClosed = false;
 
-  constructor(ports: ProblemLeasePorts, book: BookAccess) {
+  constructor(ports: ProblemLeasePorts, promiseTable: PromiseTableAccess) {
     this.#ports = ports;
-    this.#book = book;
+    this.#promiseTable = promiseTable;
   }
 
   /** Replaces the replica's list of problems. Reports from a stopping replica are ignored. */
   report({ deployment, replica }: ProgramReplica, report: ProblemReport): ProblemReceipt {
     const isShown = this.#ports.mayReportProblems();
-    const held = this.#book
+    const held = this.#promiseTable
       .entries()
       .findLast(
         ({ terms, desired }) =>
@@ -69,7 +69,7 @@ export class ProblemLeases {
    * the agent was down.
    */
   adopt(promise: PromiseId): void {
-    const held = this.#book.get(promise);
+    const held = this.#promiseTable.get(promise);
     if (held?.reported !== undefined && !this.#leases.has(promise)) this.#renew(held, held.reported);
   }
 
@@ -78,7 +78,7 @@ export class ProblemLeases {
     for (const { cancel } of this.#leases.values()) cancel?.();
   }
 
-  #renew({ terms, reported = noProblems }: BookView, wanted: ProblemReport): void {
+  #renew({ terms, reported = noProblems }: PromiseEntryView, wanted: ProblemReport): void {
     if (this.#isClosed) return;
     const expiresAt = this.#ports.clock.now() + wanted.ttlMs;
     const known = this.#leases.get(terms.id) ?? { written: reported, writtenAt: -Infinity };
@@ -97,7 +97,7 @@ export class ProblemLeases {
     if (isChanged && now >= lease.writtenAt + writePauseMs) {
       lease.written = wanted;
       lease.writtenAt = now;
-      this.#book.feed({ kind: "problems-reported", promise, report: wanted });
+      this.#promiseTable.feed({ kind: "problems-reported", promise, report: wanted });
     }
     const pauseEndsAt = lease.writtenAt + writePauseMs;
     if (now >= pauseEndsAt && wanted.problems.length === 0) this.#leases.delete(promise);

@@ -4,7 +4,7 @@
  * the restart, so no signal is missed.
  */
 import { ownerOf } from "../../core/keeper/container-ids.ts";
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
 import { copyOf, newsFor, reloadedCopies, withCopies, type ConfigCopy } from "../../model/config.ts";
 import { signalNumberOf } from "../../model/container/signal.ts";
@@ -46,7 +46,7 @@ export interface ReloadsPorts {
   readonly runtime: ContainerRuntime;
   readonly seal: FileSeal;
   readonly logger: Logger;
-  readonly entries: () => readonly BookView[];
+  readonly entries: () => readonly PromiseEntryView[];
   /** Stores the copies in the promise table, and resolves once they are durable. */
   readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
 }
@@ -119,7 +119,7 @@ export class Reloads {
   }
 
   /** Returns whether all containers of the replica have the copies, and will not be signalled for them again. */
-  async #reload(view: BookView, offered: readonly ConfigCopy[]): Promise<boolean> {
+  async #reload(view: PromiseEntryView, offered: readonly ConfigCopy[]): Promise<boolean> {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
     const replica = this.#replicaOf(promise);
@@ -144,7 +144,7 @@ export class Reloads {
    * A starting program may have read the old file and have no signal handler yet. The signal therefore waits for the startup probe,
    * and is repeated once when it may have come too early. Returns whether the container needs no further signal.
    */
-  async #reloadContainer(view: BookView, id: string, container: ContainerTemplate): Promise<boolean> {
+  async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
     const { runtime, clock, logger } = this.#ports;
     const { copies, runs } = this.#replicaOf(view.terms.id);
     const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;

@@ -2,7 +2,7 @@
  * Stores the output of job attempts on this node. The output outlives the container, for as long as the job
  * retains the run. It may contain secrets, so it is encrypted like secret files.
  */
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -82,7 +82,7 @@ export class RunOutputs {
   }
 
   /** Returns a run's attempts on this node: the saved ones, and the active ones among `held`. */
-  tries(key: RunKey, held: readonly BookView[]): readonly HeldTry[] {
+  tries(key: RunKey, held: readonly PromiseEntryView[]): readonly HeldTry[] {
     const atWork = held.flatMap(({ terms }) =>
       terms.run !== undefined && isOfRun({ ...terms.run, deployment: terms.deployment }, key)
         ? (heldTryOf(terms) ?? [])

@@ -1,5 +1,5 @@
 /** Finds the unnamed data (`model/unnamed-data.ts`) of a replica on this node. */
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { unnamedPathsMax, type UnnamedDataHolder } from "../../model/unnamed-data.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 
@@ -10,7 +10,7 @@ export type UnnamedDataRuntime = Pick<ContainerRuntime, "writtenVolumes">;
  */
 export async function unnamedDataOf(
   runtime: UnnamedDataRuntime,
-  { terms, report, containers }: BookView,
+  { terms, report, containers }: PromiseEntryView,
 ): Promise<UnnamedDataHolder> {
   const { namespace, name, replica, run, template } = terms;
   const isLasting =

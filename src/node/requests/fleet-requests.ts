@@ -22,7 +22,7 @@ import type { Directory } from "../fleet/directory.ts";
 import type { AgentOptions } from "../options.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { gatherPromises } from "../promises/promise-gathering.ts";
 import { AllMarks } from "../fleet/all-marks.ts";
 import type { OwnAvailability } from "../fleet/availability.ts";
@@ -42,7 +42,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly book: Pick<Book, "held" | "summary" | "entries">;
+  readonly book: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
   readonly groups: Pick<Groups, "all">;
   readonly directory: Pick<Directory, "guarded">;
   readonly view: FleetView;
@@ -95,7 +95,7 @@ export class FleetRequests implements FleetApi {
   }
 
   status(): StatusView {
-    const { clock, book, groups, residentBytes, membership } = this.#ports;
+    const { clock, book: promiseTable, groups, residentBytes, membership } = this.#ports;
     const { refusal } = membership;
     const counted = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const member of this.#members()) counted[member.status] += 1;
@@ -111,25 +111,25 @@ export class FleetRequests implements FleetApi {
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
       ...(refusal === undefined ? {} : { refusal }),
       ...(admittedBy === undefined ? {} : { admittedBy }),
-      promises: book.held().length,
+      promises: promiseTable.held().length,
       groups: groups.all().length,
       rssBytes: residentBytes(),
     };
   }
 
   async metrics(): Promise<readonly MetricFamily[]> {
-    const { membership, book, groups, directory, view, clock, otherMetrics } = this.#ports;
+    const { membership, book: promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
     const usage = await ownUsage(this.#ports, this.#options);
     const ofDeployments = groups.all().filter(({ charter }) => !isStore(charter));
     return [
-      ...agentMetrics({ status: this.status(), fleet: membership, book, groups }),
+      ...agentMetrics({ status: this.status(), fleet: membership, book: promiseTable, groups }),
       deadMembers(this.nodes()),
       guardedDeployments(directory.guarded().filter((charter) => !isStore(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),
-      ...containerMetrics(book.entries(), usage.containers),
+      ...containerMetrics(promiseTable.entries(), usage.containers),
       ...otherMetrics(),
     ];
   }

@@ -4,7 +4,7 @@
  */
 import { canOverlap } from "../../model/template.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 /**
  * Timeout for the next replica to move. An image pull takes a while, and without free capacity a replica
@@ -15,13 +15,13 @@ const lookPauseMs = 50;
 
 export async function giveAway({
   clock,
-  book,
+  book: promiseTable,
 }: {
   readonly clock: Clock;
-  readonly book: Pick<Book, "entries">;
+  readonly book: Pick<PromiseTableDriver, "entries">;
 }): Promise<void> {
   const serving = (): number =>
-    book.entries().filter(({ terms, report }) => report.ready && canOverlap(terms.template)).length;
+    promiseTable.entries().filter(({ terms, report }) => report.ready && canOverlap(terms.template)).length;
   let left = serving();
   let until = clock.now() + patienceMs;
   while (left > 0 && clock.now() < until) {

@@ -2,35 +2,39 @@
  * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
  * stopped gracefully.
  */
-import type { BookView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { keeperDefaults } from "../../core/keeper/options.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { takeOutAll, type TakeOutPorts } from "./take-out-all.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 
 export interface HaltPorts extends TakeOutPorts {
   readonly logger: Logger;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
 }
 
 const lookPauseMs = 50;
 const marginMs = 10_000;
 
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
-  const { book, clock, logger } = ports;
+  const { book: promiseTable, clock, logger } = ports;
   logger.info("stopping all containers: the machine is shutting down");
   await takeOutAll(ports, self, haltCause);
-  book.halt();
+  promiseTable.halt();
   const over = new AbortController();
   const halted = async (): Promise<boolean> => {
-    while (!over.signal.aborted && !(await book.isHalted())) await pause(clock, lookPauseMs, over.signal);
+    while (!over.signal.aborted && !(await promiseTable.isHalted()))
+      await pause(clock, lookPauseMs, over.signal);
     return true;
   };
   // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
-  const isHalted = await Promise.race([halted(), pause(clock, longestMs(book.entries()), over.signal)]);
+  const isHalted = await Promise.race([
+    halted(),
+    pause(clock, longestMs(promiseTable.entries()), over.signal),
+  ]);
   over.abort();
   if (isHalted !== true) logger.warn("some containers did not stop in time");
 }
@@ -39,7 +43,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
  * Returns an upper bound for stopping all replicas. A replica's containers stop sequentially, and the number
  * of concurrent hooks is limited.
  */
-function longestMs(entries: readonly BookView[]): number {
+function longestMs(entries: readonly PromiseEntryView[]): number {
   const { stopGraceMs, killGraceMs, stepsMax } = keeperDefaults;
   const templates = entries.map(({ terms }) => terms.template);
   const spans = templates.map(

@@ -11,7 +11,7 @@ import { eventsHeaderSchema, eventsMethod } from "../../wire/stream-headers.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { groupMessagesSchema } from "../../wire/consensus.ts";
 import type { Duplex } from "../../ports/transport.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { Offers, type OffersPorts } from "../promises/offers.ts";
 import { snapshotDataOf } from "../cohorts/log-form.ts";
 import { heirOf, heldOf, isForeign, runsForOthers } from "../promises/inheritance.ts";
@@ -30,7 +30,7 @@ import { cohortView, deploymentView, type FleetView } from "../cohorts/views.ts"
 export interface HandlerPorts extends Omit<OffersPorts, "book"> {
   readonly peers: Peers;
   readonly turn: Turn;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly groups: Groups;
   readonly directory: Pick<Directory, "held">;
   readonly reporter: Reporter;
@@ -44,43 +44,47 @@ export interface HandlerPorts extends Omit<OffersPorts, "book"> {
 
 /** Registers every call and stream. */
 export function installHandlers(ports: HandlerPorts): void {
-  installBookHandlers(ports);
+  installTableHandlers(ports);
   installCohortHandlers(ports);
   installViewHandlers(ports);
 }
 
-function installBookHandlers(ports: HandlerPorts): void {
-  const { peers, book, reporter } = ports;
+function installTableHandlers(ports: HandlerPorts): void {
+  const { peers, book: promiseTable, reporter } = ports;
   const offers = new Offers(ports);
   peers.handle(methods.call, async (_from, request) => offers.quote(request));
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
   peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
     reporter.learnSteward(cohort.group, from);
-    return book.awards.take(promises, cohort, makesRoom);
+    return promiseTable.awards.take(promises, cohort, makesRoom);
   });
   peers.handle(methods.release, async (from, { cohort: told, promises, reason }) => {
     const cohort = await heirOf(ports, told);
     reporter.learnSteward(cohort.group, from);
-    const own = promises.filter((promise) => !isForeign(book, cohort, promise));
-    return book.release(own, reason, cohort);
+    const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
+    return promiseTable.release(own, reason, cohort);
   });
   peers.handle(methods.inquire, async (from, { cohort: told, isAnew = false, copies }) => {
     const cohort = await heirOf(ports, told);
     reporter.learnSteward(cohort.group, from);
-    book.cohortChanged(cohort);
+    promiseTable.cohortChanged(cohort);
     // A partial response keeps the inquiry open, so the leader sends the config copies again.
-    const isBehind = copies !== undefined && !(await book.reloads.take(cohort.group, copies));
-    const reports = await Promise.all((await book.reportsOf(cohort.group, isAnew)).map(book.withOutput));
-    return isBehind || runsForOthers(book, cohort) ? ({ reports, isPartial: true } as const) : { reports };
+    const isBehind = copies !== undefined && !(await promiseTable.reloads.take(cohort.group, copies));
+    const reports = await Promise.all(
+      (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
+    );
+    return isBehind || runsForOthers(promiseTable, cohort)
+      ? ({ reports, isPartial: true } as const)
+      : { reports };
   });
   peers.handle(methods.acknowledge, async (from, { cohort: told, acked, unknown }) => {
     const cohort = await heirOf(ports, told);
     reporter.learnSteward(cohort.group, from);
-    book.cohortChanged(cohort);
-    const heard = acked.filter(({ promise }) => book.isJudge(cohort, promise));
-    if (heard.length > 0) book.acknowledged(heard);
-    const unwanted = unknown.filter((promise) => book.isJudge(cohort, promise));
-    if (unwanted.length > 0) book.release(unwanted, "its cohort does not want it any more", cohort);
+    promiseTable.cohortChanged(cohort);
+    const heard = acked.filter(({ promise }) => promiseTable.isJudge(cohort, promise));
+    if (heard.length > 0) promiseTable.acknowledged(heard);
+    const unwanted = unknown.filter((promise) => promiseTable.isJudge(cohort, promise));
+    if (unwanted.length > 0) promiseTable.release(unwanted, "its cohort does not want it any more", cohort);
     if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
     return {};
   });

@@ -6,7 +6,7 @@ import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../following/following.ts";
 import { takeOutAll } from "./take-out-all.ts";
 import type { Network } from "../network/network.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import { giveAway } from "./give-away.ts";
 import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../cohorts/handover.ts";
@@ -14,7 +14,7 @@ import { handOver, neededProblem, type HandoverPorts } from "../cohorts/handover
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
   readonly membership: Membership;
   readonly condition: OwnCondition;
-  readonly book: Book;
+  readonly book: PromiseTableDriver;
   readonly following: Following;
   readonly network: Pick<Network, "leave"> | undefined;
 }

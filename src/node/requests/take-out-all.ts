@@ -3,12 +3,12 @@
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
-import type { Book } from "../promises/book.ts";
+import type { PromiseTableDriver } from "../promises/book.ts";
 import type { Following } from "../following/following.ts";
 
 export interface TakeOutPorts {
   readonly clock: Clock;
-  readonly book: Pick<Book, "entries" | "withdraw">;
+  readonly book: Pick<PromiseTableDriver, "entries" | "withdraw">;
   readonly following: Pick<Following, "current" | "follow">;
 }
 
@@ -19,14 +19,14 @@ const lookPauseMs = 20;
 const othersMs = 100;
 
 export async function takeOutAll(
-  { clock, book, following }: TakeOutPorts,
+  { clock, book: promiseTable, following }: TakeOutPorts,
   self: NodeId,
   reason: string,
 ): Promise<void> {
-  const deployments = new Set(book.entries().map(({ terms }) => terms.deployment));
+  const deployments = new Set(promiseTable.entries().map(({ terms }) => terms.deployment));
   if (deployments.size === 0) return;
   for (const deployment of deployments) following.follow(deployment);
-  book.withdraw(reason);
+  promiseTable.withdraw(reason);
   const isOut = (deployment: DeploymentId): boolean => {
     const followed = following.current(deployment);
     const replicas = followed?.endpoints?.replicas ?? [];

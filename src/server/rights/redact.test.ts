@@ -11,7 +11,7 @@ import {
   simulatedTerms,
 } from "../../core/keeper/testing/simulated-terms.ts";
 import type { StepName } from "../../core/keeper/messages.ts";
-import type { BookLine, BookSummary } from "../../core/placement/book.ts";
+import type { PromiseRow, PromiseTableSummary } from "../../core/placement/book.ts";
 import { explain } from "../../core/placement/explain.ts";
 import { quote } from "../../core/placement/quote.ts";
 import { takenPortsProblem } from "../../model/network/port-claims.ts";
@@ -30,7 +30,7 @@ const clock = { now: () => 0, at: () => () => undefined } as unknown as Clock;
 
 const resources = { cpuMillis: 600, memoryBytes: 0 };
 const http = { container: 80, published: 8080, protocol: "tcp" } as const;
-const foreign: BookLine = {
+const foreign: PromiseRow = {
   promise: "p",
   deployment: "other",
   holder: "bank/vault",
@@ -40,11 +40,11 @@ const foreign: BookLine = {
 };
 
 function schedulingReason(
-  line: Partial<BookLine>,
+  line: Partial<PromiseRow>,
   need: Partial<PlacementRequest>,
-  more: Partial<BookSummary> = {},
+  more: Partial<PromiseTableSummary> = {},
 ): string {
-  const book: BookSummary = {
+  const promiseTable: PromiseTableSummary = {
     node: "a",
     site: { name: "a" },
     capacity: { cpuMillis: 1_000, memoryBytes: 0 },
@@ -66,7 +66,7 @@ function schedulingReason(
     images: [],
     ...need,
   };
-  const answer = quote(book, request, true);
+  const answer = quote(promiseTable, request, true);
   if (answer.kind === "offer") throw new Error("the node made an offer");
   return explain([answer.refusal], request).lines.join("; ");
 }

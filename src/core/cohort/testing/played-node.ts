@@ -10,7 +10,7 @@ import {
   singleContainer,
 } from "../../../model/template.ts";
 import type { Instant } from "../../machine.ts";
-import type { BookSummary } from "../../placement/book.ts";
+import type { PromiseTableSummary } from "../../placement/book.ts";
 import type { CohortMachine } from "../machine.ts";
 import type { CohortInput } from "../messages.ts";
 
@@ -65,7 +65,7 @@ export interface PlayedNode {
 }
 
 /** Returns the summary of the node's promise table that placement uses. */
-export function summaryOf(node: PlayedNode): BookSummary {
+export function summaryOf(node: PlayedNode): PromiseTableSummary {
   const lines = [...node.book.values()]
     .filter((kept) => kept.phase !== "stopped")
     .map(({ terms }) => ({

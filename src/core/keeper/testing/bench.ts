@@ -6,7 +6,7 @@ import type { ReplicaTemplate } from "../../../model/spec.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "../container-ids.ts";
 import { KeeperMachine } from "../machine.ts";
 import type {
-  BookRecord,
+  PromiseTableRecord,
   KeeperEffect,
   KeeperInput,
   ObservedContainer,
@@ -23,7 +23,7 @@ export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 
  * and probes requested since it was last read.
  */
 export class Bench {
-  readonly disk = new Map<string, BookRecord>();
+  readonly disk = new Map<string, PromiseTableRecord>();
   readonly terms: PromiseTerms;
   machine = new KeeperMachine(keeperDefaults);
   now = 0;

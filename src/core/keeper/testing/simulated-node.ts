@@ -8,7 +8,7 @@ import { createRng, type Rng } from "../../rng.ts";
 import { containerLabel, promiseLabel } from "../container-ids.ts";
 import { KeeperMachine } from "../machine.ts";
 import type {
-  BookRecord,
+  PromiseTableRecord,
   KeeperEffect,
   KeeperInput,
   ObservedContainer,
@@ -50,7 +50,7 @@ interface Agent {
 export class SimulatedNode {
   readonly machine: SimulatedMachine;
   readonly awards = new Map<string, Award>();
-  readonly disk = new Map<string, BookRecord>();
+  readonly disk = new Map<string, PromiseTableRecord>();
   readonly #trace: { readonly at: number; readonly what: KeeperEffect | string }[] = [];
   readonly #rng: Rng;
   #now = 0;
@@ -257,7 +257,7 @@ export class SimulatedNode {
     const key = `${promise} ${container ?? "network"}`;
     assert(!agent.busy.has(key), "K3: one step at a time for a container");
     agent.busy.add(key);
-    this.#checkBook(effect);
+    this.#checkPersisted(effect);
     const takesMs = this.#rng.int(this.#isFaulty && this.#chance(0.1) ? 3_000 : 60);
     const powerLosses = this.#powerLosses;
     this.#after(takesMs, () => {
@@ -292,7 +292,7 @@ export class SimulatedNode {
   }
 
   /** K2: checks that a step starts only after its promise and its attempt number are durable. */
-  #checkBook({ promise, container, step, terms }: StepEffect): void {
+  #checkPersisted({ promise, container, step, terms }: StepEffect): void {
     const record = this.disk.get(promise);
     assert(record?.kind === "promise", `K2: ${step} for ${promise}, which is not persisted`);
     if (container === undefined) return;

@@ -6,7 +6,7 @@ import { claimedPlaces, type PortHolder } from "../../../model/network/port-clai
 import { isBehind, portHoldersSince } from "../../../model/protocol.ts";
 import { deploymentName, type PortSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";
-import type { BookSummary } from "../../../core/placement/book.ts";
+import type { PromiseTableSummary } from "../../../core/placement/book.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/calls.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
@@ -21,7 +21,7 @@ export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
   readonly membership: NamespaceUsePorts["membership"] & Pick<Membership, "everybody">;
   readonly fabric: Pick<Fabric, "portHolder">;
-  readonly book: { summary(): BookSummary };
+  readonly book: { summary(): PromiseTableSummary };
   readonly peers: Peers;
 }
 
@@ -106,9 +106,9 @@ export class TakenPorts {
   }
 
   async #takenHere(ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {
-    const { book, fabric, network } = this.#ports;
+    const { book: promiseTable, fabric, network } = this.#ports;
     const addresses = network?.machineAddresses() ?? [];
-    const summary = book.summary();
+    const summary = promiseTable.summary();
     // A replica on the host network listens like any other host process.
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
     const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));

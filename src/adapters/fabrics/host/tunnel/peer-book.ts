@@ -54,7 +54,7 @@ const triedMs = 3_000;
 /** Peers checked per round. Each check takes two netlink requests. */
 const looksAtOnce = 100;
 
-export class PeerBook {
+export class PeerTable {
   readonly #paths: PeerPaths;
   /** Called when a peer becomes unresponsive or recovers. */
   readonly #waysChanged: () => void;

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Logger } from "../../../../ports/logger.ts";
 import { netlinkFamily, NetlinkSocket } from "../kernel/netlink.ts";
 import { openNetworkCalls } from "../kernel/network-calls.ts";
-import { PeerBook } from "./peer-book.ts";
+import { PeerTable } from "./peer-book.ts";
 import { PeerPaths } from "./peer-paths.ts";
 import { PeerPulse } from "./peer-pulse.ts";
 
@@ -15,7 +15,7 @@ test("failing to open a socket is logged and does not crash the agent", async ()
   };
   const clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
   const machine = new NetlinkSocket(openNetworkCalls(), netlinkFamily.route);
-  const peers = new PeerBook(new PeerPaths({ clock, machine, within }), () => {});
+  const peers = new PeerTable(new PeerPaths({ clock, machine, within }), () => {});
   await new PeerPulse({ clock, log, peers, within }).beat("fd685dc9");
   machine.close();
   expect(said).toEqual(["could not probe other machines"]);

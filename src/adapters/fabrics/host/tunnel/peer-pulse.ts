@@ -12,14 +12,14 @@ import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayPeer } from "../../../../ports/overlay.ts";
 import { EchoSocket } from "./echo-socket.ts";
-import type { PeerBook } from "./peer-book.ts";
+import type { PeerTable } from "./peer-book.ts";
 import { PeerEcho, smallestBytes, type PeerEchoPorts } from "./peer-echo.ts";
 import { fabricAddress } from "./tunnel-entries.ts";
 
 export interface PeerPulsePorts extends PeerEchoPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  readonly peers: PeerBook;
+  readonly peers: PeerTable;
 }
 
 /** Peers probed per round. Rounds are about two seconds apart. */

@@ -5,14 +5,14 @@ import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayPeer } from "../../../../ports/overlay.ts";
-import type { PeerBook } from "./peer-book.ts";
+import type { PeerTable } from "./peer-book.ts";
 import type { PeerPaths } from "./peer-paths.ts";
 
 export interface PeerTalkPorts {
   readonly clock: Clock;
   readonly log: Logger;
   readonly paths: PeerPaths;
-  readonly peers: PeerBook;
+  readonly peers: PeerTable;
 }
 
 export interface TalkingTunnel {

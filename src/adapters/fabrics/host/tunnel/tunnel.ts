@@ -23,7 +23,7 @@ import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.t
 import { KernelTables } from "./kernel-tables.ts";
 import { MemberFilter } from "./member-filter.ts";
 import { OwnedEntries } from "./owned-entries.ts";
-import { PeerBook } from "./peer-book.ts";
+import { PeerTable } from "./peer-book.ts";
 import { PeerTalk } from "./peer-talk.ts";
 import { PeerNumbers } from "./peer-numbers.ts";
 import { PeerPaths } from "./peer-paths.ts";
@@ -110,7 +110,7 @@ export class Tunnel {
   readonly #watch: TableWatch;
   readonly #paths: PeerPaths;
   readonly #numbers = new PeerNumbers();
-  readonly #peers: PeerBook;
+  readonly #peers: PeerTable;
   readonly #talk: PeerTalk;
   readonly #pulse: PeerPulse;
   readonly #replicas = new Map<string, readonly OverlayReplica[]>();
@@ -142,7 +142,7 @@ export class Tunnel {
     this.#filter = new MemberFilter(ports, options.table);
     this.#watch = new TableWatch(clock, (open) => fabric.within(open));
     this.#paths = new PeerPaths({ clock, machine: this.#machine, within: (open) => fabric.within(open) });
-    this.#peers = new PeerBook(this.#paths, waysChanged);
+    this.#peers = new PeerTable(this.#paths, waysChanged);
     this.#talk = new PeerTalk(
       { clock, log, paths: this.#paths, peers: this.#peers },
       {
