@@ -109,7 +109,7 @@ function waitFor(draft: Draft, awaits: Prerequisites): void {
 export const missingMs = 1_000;
 
 /** The leader's tracker for the dependencies' status during its term. */
-export class OrderDesk {
+export class DependencyTracker {
   readonly #standings = new Map<DeploymentName, Standing>();
   readonly #missingSince = new Map<DeploymentName, Instant>();
   /** The dependencies' versions according to their endpoint lists. Held updates use this too. */

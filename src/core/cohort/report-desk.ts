@@ -16,7 +16,7 @@ type Batches = readonly {
   readonly reports: readonly InstanceReport[];
 }[];
 
-export class ReportDesk {
+export class ReportBatcher {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
   readonly #inFlight = new Set<PromiseId>();
   /**

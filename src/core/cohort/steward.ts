@@ -3,7 +3,7 @@
  * committed, because its state then includes everything that earlier leaders wrote. All state in this class
  * is soft: losing it only causes messages to be resent.
  */
-import { LockDesk } from "./locks/lock-desk.ts";
+import { LockManager } from "./locks/lock-desk.ts";
 import type { Calendar } from "../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { absentSeq, type InstanceReport } from "../../model/promise.ts";
@@ -13,13 +13,13 @@ import { parallelOf } from "../../model/update.ts";
 import { isEverywhere, placeText } from "../../model/place.ts";
 import type { Instant } from "../machine.ts";
 import { Balance } from "./places/balance.ts";
-import { CallDesk } from "./places/call-desk.ts";
+import { Scheduler } from "./places/call-desk.ts";
 import { charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
 import type { CohortCommand } from "./commands.ts";
 import { Errands, holdersToReload } from "./errands.ts";
 import { slotsEverywhere } from "./places/everywhere.ts";
 import { lossOf, nodeName, type KnownFleet } from "./fleet.ts";
-import { JobDesk } from "./jobs/job-desk.ts";
+import { JobController } from "./jobs/job-desk.ts";
 import { Leases } from "./leases.ts";
 import { nextFilling } from "./places/filling.ts";
 import { ForgottenHomes } from "./places/forgotten-homes.ts";
@@ -28,7 +28,7 @@ import { foundingTerm } from "./founding.ts";
 import type { CohortInput, VoterChange } from "./messages.ts";
 import { Departures, isFull } from "./places/misplaced.ts";
 import type { CohortOptions } from "./options.ts";
-import { isWaiting, OrderDesk } from "./order.ts";
+import { isWaiting, DependencyTracker } from "./order.ts";
 import type { PlacementPolicy } from "./places/placement-policy.ts";
 import { Preparation } from "./places/preparation.ts";
 import type { Proposals } from "./proposals.ts";
@@ -37,15 +37,15 @@ import { reconcile } from "./reconcile.ts";
 import { sightingsOf, type Sightings } from "./versions/sightings.ts";
 import { Succession } from "./versions/succession.ts";
 import { successorSlot } from "./versions/replacements.ts";
-import { ReportDesk } from "./report-desk.ts";
+import { ReportBatcher } from "./report-desk.ts";
 import { Returns } from "./returns.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { Trial } from "./versions/trial.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 import { watchVersion } from "./versions/version-watch.ts";
-import { VoterDesk, type GroupConfig } from "./voter-desk.ts";
-import { HoldDesk } from "./versions/hold-desk.ts";
-import { LoadDesk } from "./load/load-desk.ts";
+import { VoterController, type GroupConfig } from "./voter-desk.ts";
+import { HeldUpdateController } from "./versions/hold-desk.ts";
+import { Autoscaler } from "./load/load-desk.ts";
 import { OneOffExpiry } from "./one-off.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
 
@@ -54,17 +54,17 @@ type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly k
 export class Steward {
   readonly self: NodeId;
   readonly term: number;
-  readonly load = new LoadDesk();
-  readonly jobs: JobDesk;
+  readonly load = new Autoscaler();
+  readonly jobs: JobController;
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
   readonly #proposeChange: (change: VoterChange) => number;
-  readonly #calls: CallDesk;
-  readonly #order = new OrderDesk();
-  readonly #hold = new HoldDesk();
+  readonly #calls: Scheduler;
+  readonly #order = new DependencyTracker();
+  readonly #hold = new HeldUpdateController();
   readonly #errands = new Errands();
-  readonly #reports = new ReportDesk();
-  readonly #group: VoterDesk;
+  readonly #reports = new ReportBatcher();
+  readonly #group: VoterController;
   readonly #trial: Trial;
   readonly #preparation = new Preparation();
   readonly #succession = new Succession();
@@ -72,7 +72,7 @@ export class Steward {
   readonly #departures = new Departures();
   #sightings: Sightings = new Map();
   readonly #leases = new Leases();
-  readonly #locks = new LockDesk();
+  readonly #locks = new LockManager();
   readonly #returns = new Returns();
   readonly #goingOn = new GoingOn();
   readonly #forgottenHomes = new ForgottenHomes();
@@ -99,9 +99,9 @@ export class Steward {
     this.#options = options;
     this.#proposals = ports.proposals;
     this.#proposeChange = ports.proposeChange;
-    this.#group = new VoterDesk(who.self);
-    this.#calls = new CallDesk(ports.policy, options);
-    this.jobs = new JobDesk(ports.calendar);
+    this.#group = new VoterController(who.self);
+    this.#calls = new Scheduler(ports.policy, options);
+    this.jobs = new JobController(ports.calendar);
     this.#trial = new Trial(options.trialMs);
   }
 

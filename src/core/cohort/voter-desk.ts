@@ -15,7 +15,7 @@ export interface GroupConfig {
   readonly joint: boolean;
 }
 
-export class VoterDesk {
+export class VoterController {
   readonly #caughtUp = new Set<NodeId>();
   /** Voters that have lost log entries that they had acknowledged. */
   readonly #forgetful = new Set<NodeId>();

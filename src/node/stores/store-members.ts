@@ -33,7 +33,7 @@ type Written =
 export type Read = v.InferOutput<typeof methods.readStore.request>;
 
 /** State that a leader keeps only in memory. */
-interface Desk {
+interface LeaderState {
   readonly rate: WriteRate;
   /** Refusals by request ID, oldest first, so that a late duplicate of a refused request is refused too. */
   readonly refusals: Map<string, Problem>;
@@ -46,7 +46,7 @@ const noContent = new Uint8Array();
 
 export class StoreMembers {
   readonly #ports: StoreMembersPorts;
-  readonly #desks = new WeakMap<Group, Desk>();
+  readonly #leaderStates = new WeakMap<Group, LeaderState>();
 
   constructor(ports: StoreMembersPorts) {
     this.#ports = ports;
@@ -59,21 +59,23 @@ export class StoreMembers {
     const member = await groups.joined(group);
     if (member === undefined || member.standing.kind === "yielding") return { kind: "unknown-group" };
     if (!member.isCurrentSteward) return notSteward(member);
-    const desk = this.#deskOf(member);
+    const leaderState = this.#leaderStateOf(member);
     const refusal = (): Problem | undefined =>
       member.hasRequest(requestId)
         ? undefined
-        : (desk.refusals.get(requestId) ?? refusalOf(member.state, change));
+        : (leaderState.refusals.get(requestId) ?? refusalOf(member.state, change));
     // V3: a refusal reveals state, so it needs the same leadership confirmation as a read.
     if (refusal() !== undefined && !(await isConfirmed(member))) return notSteward(member);
     const problem = refusal();
     if (problem !== undefined) {
-      desk.refusals.set(requestId, problem);
-      for (const oldest of desk.refusals.keys().take(Math.max(0, desk.refusals.size - requestsMax)))
-        desk.refusals.delete(oldest);
+      leaderState.refusals.set(requestId, problem);
+      for (const oldest of leaderState.refusals
+        .keys()
+        .take(Math.max(0, leaderState.refusals.size - requestsMax)))
+        leaderState.refusals.delete(oldest);
       return { kind: "problem", problem };
     }
-    if (!member.hasRequest(requestId) && !desk.rate.admits(clock.now()))
+    if (!member.hasRequest(requestId) && !leaderState.rate.admits(clock.now()))
       return { kind: "problem", problem: tooManyWrites(storeKeyOf(member.charter)) };
     const outcome = await turn.unlessRefused(() => member.change(requestId, { kind: "store", change }));
     if (!outcome.ok)
@@ -122,10 +124,10 @@ export class StoreMembers {
     return { kind: "read", state: { ...store, values }, isDeleted: state.status !== "active" } as const;
   }
 
-  #deskOf(member: Group): Desk {
-    const desk = this.#desks.get(member) ?? { rate: new WriteRate(), refusals: new Map() };
-    this.#desks.set(member, desk);
-    return desk;
+  #leaderStateOf(member: Group): LeaderState {
+    const leaderState = this.#leaderStates.get(member) ?? { rate: new WriteRate(), refusals: new Map() };
+    this.#leaderStates.set(member, leaderState);
+    return leaderState;
   }
 }
 

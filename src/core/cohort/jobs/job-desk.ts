@@ -6,7 +6,7 @@ import type { JobState, Task, Work } from "../../../model/jobs/job-state.ts";
 import type { Instant } from "../../machine.ts";
 import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leases.ts";
-import type { CallDesk } from "../places/call-desk.ts";
+import type { Scheduler } from "../places/call-desk.ts";
 import { isOccupying } from "../state.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import type { DueChange } from "./commands.ts";
@@ -21,7 +21,7 @@ const lookMs = 60_000;
  */
 const correctionMs = 7 * 24 * 3_600_000;
 
-export class JobDesk {
+export class JobController {
   readonly clock = new VotersClock();
   readonly #calendar: Calendar;
   /** End of each try's backoff. A new leader restarts the backoff. */
@@ -39,7 +39,7 @@ export class JobDesk {
   advance(
     step: StewardStep,
     job: JobState,
-    { calls, leases }: { readonly calls: CallDesk; readonly leases: Leases },
+    { calls, leases }: { readonly calls: Scheduler; readonly leases: Leases },
   ): void {
     const { state } = step;
     this.#deadline = undefined;

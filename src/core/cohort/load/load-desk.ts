@@ -15,7 +15,7 @@ const steps = 6;
 /** Minimum number of samples. One late reading on a busy machine loses two. */
 const figuresMin = steps - 2;
 
-export class LoadDesk {
+export class Autoscaler {
   #nextAt: Instant | undefined;
   /** Responses to the current poll, by queried node. */
   #answers: Map<NodeId, readonly ContainerPast[] | undefined> | undefined;

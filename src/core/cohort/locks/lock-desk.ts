@@ -17,7 +17,7 @@ export interface LockView {
 /** Time for which a waiter keeps its position in the queue after its last request. */
 const placeMs = 2 * lockBeatMs;
 
-export class LockDesk {
+export class LockManager {
   /** Waiters by claim ID, in order of their first request. */
   readonly #waiters = new Map<string, { readonly claim: Claim; readonly until: Instant }>();
   /** By fencing token, the time by which the holder has certainly stopped. */

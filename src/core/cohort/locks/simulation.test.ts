@@ -9,7 +9,7 @@ import { leaseMs } from "../../../model/lease.ts";
 import { lockBeatMs, locksMax, waitersMax, type Locks } from "../../../model/lock.ts";
 import { createRng } from "../../rng.ts";
 import { applyLocks, type LocksChange } from "./apply-locks.ts";
-import { LockDesk } from "./lock-desk.ts";
+import { LockManager } from "./lock-desk.ts";
 
 const stepMs = 100;
 
@@ -20,7 +20,7 @@ const stepMs = 100;
 function play(seed: number, slowest: number): number {
   const rng = createRng(seed);
   const rate = (): number => [slowest, 1, 1.1][rng.int(3)] ?? 1;
-  const elect = () => ({ desk: new LockDesk(), rate: rate() });
+  const elect = () => ({ desk: new LockManager(), rate: rate() });
   const readers = Array.from({ length: 4 }, (_, at) => ({
     ...{ id: `${at}`, rate: rate(), until: 0, fence: 0, asksAt: 0 },
   }));
@@ -94,12 +94,13 @@ test("the simulation detects two holders if a clock runs at half speed", () => {
 
 test("locks and waiters are bounded, and a waiter keeps its position", () => {
   const view = { now: 0, state: { locks: undefined, epoch: 1, status: "active" } };
-  const desk = new LockDesk();
-  const claim = (lock: number, id: number) => desk.claim(view, { lock: `${lock}`, id: `${id}`, by: "ann" });
+  const controller = new LockManager();
+  const claim = (lock: number, id: number) =>
+    controller.claim(view, { lock: `${lock}`, id: `${id}`, by: "ann" });
   for (let id = 0; id < locksMax; id++) claim(id, id);
   expect(claim(locksMax, -1)).toEqual({ kind: "full", of: "locks" });
   for (let id = locksMax; id < waitersMax; id++) claim(0, id);
   expect(claim(0, -1)).toEqual({ kind: "full", of: "waiters" });
   expect(claim(0, 0)).toEqual({ kind: "waiting" });
-  expect(desk.advance(view, false)?.taken[0]?.id).toBe("0");
+  expect(controller.advance(view, false)?.taken[0]?.id).toBe("0");
 });

@@ -17,7 +17,7 @@ import {
 } from "../../../model/placement.ts";
 import type { Instant } from "../../machine.ts";
 import { CallRound } from "./call-round.ts";
-import { HomeDesk } from "./home-desk.ts";
+import { DataNodeScheduler } from "./home-desk.ts";
 import { hasRun, slotsByHome, type BoundSlot } from "./homes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
 import { hintsImproved, knows, nodeName, type KnownFleet } from "../fleet.ts";
@@ -44,10 +44,10 @@ interface Backoff {
   readonly refusal: Refusal;
 }
 
-export class CallDesk {
+export class Scheduler {
   readonly #policy: PlacementPolicy;
   readonly #options: CohortOptions;
-  readonly #homes: HomeDesk;
+  readonly #homes: DataNodeScheduler;
   #nextCallId = 1;
   #round: CallRound | undefined;
   #spare: Spare | undefined;
@@ -66,7 +66,7 @@ export class CallDesk {
   constructor(policy: PlacementPolicy, options: CohortOptions) {
     this.#policy = policy;
     this.#options = options;
-    this.#homes = new HomeDesk(options);
+    this.#homes = new DataNodeScheduler(options);
   }
 
   answer(callId: number, node: NodeId, answer: CallAnswer, now: Instant): void {

@@ -27,7 +27,7 @@ interface Refused {
 /** Requests an offer for `count` replicas from a node, and returns the request's ID. */
 type Call = (node: NodeId, count: number) => number;
 
-export class HomeDesk {
+export class DataNodeScheduler {
   readonly #options: CohortOptions;
   readonly #refused = new Map<NodeId, Refused>();
 

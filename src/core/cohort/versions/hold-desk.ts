@@ -15,7 +15,7 @@ import { heldFor, waitingUpdate } from "./held-update.ts";
  */
 export const goneMs = 30_000;
 
-export class HoldDesk {
+export class HeldUpdateController {
   #missingSince = new Map<string, Instant>();
 
   /** Proposes the progress of the awaited versions, and returns the time of the next check. */

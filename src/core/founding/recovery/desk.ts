@@ -19,7 +19,7 @@ interface Waiting {
   readonly failed: (error: string) => void;
 }
 
-export class Desk {
+export class RecoveryContext {
   /** The time of the current step. */
   now: Instant = 0;
   readonly #waiting = new Map<number, Waiting>();

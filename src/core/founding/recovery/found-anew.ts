@@ -16,7 +16,7 @@
 import { compareCharters, type Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { Ask, Desk } from "./desk.ts";
+import type { Ask, RecoveryContext } from "./desk.ts";
 import { lostVoters } from "./lost-voters.ts";
 import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
 import type { Configuration, FleetInput, Left, RecoveryInput, RecoveryRefusal } from "./protocol.ts";
@@ -42,7 +42,7 @@ type Gathered =
   | undefined;
 
 export class FoundAnew {
-  readonly #desk: Desk;
+  readonly #context: RecoveryContext;
   readonly #self: NodeId;
   /** Undefined if automatic recovery is disabled. */
   readonly #watch: MajorityWatch | undefined;
@@ -56,11 +56,11 @@ export class FoundAnew {
   #isLinked = true;
 
   constructor(
-    desk: Desk,
+    context: RecoveryContext,
     { self, recoverAfterMs: waitMs }: { readonly self: NodeId; readonly recoverAfterMs: number | undefined },
     now: Instant,
   ) {
-    this.#desk = desk;
+    this.#context = context;
     this.#self = self;
     this.#watch =
       waitMs === undefined ? undefined : new MajorityWatch(self, { ...majorityDefaults, waitMs }, now);
@@ -97,8 +97,8 @@ export class FoundAnew {
    */
   byWord({ request, charter, mayRunTwice }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
-      this.#desk.emit({ kind: "refuse", request, charter, refusal });
-    const ask = this.#desk.about(charter.group, (error) => refuse({ kind: "failed", error }));
+      this.#context.emit({ kind: "refuse", request, charter, refusal });
+    const ask = this.#context.about(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (gathered === undefined) refuse({ kind: "unanswered" });
       // A8
@@ -111,21 +111,21 @@ export class FoundAnew {
   }
 
   #stepWatch(input: MajorityInput): void {
-    for (const due of this.#watch?.step(input, this.#desk.now) ?? [])
+    for (const due of this.#watch?.step(input, this.#context.now) ?? [])
       this.#try(due, false, () => this.#stepWatch({ kind: "tried", group: due.group }));
     // Probe early, so that each attempt knows whether this node is the isolated one.
     if (input.kind !== "timeout" && this.deadline() !== undefined)
-      this.#desk.emit({ kind: "probe-gateways" });
+      this.#context.emit({ kind: "probe-gateways" });
   }
 
   #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
-    const ask = this.#desk.about(group, (error) => {
-      this.#desk.tell({ kind: "failed", at: "founding", group, error });
+    const ask = this.#context.about(group, (error) => {
+      this.#context.tell({ kind: "failed", at: "founding", group, error });
       end();
     });
     // A5
     ask({ kind: "check-link" }, (_here, { isLinked }) => {
-      if (this.#isLinked && !isLinked) this.#desk.tell({ kind: "unlinked" });
+      if (this.#isLinked && !isLinked) this.#context.tell({ kind: "unlinked" });
       this.#isLinked = isLinked;
       if (isLinked) this.#lookUp({ deployment, group, ask, isForgotten, end });
       else end();
@@ -164,7 +164,7 @@ export class FoundAnew {
       return end();
     }
     ask({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
-      if (refusal !== undefined) this.#desk.tell({ kind: "not-founded", charter, reason: refusal });
+      if (refusal !== undefined) this.#context.tell({ kind: "not-founded", charter, reason: refusal });
       end();
     });
   }
@@ -210,7 +210,7 @@ export class FoundAnew {
   }
 
   #tellOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
-    if (!this.#told.has(charter.group)) this.#desk.tell({ kind, charter });
+    if (!this.#told.has(charter.group)) this.#context.tell({ kind, charter });
     this.#told.add(charter.group);
   }
 }

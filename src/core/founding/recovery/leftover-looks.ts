@@ -7,7 +7,7 @@ import { defined, unreachable } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/promise.ts";
-import type { Ask, Desk } from "./desk.ts";
+import type { Ask, RecoveryContext } from "./desk.ts";
 import type { FoundAnew } from "./found-anew.ts";
 import {
   isCountedOut,
@@ -27,7 +27,7 @@ const lookUpsMax = 16;
 export const lookIntervalMs = 10_000;
 
 export class LeftoverLooks {
-  readonly #desk: Desk;
+  readonly #context: RecoveryContext;
   readonly #foundAnew: FoundAnew;
   readonly #reunion: Reunion;
   readonly #self: NodeId;
@@ -39,10 +39,10 @@ export class LeftoverLooks {
   #steps: (() => void)[] = [];
 
   constructor(
-    parts: { readonly desk: Desk; readonly foundAnew: FoundAnew; readonly reunion: Reunion },
+    parts: { readonly context: RecoveryContext; readonly foundAnew: FoundAnew; readonly reunion: Reunion },
     self: NodeId,
   ) {
-    this.#desk = parts.desk;
+    this.#context = parts.context;
     this.#foundAnew = parts.foundAnew;
     this.#reunion = parts.reunion;
     this.#self = self;
@@ -51,7 +51,7 @@ export class LeftoverLooks {
   /** Ends the current scan and schedules the next one. */
   rest(): void {
     this.#steps = [];
-    this.#desk.after(lookIntervalMs, () => {
+    this.#context.after(lookIntervalMs, () => {
       this.#turn += 1;
       this.#survey("members");
     });
@@ -67,7 +67,7 @@ export class LeftoverLooks {
 
   #survey(purpose: "members" | "promises"): void {
     this.#awaited = purpose;
-    this.#desk.emit({ kind: "survey" });
+    this.#context.emit({ kind: "survey" });
   }
 
   #next(): void {
@@ -76,8 +76,8 @@ export class LeftoverLooks {
 
   /** Returns a request function for `group`. A failed request ends the scan. */
   #about(group: GroupId): Ask {
-    return this.#desk.about(group, (error) => {
-      this.#desk.tell({ kind: "failed", at: "leftovers", group, error });
+    return this.#context.about(group, (error) => {
+      this.#context.tell({ kind: "failed", at: "leftovers", group, error });
       this.rest();
     });
   }
@@ -215,10 +215,10 @@ export class LeftoverLooks {
 
   #letGo(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
     for (const [group, { living, isDeposed }] of this.#promisees.judge(all, looked)) {
-      if (living.deleted) this.#desk.emit({ kind: "release", group, reason: "the deployment is deleted" });
+      if (living.deleted) this.#context.emit({ kind: "release", group, reason: "the deployment is deleted" });
       else if (isDeposed) this.#reunion.meet(group, living);
       else
-        this.#desk.emit({
+        this.#context.emit({
           kind: "release",
           group,
           reason: "another cohort of this deployment is the living one",

@@ -6,7 +6,7 @@
 import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant, Machine } from "../../machine.ts";
-import { Desk } from "./desk.ts";
+import { RecoveryContext } from "./desk.ts";
 import { FoundAnew } from "./found-anew.ts";
 import { LeftoverLooks } from "./leftover-looks.ts";
 import { OldDisks } from "./old-disks.ts";
@@ -22,28 +22,28 @@ export interface RecoveryOptions {
 }
 
 export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
-  readonly #desk = new Desk();
+  readonly #context = new RecoveryContext();
   readonly #foundAnew: FoundAnew;
   readonly #reunion: Reunion;
   readonly #oldDisks: OldDisks;
   readonly #looks: LeftoverLooks;
 
   constructor(options: RecoveryOptions, now: Instant) {
-    const desk = this.#desk;
-    const foundAnew = (this.#foundAnew = new FoundAnew(desk, options, now));
-    const reunion = (this.#reunion = new Reunion(desk, foundAnew));
-    this.#oldDisks = new OldDisks({ desk, foundAnew, reunion });
-    this.#looks = new LeftoverLooks({ desk, foundAnew, reunion }, options.self);
+    const context = this.#context;
+    const foundAnew = (this.#foundAnew = new FoundAnew(context, options, now));
+    const reunion = (this.#reunion = new Reunion(context, foundAnew));
+    this.#oldDisks = new OldDisks({ context, foundAnew, reunion });
+    this.#looks = new LeftoverLooks({ context, foundAnew, reunion }, options.self);
   }
 
   step(input: RecoveryInput, now: Instant): readonly RecoveryEffect[] {
-    this.#desk.now = now;
+    this.#context.now = now;
     this.#take(input);
-    return this.#desk.takeEffects();
+    return this.#context.takeEffects();
   }
 
   deadline(): Instant | undefined {
-    const first = Math.min(this.#desk.deadline(), this.#foundAnew.deadline() ?? Infinity);
+    const first = Math.min(this.#context.deadline(), this.#foundAnew.deadline() ?? Infinity);
     return first === Infinity ? undefined : first;
   }
 
@@ -67,10 +67,10 @@ export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
         return this.#oldDisks.outranked(input);
       case "answer":
       case "failed":
-        return this.#desk.hear(input);
+        return this.#context.hear(input);
       case "timeout":
         this.#foundAnew.tick();
-        return this.#desk.endPauses();
+        return this.#context.endPauses();
       default:
         return unreachable(input);
     }

@@ -11,7 +11,7 @@
 import { lacksDeclared } from "../../../model/ancestry.ts";
 import { isDescendant, type Charter } from "../../../model/charter.ts";
 import { deploymentOf } from "../../../model/ids.ts";
-import type { Desk } from "./desk.ts";
+import type { RecoveryContext } from "./desk.ts";
 import type { FoundAnew } from "./found-anew.ts";
 import type { Here, Member, RecoveryInput } from "./protocol.ts";
 import { holdAfter, holds, lookAgainMaxMs, lookAgainMs, type Reunion } from "./reunion.ts";
@@ -22,21 +22,25 @@ type InputOf<Kind extends RecoveryInput["kind"]> = Extract<RecoveryInput, { read
 const settleMs = 2_000;
 
 export class OldDisks {
-  readonly #desk: Desk;
+  readonly #context: RecoveryContext;
   readonly #foundAnew: FoundAnew;
   readonly #reunion: Reunion;
 
-  constructor(parts: { readonly desk: Desk; readonly foundAnew: FoundAnew; readonly reunion: Reunion }) {
-    this.#desk = parts.desk;
+  constructor(parts: {
+    readonly context: RecoveryContext;
+    readonly foundAnew: FoundAnew;
+    readonly reunion: Reunion;
+  }) {
+    this.#context = parts.context;
     this.#foundAnew = parts.foundAnew;
     this.#reunion = parts.reunion;
   }
 
   /** R3 */
   elected({ request, group, serial }: InputOf<"elected">): void {
-    const answer = (mayLead: boolean): void => this.#desk.emit({ kind: "may-lead", request, mayLead });
-    const ask = this.#desk.about(group, (error) => {
-      this.#desk.tell({ kind: "failed", at: "confirming", group, error });
+    const answer = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
+    const ask = this.#context.about(group, (error) => {
+      this.#context.tell({ kind: "failed", at: "confirming", group, error });
       answer(true);
     });
     ask({ kind: "meet-fleet", withinMs: settleMs }, () =>
@@ -50,7 +54,7 @@ export class OldDisks {
     const { charter, newest } = member;
     if (living === undefined) return true;
     if (living.group === charter.group && newest !== undefined && lacksDeclared(newest, living)) {
-      this.#desk.tell({ kind: "reminded", charter: living });
+      this.#context.tell({ kind: "reminded", charter: living });
       if (member.isSteward) this.#remind(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
@@ -66,8 +70,8 @@ export class OldDisks {
     const resume = (here: Here): void => {
       if (here.member?.serial === member.serial && here.member.isSteward) this.#remind(member, charter);
     };
-    const again = (): void => this.#desk.after(lookAgainMs, () => ask({ kind: "look" }, resume));
-    const ask = this.#desk.about(group, again);
+    const again = (): void => this.#context.after(lookAgainMs, () => ask({ kind: "look" }, resume));
+    const ask = this.#context.about(group, again);
     ask(
       { kind: "remind", charter, requestId: `remind/${group.slice(-12)}/${version}` },
       (_here, { reply }) => {
@@ -82,9 +86,9 @@ export class OldDisks {
     const { cohort, epoch } = overruled;
     const again = (): void => {
       if (2 * pauseMs < lookAgainMaxMs)
-        this.#desk.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
+        this.#context.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
     };
-    const ask = this.#desk.about(cohort.group, again);
+    const ask = this.#context.about(cohort.group, again);
     ask({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
       if (reply === "forgotten") this.#foundAnew.forgotten(cohort);
       if (reply !== "taken") again();
@@ -96,7 +100,7 @@ export class OldDisks {
    * the next scan for stale state.
    */
   outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
-    this.#desk.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });
+    this.#context.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });
   }
 }
 

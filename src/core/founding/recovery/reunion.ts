@@ -18,7 +18,7 @@ import {
   type Charter,
 } from "../../../model/charter.ts";
 import type { GroupId } from "../../../model/ids.ts";
-import type { Ask, Desk } from "./desk.ts";
+import type { Ask, RecoveryContext } from "./desk.ts";
 import type { FoundAnew } from "./found-anew.ts";
 import type { Here, LineageChange, LineageState, Member } from "./protocol.ts";
 import { isForgottenBy, isLedBy } from "./voter-words.ts";
@@ -38,13 +38,13 @@ interface Round {
 }
 
 export class Reunion {
-  readonly #desk: Desk;
+  readonly #context: RecoveryContext;
   readonly #foundAnew: FoundAnew;
   /** Groups that still have to yield, each with the winner's directory record. */
   readonly #yielding = new Map<GroupId, Charter>();
 
-  constructor(desk: Desk, foundAnew: FoundAnew) {
-    this.#desk = desk;
+  constructor(context: RecoveryContext, foundAnew: FoundAnew) {
+    this.#context = context;
     this.#foundAnew = foundAnew;
   }
 
@@ -62,17 +62,17 @@ export class Reunion {
   rejoin(here: Here, holding: Charter, next: (isTaken: boolean) => void): void {
     const { group } = holding;
     const end = (isTaken: boolean): void => {
-      if (!isTaken) this.#desk.emit({ kind: "stand", group, news: "holds" });
+      if (!isTaken) this.#context.emit({ kind: "stand", group, news: "holds" });
       next(isTaken);
     };
-    this.#desk.emit({ kind: "stand", group, news: "yields" });
-    const ask = this.#desk.about(group, () => end(false));
+    this.#context.emit({ kind: "stand", group, news: "yields" });
+    const ask = this.#context.about(group, () => end(false));
     this.#bring({ ask, holding }, here, (_now, isTaken) => end(isTaken));
   }
 
   #about(group: GroupId, failed: () => void): Ask {
-    return this.#desk.about(group, (error) => {
-      this.#desk.tell({ kind: "failed", at: "yielding", group, error });
+    return this.#context.about(group, (error) => {
+      this.#context.tell({ kind: "failed", at: "yielding", group, error });
       failed();
     });
   }
@@ -82,7 +82,7 @@ export class Reunion {
     if (holding === undefined) return;
     const over = (): void => void this.#yielding.delete(group);
     const again = (): void =>
-      this.#desk.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, lookAgainMaxMs)));
+      this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, lookAgainMaxMs)));
     const askAny = this.#about(group, again);
     askAny({ kind: "look" }, (first) => {
       // Start over if the member was replaced, because earlier results do not apply to the new member.
@@ -98,13 +98,13 @@ export class Reunion {
     const { group, holding, ask, over, again } = round;
     const { member, promisees } = here;
     if (hasHeld(here, holding)) {
-      this.#desk.emit({ kind: "stand", group, news: "holds" });
+      this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
     if (member?.isCurrentSteward === true) {
       // R4
       if (isDescendant(holding, group)) return this.#hold(round, member);
-      this.#desk.emit({ kind: "stand", group, news: "yields" });
+      this.#context.emit({ kind: "stand", group, news: "yields" });
     }
     const voters = member?.voters ?? promisees[0]?.voters ?? [];
     // If the cohort still has a leader, that leader decides.
@@ -124,10 +124,10 @@ export class Reunion {
         else this.#doubt(round, now);
       });
     // R2, R5
-    this.#desk.emit({ kind: "release", group, reason: "the deployment was deleted" });
+    this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
     const state = here.member?.applied;
     if (state !== undefined && isDeclaredInVain(state, holding))
-      this.#desk.tell({ kind: "declared-in-vain", spec: state.spec });
+      this.#context.tell({ kind: "declared-in-vain", spec: state.spec });
     this.#leave(round, here);
   }
 
@@ -149,7 +149,7 @@ export class Reunion {
 
   #leave({ group, holding, over, again }: Round, { member }: Here): void {
     if (member === undefined) return over();
-    this.#desk.tell({ kind: "yielded", group, holding: holding.group });
+    this.#context.tell({ kind: "yielded", group, holding: holding.group });
     this.#about(group, again)({ kind: "drop" }, over);
   }
 
@@ -176,7 +176,7 @@ export class Reunion {
         living !== undefined && living.group !== group && isDeposedBy(living, rankOfCharter(holding));
       if (isOvertaken) this.meet(group, living);
       if (isOvertaken || member === undefined) return again();
-      this.#desk.emit({ kind: "stand", group, news: "holds" });
+      this.#context.emit({ kind: "stand", group, news: "holds" });
       this.#hold(round, member);
     });
   }
@@ -189,7 +189,11 @@ export class Reunion {
     if (holding.deleted && applied?.status !== "active") return over();
     const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
-    this.#desk.tell({ kind: isDeletedThere ? "deleted-elsewhere" : "holds", charter, other: holding.group });
+    this.#context.tell({
+      kind: isDeletedThere ? "deleted-elsewhere" : "holds",
+      charter,
+      other: holding.group,
+    });
     // The other cohort may rank higher despite a lower epoch.
     const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
