@@ -9,7 +9,7 @@ import { MusterClient } from "../src/client/muster-client.ts";
 import type { Caller } from "../src/model/rights/caller.ts";
 import type { MemoryNode } from "./memory-node.ts";
 
-export interface Person {
+export interface User {
   readonly caller: Caller;
   readonly client: MusterClient;
   readonly socketPath: string;
@@ -18,7 +18,7 @@ export interface Person {
   close(): Promise<void>;
 }
 
-export function personAt({ agent, directory }: MemoryNode, caller: Caller): Person {
+export function userAt({ agent, directory }: MemoryNode, caller: Caller): User {
   const socketPath = join(directory, `${caller.name.replaceAll("/", "-")}${caller.program?.api ?? ""}.sock`);
   const meter = new RequestMeter();
   const routes = createRoutes(endpoints, { api: agent, meter }, () => caller);

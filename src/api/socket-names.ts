@@ -11,6 +11,6 @@ export const privateName = ".agent";
 
 export const socketEnding = ".sock";
 
-export function personSocket(directory: string, name: string): string {
+export function userSocket(directory: string, name: string): string {
   return join(directory, `${name}${socketEnding}`);
 }

@@ -3,7 +3,7 @@ import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:
 import { basename, dirname, join } from "node:path";
 import { accountFault } from "../model/rights/access.ts";
 import { rootCaller } from "../model/rights/caller.ts";
-import { peopleDirectoryDefault, personSocket, privateName, socketEnding } from "../api/socket-names.ts";
+import { peopleDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -15,7 +15,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export function socketForUser(usual: string, env: Environment): string {
   const directory = directoryOf(env);
   if (process.geteuid?.() === 0 || canOpen(usual) || !found(join(directory, privateName))) return usual;
-  return ownSocket(env) ?? personSocket(directory, accountName());
+  return ownSocket(env) ?? userSocket(directory, accountName());
 }
 
 /**
@@ -72,7 +72,7 @@ function ownSocket(env: Environment): string | undefined {
 
 /** Root's socket exists whenever the agent serves per-user sockets. */
 function rootSocketIn(directory: string): Stats | undefined {
-  return found(personSocket(directory, rootCaller.name));
+  return found(userSocket(directory, rootCaller.name));
 }
 
 function found(path: string): Stats | undefined {

@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "bun:test";
-import { personAt } from "../../test/callers.ts";
+import { userAt } from "../../test/callers.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import * as v from "valibot";
 import { rootCaller } from "../model/rights/caller.ts";
@@ -11,9 +11,9 @@ import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
 import { readSource } from "../manifest/source.ts";
 
 const node = await createMemoryNode({ images: ["app"] });
-const root = personAt(node, rootCaller);
-const proxy = personAt(node, programCaller({ deployment: "muster/proxy", replica: 0, api: "self" }));
-const viewer = personAt(node, { name: "ann", role: "viewer" });
+const root = userAt(node, rootCaller);
+const proxy = userAt(node, programCaller({ deployment: "muster/proxy", replica: 0, api: "self" }));
+const viewer = userAt(node, { name: "ann", role: "viewer" });
 afterAll(async () => {
   await Promise.all([root, proxy, viewer].map((one) => one.close()));
   await node.close();

@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "bun:test";
-import { personAt } from "../../test/callers.ts";
+import { userAt } from "../../test/callers.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import * as v from "valibot";
 import { rootCaller } from "../model/rights/caller.ts";
@@ -8,7 +8,7 @@ import type { WatchLine } from "../model/watch.ts";
 import { answers } from "./answers.ts";
 
 const node = await createMemoryNode({ images: ["app"] });
-const root = personAt(node, rootCaller);
+const root = userAt(node, rootCaller);
 afterAll(async () => {
   await root.close();
   await node.close();

@@ -23,7 +23,7 @@ const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const uids = { ann: 61_001, bob: 61_002, eve: 61_003 };
-type Person = keyof typeof uids;
+type User = keyof typeof uids;
 const root = "root:x:0:0::/root:/bin/sh\n";
 const account = (name: string, uid: number): string => `${name}:x:${uid}:${uid}::/:/bin/sh\n`;
 
@@ -34,7 +34,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
   const passwd = (machine: string): string => join(open, `passwd-${machine}`);
   const inside = (machine: string, ...words: readonly string[]) => fleet.lab("exec", machine, "--", ...words);
 
-  const wordsAs = (person: Person, machine: string, words: readonly string[]): string[] => [
+  const wordsAs = (user: User, machine: string, words: readonly string[]): string[] => [
     ...[
       binaryPath,
       "lab",
@@ -47,15 +47,15 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
       "--",
     ],
     ...["env", "-C", "/", "-u", "MUSTER_SOCKET", "MUSTER_NAMESPACE=shop"],
-    ...["setpriv", `--reuid=${uids[person]}`, `--regid=${uids[person]}`, "--clear-groups"],
+    ...["setpriv", `--reuid=${uids[user]}`, `--regid=${uids[user]}`, "--clear-groups"],
     ...[join(open, "muster"), ...words],
   ];
-  const as = (person: Person, machine: string, ...words: readonly string[]): Promise<Ran> =>
-    run(wordsAs(person, machine, words));
+  const as = (user: User, machine: string, ...words: readonly string[]): Promise<Ran> =>
+    run(wordsAs(user, machine, words));
 
   /** Resolves when the command has printed something. */
-  async function startAs(person: Person, machine: string, ...words: readonly string[]) {
-    const child = Bun.spawn(wordsAs(person, machine, words), { stdio: ["ignore", "pipe", "pipe"] });
+  async function startAs(user: User, machine: string, ...words: readonly string[]) {
+    const child = Bun.spawn(wordsAs(user, machine, words), { stdio: ["ignore", "pipe", "pipe"] });
     expect((await child.stdout.getReader().read()).done).toBe(false);
     return child;
   }
@@ -74,7 +74,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
       const found = listed.trim().split("\n").toSorted().join();
       return found === [...wanted, "root.sock 0 600"].join() || notYet(found);
     });
-  const socket = (person: Person): string => `${person}.sock ${uids[person]} 600`;
+  const socket = (user: User): string => `${user}.sock ${uids[user]} 600`;
 
   beforeAll(async () => {
     fleet = await Fleet.up("peopl", 2);

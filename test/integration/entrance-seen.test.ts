@@ -19,7 +19,7 @@ import { frameOf } from "../../src/addons/ui/terminal/screens/frame.ts";
 import { firstState } from "../../src/addons/ui/terminal/state.ts";
 import { step } from "../../src/addons/ui/terminal/step.ts";
 import { Watching } from "../../src/addons/ui/terminal/watching.ts";
-import { personAt } from "../callers.ts";
+import { userAt } from "../callers.ts";
 import { patienceMs } from "../contract/patience.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
@@ -190,7 +190,7 @@ describe("a fleet of two", () => {
 
   test("an editor sees only their own names, with a note on what is omitted", async () => {
     const before = connections;
-    const bob = personAt(node, { name: "bob", role: "editor", namespaces: ["blog"] });
+    const bob = userAt(node, { name: "bob", role: "editor", namespaces: ["blog"] });
     const { code, out: listed } = await bob.muster("entrance");
     await bob.close();
     expect([code, connections]).toEqual([0, before]);
@@ -234,7 +234,7 @@ describe("a fleet of two", () => {
     const users = [`ann:${await Bun.password.hash("secret", { algorithm: "bcrypt", cost: 4 })}`];
     const entrance = [{ host: "admin.example.org", path: "/admin*", port: 80, users }];
     await apply({ name: "admin", namespace: "shop", programs: { entrance } });
-    const ann = personAt(node, { name: "ann", role: "viewer" });
+    const ann = userAt(node, { name: "ann", role: "viewer" });
     const { out: shown } = await ann.muster("entrance admin.example.org").finally(() => ann.close());
     expect(shown).toContain("name:      admin.example.org/admin*\nroutes to: shop/admin:80\n");
     expect(shown).not.toContain("invalid");

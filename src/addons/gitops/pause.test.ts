@@ -1,7 +1,7 @@
 /** Tests `muster gitops pause` and `resume` against the add-on's main loop and an in-memory agent. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -111,7 +111,7 @@ test("a misspelled subcommand prints the valid subcommands", async () => {
 });
 
 test("a viewer who requests the status is referred to the add-on's log", async () => {
-  const viewer = personAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
+  const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
   const { code, errors } = await viewer.muster("gitops");
   await viewer.close();
   expect({ code, errors }).toEqual({ code: 1, errors: expect.stringContaining("muster logs shop/gitops") });

@@ -1,6 +1,6 @@
 /** Tests the whole add-on between an in-memory agent and webhook receivers on loopback. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -89,7 +89,7 @@ test("a receiver that rejects messages is reported as a problem until it accepts
   await node.muster("run web --name notify -n muster");
   const [replica] = (await new MusterClient(node.socketPath).inspect(self)).replicas;
   const agent = defined(node.world.nodes.find(({ id }) => id === replica?.node)?.agent, "its agent");
-  const program = personAt(
+  const program = userAt(
     { ...node, agent },
     programCaller({ deployment: "muster/notify", replica: 0, api: "read" }),
   );
@@ -110,7 +110,7 @@ test("each reported problem is followed by its own hint", async () => {
   const key = { namespace: "default", name: "pay" };
   const [replica] = (await new MusterClient(node.socketPath).inspect(key)).replicas;
   const agent = defined(node.world.nodes.find(({ id }) => id === replica?.node)?.agent, "its agent");
-  const program = personAt(
+  const program = userAt(
     { ...node, agent },
     programCaller({ deployment: "default/pay", replica: 0, api: "self" }),
   );

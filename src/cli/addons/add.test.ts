@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { configNamesOf } from "../../model/config.ts";
 import { limitsOf } from "../../model/quota/quota.ts";
@@ -98,7 +98,7 @@ test("a deployment with the add-on label but without api is not treated as an ad
 });
 
 test("add refuses a store whose values an editor may have written", async () => {
-  const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
+  const editor = userAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
   const store = { namespace: "shop", name: "tasks" };
   try {
     await node.muster("access add bob --role editor -n shop");

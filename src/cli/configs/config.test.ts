@@ -6,7 +6,7 @@ import { parse } from "valibot";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import type { Console } from "../terminal/console.ts";
 import { givenContent } from "./given-content.ts";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { specSchema } from "../../server/bodies.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -177,8 +177,8 @@ test("the backup schema keeps the copies of secrets, and copies in a declaration
 });
 
 test("an editor can set values in their namespace, except those that operator-only deployments use", async () => {
-  const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["default"] });
-  const viewer = personAt(node, { name: "ann", role: "viewer" });
+  const editor = userAt(node, { name: "bob", role: "editor", namespaces: ["default"] });
+  const viewer = userAt(node, { name: "ann", role: "viewer" });
   expect((await editor.muster("config set conf", "plain-one")).code).toBe(0);
   expect(await out("config history conf")).toContain("bob");
   await out("apply -f - --wait", "name: web\nimage: web\nprivileged: true\nenv: {C: {from: conf}}");

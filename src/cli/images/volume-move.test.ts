@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
@@ -59,7 +59,7 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
 
 test("users can move, list and remove data only in their namespaces, and editors cannot move data of deployments with host access", async () => {
   const node = await createMemoryNode({ nodes: 2 });
-  const editor = personAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
   try {
     await node.muster("run web --name db -n bank -v data:/data --wait");
     await node.muster("run web --name db -n shop -v data:/data --wait");

@@ -37,7 +37,7 @@ export class Recovery {
   readonly #machine: RecoveryMachine;
   /** Callers that wait for the state machine, keyed by request number. */
   readonly #elected = new Map<number, (mayLead: boolean) => void>();
-  readonly #persons = new Map<number, (outcome: Recovered | Promise<Recovered>) => void>();
+  readonly #userRequests = new Map<number, (outcome: Recovered | Promise<Recovered>) => void>();
   #requests = 0;
   #cancelTimer: (() => void) | undefined;
   #isClosed = false;
@@ -56,7 +56,7 @@ export class Recovery {
     this.#isClosed = true;
     this.#cancelTimer?.();
     for (const answer of this.#elected.values()) answer(false);
-    for (const answer of this.#persons.values()) answer(agentEnds);
+    for (const answer of this.#userRequests.values()) answer(agentEnds);
   }
 
   fleetChanged(fleet: Members): void {
@@ -90,7 +90,7 @@ export class Recovery {
     if (this.#isClosed) return agentEnds;
     return new Promise((resolve) => {
       const request = ++this.#requests;
-      this.#persons.set(request, resolve);
+      this.#userRequests.set(request, resolve);
       this.#feed({ kind: "recover", request, charter, mayRunTwice });
     });
   }
@@ -126,7 +126,7 @@ export class Recovery {
       case "may-lead":
         return reply(this.#elected, effect.request, effect.mayLead);
       case "refuse":
-        return reply(this.#persons, effect.request, refused(refusalProblem(this.#ports, effect)));
+        return reply(this.#userRequests, effect.request, refused(refusalProblem(this.#ports, effect)));
       case "event":
         return logRecovery(logger, effect.event);
       default:
@@ -159,7 +159,7 @@ export class Recovery {
   async #answerTo(group: GroupId, question: Question): Promise<Answer> {
     if (question.kind !== "found-anew") return answerTo(this.#ports, group, question);
     const founding = foundAnew(this.#ports, question.left);
-    if (question.request !== undefined) reply(this.#persons, question.request, founding);
+    if (question.request !== undefined) reply(this.#userRequests, question.request, founding);
     const outcome = await founding;
     return { kind: "found-anew", refusal: outcome.ok ? undefined : outcome.error.message };
   }

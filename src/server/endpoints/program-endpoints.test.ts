@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "bun:test";
-import { personAt } from "../../../test/callers.ts";
+import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { problemTtlMs } from "../../model/reported-problems.ts";
@@ -7,11 +7,11 @@ import { rootCaller } from "../../model/rights/caller.ts";
 import { programCaller } from "../../model/rights/program.ts";
 
 const node = await createMemoryNode();
-const root = personAt(node, rootCaller);
-const viewer = personAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
-const program = personAt(node, programCaller({ deployment: "default/web", replica: 0, api: "self" }));
+const root = userAt(node, rootCaller);
+const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
+const program = userAt(node, programCaller({ deployment: "default/web", replica: 0, api: "self" }));
 afterAll(async () => {
-  await Promise.all([root, viewer, program].map((person) => person.close()));
+  await Promise.all([root, viewer, program].map((user) => user.close()));
   await node.close();
 });
 
@@ -58,7 +58,7 @@ test.each([
 });
 
 test("a program's gauges appear in the metrics of its namespace's viewers, and invalid ones are refused", async () => {
-  const stranger = personAt(node, { name: "bob", role: "viewer", namespaces: ["other"] });
+  const stranger = userAt(node, { name: "bob", role: "viewer", namespaces: ["other"] });
   const gauge = { name: "queue_length", labels: { queue: 'a"b' }, value: 7 };
   await program.client.reportGauges([gauge]);
   const series =

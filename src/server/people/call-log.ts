@@ -48,7 +48,7 @@ export class CallLog {
     this.#who = `a ${kind}`;
   }
 
-  served({ route: { needs, method, path }, request, given, problem, person }: LoggedCall): void {
+  served({ route: { needs, method, path }, request, given, problem, person: user }: LoggedCall): void {
     const isRefused = problem?.code === "forbidden";
     const isRoutine =
       needs === "look" || questions.includes(path) || `${method} ${path}` === lockConfirmation;
@@ -56,7 +56,7 @@ export class CallLog {
     const fields = {
       request: `${method} ${withoutTokens(new URL(request.url).pathname).slice(0, textMax)}`,
       ...namedIn(given),
-      ...(typeof person === "string" ? { person: person.slice(0, textMax) } : {}),
+      ...(typeof user === "string" ? { person: user.slice(0, textMax) } : {}),
     };
     if (isRefused) return this.refused(problem, fields);
     const outcome = problem?.code ?? "ok";

@@ -8,7 +8,7 @@
 import { chmodSync, lchownSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { tryLock, type FileLock } from "../../linux/file-lock.ts";
-import { personSocket, privateName } from "../../api/socket-names.ts";
+import { userSocket, privateName } from "../../api/socket-names.ts";
 
 const lockName = "lock";
 const socketMode = 0o600;
@@ -104,7 +104,7 @@ export class PeopleDirectory {
 
   #socketOf(name: string): string {
     if (basename(name) !== name) throw new Error("the name is not a valid file name");
-    return personSocket(this.#path, name);
+    return userSocket(this.#path, name);
   }
 
   #clear(): void {

@@ -240,7 +240,7 @@ describe("auditing", () => {
       await fetch("http://muster/v1/deployments/blog/db", { unix: socketOf("eve"), method: "DELETE" });
     await node.agent.access.remove("eve");
     await holds("the rest is counted", () => lines.some(({ times }) => times !== undefined));
-    const own = lines.filter(({ person }) => person === "eve");
+    const own = lines.filter(({ person: user }) => user === "eve");
     const db = "/v1/deployments/shop/db";
     expect(own.slice(0, 5)).toMatchObject([
       { message: "a person asked for a change", request: `PUT ${db}`, outcome: "ok" },
@@ -257,7 +257,7 @@ describe("auditing", () => {
     await grant({ name: "pia", role: "editor" });
     await runAgainst(socketOf("pia"), ["plan", "-f", "-"], "name: planned\nimage: web\npull: always\n");
     await as("pia", "volume rm planned/data");
-    expect(lines.filter(({ person }) => person === "pia")).toMatchObject([
+    expect(lines.filter(({ person: user }) => user === "pia")).toMatchObject([
       { request: "DELETE /v1/volumes", name: "planned", volume: "data" },
     ]);
   });
@@ -266,7 +266,7 @@ describe("auditing", () => {
     await grant({ name: "lou", role: "editor", namespaces: ["shop"] });
     await withConfirmedLock("lou", async (confirm) => {
       await confirm();
-      expect(lines.filter(({ person }) => person === "lou")).toEqual([]);
+      expect(lines.filter(({ person: user }) => user === "lou")).toEqual([]);
     });
   });
 });

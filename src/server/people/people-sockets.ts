@@ -10,7 +10,7 @@ import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { lookUpAccounts, type LookUpAccounts } from "./accounts.ts";
 import { PeopleDirectory } from "./people-directory.ts";
-import { PersonSocket, type PersonSocketParts } from "./person-socket.ts";
+import { UserSocket, type UserSocketParts } from "./person-socket.ts";
 
 export interface PeopleOptions {
   readonly directory: string;
@@ -32,7 +32,7 @@ const machineAccounts = { lookUp: lookUpAccounts, pauseMs: 2_000 };
  */
 export async function servePeople(
   people: People,
-  serve: PersonSocketParts["serve"],
+  serve: UserSocketParts["serve"],
   { directory: path, logger, accounts = machineAccounts }: PeopleOptions,
 ): Promise<PeopleSockets | undefined> {
   let directory: PeopleDirectory;
@@ -54,9 +54,9 @@ export async function servePeople(
 
 export class PeopleSockets {
   readonly #people: People;
-  readonly #parts: PersonSocketParts;
+  readonly #parts: UserSocketParts;
   readonly #accounts: Required<PeopleOptions>["accounts"];
-  readonly #sockets = new Map<string, PersonSocket>();
+  readonly #sockets = new Map<string, UserSocket>();
   /**
    * Users whose socket error was already logged, with "" for the account lookup. A persistent error is logged
    * once.
@@ -67,7 +67,7 @@ export class PeopleSockets {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(people: People, parts: PersonSocketParts, accounts: Required<PeopleOptions>["accounts"]) {
+  constructor(people: People, parts: UserSocketParts, accounts: Required<PeopleOptions>["accounts"]) {
     this.#people = people;
     this.#parts = parts;
     this.#accounts = accounts;
@@ -148,7 +148,7 @@ export class PeopleSockets {
     }
     if (socket !== undefined) this.#shut(name, socket, wanted !== undefined);
     if (wanted === undefined) return;
-    const opened = new PersonSocket(this.#parts, wanted.caller, wanted.uid);
+    const opened = new UserSocket(this.#parts, wanted.caller, wanted.uid);
     this.#sockets.set(name, opened);
     try {
       await opened.open();
@@ -158,19 +158,19 @@ export class PeopleSockets {
     }
   }
 
-  #shut(name: string, socket: PersonSocket, keepsAccess: boolean): void {
+  #shut(name: string, socket: UserSocket, keepsAccess: boolean): void {
     this.#sockets.delete(name);
     void socket.withdraw({ keepsAccess });
   }
 
-  async #trying(person: string, message: string, step: () => Promise<void>): Promise<void> {
+  async #trying(user: string, message: string, step: () => Promise<void>): Promise<void> {
     try {
       await step();
-      this.#faults.delete(person);
+      this.#faults.delete(user);
     } catch (error) {
-      if (this.#faults.has(person)) return;
-      this.#faults.add(person);
-      this.#parts.logger.warn(message, { person: person || undefined, reason: errorMessage(error) });
+      if (this.#faults.has(user)) return;
+      this.#faults.add(user);
+      this.#parts.logger.warn(message, { person: user || undefined, reason: errorMessage(error) });
     }
   }
 }

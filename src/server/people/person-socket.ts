@@ -19,14 +19,14 @@ export const watchesMax = 20;
 /** Time for a response that was already written to pass through the relay. */
 const lastAnswerMs = 100;
 
-export interface PersonSocketParts {
+export interface UserSocketParts {
   readonly directory: PeopleDirectory;
   readonly logger: Logger;
   /** Serves the API on a unix socket. */
   readonly serve: (path: string, whoCalls: WhoCalls, witnessOf?: WitnessOf) => ApiServer;
 }
 
-export class PersonSocket {
+export class UserSocket {
   readonly uid: number;
   /**
    * May be replaced by a caller with wider permissions. Narrower permissions need a new socket, because open
@@ -46,7 +46,7 @@ export class PersonSocket {
   readonly #withdrawal = new AbortController();
   #stage: "opening" | "open" | "closed" = "opening";
 
-  constructor({ directory, logger, serve }: PersonSocketParts, caller: Caller, uid: number) {
+  constructor({ directory, logger, serve }: UserSocketParts, caller: Caller, uid: number) {
     // Every stream of the user adds a listener.
     setMaxListeners(0, this.#withdrawal.signal);
     this.uid = uid;

@@ -6,7 +6,7 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { CallLog } from "../people/call-log.ts";
-import { connectionsMax, type PersonSocketParts } from "../people/person-socket.ts";
+import { connectionsMax, type UserSocketParts } from "../people/person-socket.ts";
 import { Relay } from "../people/relay.ts";
 import { problemOf } from "../problem-status.ts";
 import type { ApiServer } from "../requests.ts";
@@ -21,7 +21,7 @@ const allConnectionsMax = 3_000;
  */
 export const watchesMax = { replica: 10, deployment: 40, all: 80 };
 
-export interface ReplicaSocketParts extends Pick<PersonSocketParts, "serve"> {
+export interface ReplicaSocketParts extends Pick<UserSocketParts, "serve"> {
   readonly logger: Logger;
   readonly access: KnownAccess;
   /** The sockets of all replicas on this machine. */

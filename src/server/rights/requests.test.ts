@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { personAt, type Person } from "../../../test/callers.ts";
+import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { jobDefaults } from "../../model/jobs/job.ts";
@@ -24,12 +24,10 @@ import { endpoints } from "../routes.ts";
 
 const password = "hunter2";
 const node = await createMemoryNode({ images: ["shop-app", "bank-app"] });
-const root = personAt(node, rootCaller);
+const root = userAt(node, rootCaller);
 const people = [
-  ...roles.map((role) => personAt(node, { name: `any-${role}`, role })),
-  ...(["viewer", "editor"] as const).map((role) =>
-    personAt(node, { name: role, role, namespaces: ["shop"] }),
-  ),
+  ...roles.map((role) => userAt(node, { name: `any-${role}`, role })),
+  ...(["viewer", "editor"] as const).map((role) => userAt(node, { name: role, role, namespaces: ["shop"] })),
 ];
 /**
  * Two programs per scope: a request targets the own deployment of one, and a neighbouring deployment for the
@@ -37,7 +35,7 @@ const people = [
  */
 const programs = apiScopes.flatMap((api) =>
   ["shop/web", "shop/absent"].map((deployment) =>
-    personAt(node, programCaller({ deployment, replica: 0, api })),
+    userAt(node, programCaller({ deployment, replica: 0, api })),
   ),
 );
 
@@ -74,7 +72,7 @@ beforeAll(async () => {
   await pause(node.world.clock, pastStepMs);
 });
 afterAll(async () => {
-  await Promise.all([root, ...people, ...programs].map((person) => person.close()));
+  await Promise.all([root, ...people, ...programs].map((user) => user.close()));
   await node.close();
 });
 
@@ -168,7 +166,7 @@ function routeOf({ method, path }: Endpoint): string {
   return `${method} ${path.replace("/v1/deployments/:namespace/:name", "…").replace(/:(\w+)/g, (_, part: string) => part.toUpperCase())}`;
 }
 
-async function send({ socketPath }: Person, { method, path }: Endpoint, namespace: string, sample: Sample) {
+async function send({ socketPath }: User, { method, path }: Endpoint, namespace: string, sample: Sample) {
   const { name = "web", query, body } = sample;
   const address = path
     .replace(":namespace", namespace)
@@ -210,14 +208,14 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
     table.find((one) => one.route === route),
     "its row in docs/reference/access.md",
   );
-  const ask = (person: Person, namespace: string) =>
-    send(person, endpoint, namespace, samplesFor(namespace)[route] ?? {});
+  const ask = (user: User, namespace: string) =>
+    send(user, endpoint, namespace, samplesFor(namespace)[route] ?? {});
   const roots = await ask(root, "shop");
   expect(roots.status === 400, roots.text).toBe(samplesFor("shop")[route]?.isInvalid === true);
 
-  for (const person of people) {
-    const { caller } = person;
-    const own = await ask(person, "shop");
+  for (const user of people) {
+    const { caller } = user;
+    const own = await ask(user, "shop");
     const isAllowed = hasRole(caller, row.least);
     expect(own.status, `${caller.name}: ${own.text}`).toBe(isAllowed ? roots.status : 403);
     if (!isAllowed)
@@ -227,13 +225,13 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
       });
     if (caller.role === "viewer") expect(own.text).not.toContain(password);
     if (caller.name === "any-editor" && isAllowed && row.namespaces.includes("own")) {
-      const system = await ask(person, "muster");
+      const system = await ask(user, "muster");
       expect(system.status === 403, system.text).toBe(row.least === "editor");
     }
     if (caller.namespaces === undefined || !isAllowed) continue;
 
     expect(own.text).not.toContain("bank");
-    const [there, absent] = [await ask(person, "bank"), await ask(person, "void")];
+    const [there, absent] = [await ask(user, "bank"), await ask(user, "void")];
     expect(there.status === 403, `${caller.name}: ${there.text}`).toBe(row.namespaces.includes("own"));
     if (there.status >= 400) expect(there.text.replaceAll("bank", "void")).toBe(absent.text);
     if (
@@ -246,7 +244,7 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
       continue;
     // Without a namespace filter, root sees all namespaces.
     expect((await send(root, endpoint, "shop", {})).text).toContain("bank");
-    const { text } = await send(person, endpoint, "shop", {});
+    const { text } = await send(user, endpoint, "shop", {});
     expect([text.includes("shop"), text.includes("bank")]).toEqual([true, false]);
   }
 });
@@ -280,7 +278,7 @@ test.each([
   ["an editor of all namespaces, in the namespace muster", "any-editor", "muster"],
 ])("no route shows a probe's output or a failed command to %s", async (_, name, namespace) => {
   const markers = new RegExp(`${password}|FATAL`);
-  const person = defined(
+  const user = defined(
     people.find(({ caller }) => caller.name === name),
     name,
   );
@@ -296,7 +294,7 @@ test.each([
       : [undefined]) {
       const route = routeOf(endpoint);
       const sample = { ...samplesFor(namespace)[route], ...(spec === undefined ? {} : { name: spec.name }) };
-      expect((await send(person, endpoint, namespace, sample)).text, route).not.toMatch(markers);
+      expect((await send(user, endpoint, namespace, sample)).text, route).not.toMatch(markers);
     }
   for (const spec of specs) await root.client.delete(spec);
   await waitFor("they are gone", async () => (await node.agent.deployments.list(namespace)).length === 0);
@@ -311,8 +309,8 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))(
       table.find((one) => one.route === route),
       "its row in docs/reference/access.md",
     );
-    const ask = (person: Person, namespace: string) =>
-      send(person, endpoint, namespace, samplesFor(namespace)[route] ?? {});
+    const ask = (user: User, namespace: string) =>
+      send(user, endpoint, namespace, samplesFor(namespace)[route] ?? {});
     const roots = await ask(root, "shop");
     const named = `shop/${samplesFor("shop")[route]?.name ?? "web"}`;
     const isOfOne = endpoint.path.includes("/:namespace/:");

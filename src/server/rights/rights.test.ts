@@ -3,7 +3,7 @@
  * operators may use.
  */
 import { afterAll, expect, spyOn, test } from "bun:test";
-import { personAt, type Person } from "../../../test/callers.ts";
+import { userAt, type User } from "../../../test/callers.ts";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -20,11 +20,11 @@ import { apiFor } from "./api-for.ts";
 import { redacted } from "./redact.ts";
 
 const node = await createMemoryNode();
-const root = personAt(node, rootCaller);
-const viewer = personAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
-const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
+const root = userAt(node, rootCaller);
+const viewer = userAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
+const editor = userAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
 afterAll(async () => {
-  await Promise.all([root, viewer, editor].map((person) => person.close()));
+  await Promise.all([root, viewer, editor].map((user) => user.close()));
   await node.close();
 });
 
@@ -336,7 +336,7 @@ test("a watch reveals nothing about other namespaces, whatever the client sends 
 test("callers that use the same Idempotency-Key do not affect each other", async () => {
   const spec = specOf("shared-key");
   await run(spec);
-  const scale = ({ socketPath }: Person, replicas: number) =>
+  const scale = ({ socketPath }: User, replicas: number) =>
     fetch("http://muster/v1/deployments/shop/shared-key/scale", {
       unix: socketPath,
       method: "PUT",

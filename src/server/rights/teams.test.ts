@@ -3,7 +3,7 @@
  * into an operator's container.
  */
 import { afterAll, describe, expect, test } from "bun:test";
-import { personAt, type Person } from "../../../test/callers.ts";
+import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { rootCaller } from "../../model/rights/caller.ts";
@@ -11,24 +11,24 @@ import { undeclaredVersion } from "../../model/version-order.ts";
 import { exitCodes } from "../../cli/terminal/failure.ts";
 
 const node = await createMemoryNode({ nodes: 3 });
-const root = personAt(node, rootCaller);
-const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
+const root = userAt(node, rootCaller);
+const editor = userAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
 afterAll(async () => {
-  await Promise.all([root, editor].map((person) => person.close()));
+  await Promise.all([root, editor].map((user) => user.close()));
   await node.close();
 });
 
 const manifest = (name: string, more: object = {}): string =>
   JSON.stringify({ name, namespace: "shop", image: "web", ...more });
 
-async function succeeds(person: Person, words: string, input?: string): Promise<void> {
-  const { code, errors } = await person.muster(words, input);
+async function succeeds(user: User, words: string, input?: string): Promise<void> {
+  const { code, errors } = await user.muster(words, input);
   expect(code, `${words}: ${errors}`).toBe(0);
 }
 
 /** Returns the error output of a command that must be refused. */
-async function refusalOf(person: Person, words: string, input?: string): Promise<string> {
-  const { code, errors } = await person.muster(words, input);
+async function refusalOf(user: User, words: string, input?: string): Promise<string> {
+  const { code, errors } = await user.muster(words, input);
   expect(code, `${words}: ${errors}`).toBe(1);
   return errors;
 }
@@ -137,12 +137,12 @@ describe("published ports", () => {
     const onFirst = (port: string): string =>
       manifest("late", { ports: [`${port}:80`], place: { on: ["node=n1"] } });
     const itsAddress = `${address.replace(/:\d+$/, "")}:8086`;
-    for (const [person, port] of [
+    for (const [user, port] of [
       [editor, "8086"],
       [editor, itsAddress],
       [root, itsAddress],
     ] as const)
-      expect(await refusalOf(person, "apply -f -", onFirst(port))).toContain(
+      expect(await refusalOf(user, "apply -f -", onFirst(port))).toContain(
         `is taken by nginx (pid 71) on ${name}`,
       );
     await succeeds(root, apply, onFirst("8086"));
