@@ -35,13 +35,14 @@ export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "
 export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
   const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
   const isProblem = last?.number === unmet?.number && isStopped !== true;
-  const lastWords = last === undefined ? [] : [`run ${last.number} ${last.result} ${agoWords(last, nowMs)}`];
+  const crashOutput =
+    last === undefined ? [] : [`run ${last.number} ${last.result} ${agoWords(last, nowMs)}`];
   return [
     ...(isStopped === true ? ["stopped"] : []),
     // Skip overdue and unsuccessful runs, because they are already reported as problems.
     ...(working === undefined || isOverdue(job) ? [] : [workWords(working, nowMs)]),
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
-      ? lastWords
+      ? crashOutput
       : []),
     ...(waiting === undefined ? [] : [`run ${waiting.number} is waiting`]),
     ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),

@@ -18,7 +18,7 @@ import {
   sharedVolumesSchema,
   termsSchema,
 } from "./nouns.ts";
-import { lastWordsAnswerSchema, lastWordsQuestionSchema } from "./last-words.ts";
+import { crashOutputResponseSchema, crashOutputRequestSchema } from "./last-words.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
 import { jobStateSchema } from "./job.ts";
 import { keyChainSchema } from "./key-chain.ts";
@@ -271,7 +271,11 @@ export const methods = {
   clock: { name: "node.clock", request: emptySchema, response: v.object({ wallMs: millisSchema }) },
   excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },
   promises: { name: "node.promises", request: emptySchema, response: jsonResponseSchema },
-  lastWords: { name: "node.last-words", request: lastWordsQuestionSchema, response: lastWordsAnswerSchema },
+  lastWords: {
+    name: "node.last-words",
+    request: crashOutputRequestSchema,
+    response: crashOutputResponseSchema,
+  },
   runTries: { name: "node.run-tries", request: runKeySchema, response: heldTriesSchema },
   usage: { name: "node.usage", request: emptySchema, response: jsonResponseSchema },
   pastUsage: { name: "node.past-usage", request: pastQuestionSchema, response: ownPastSchema },

@@ -24,17 +24,17 @@ export const keptWordsSchema = v.object({
 export type KeptWords = v.InferOutput<typeof keptWordsSchema>;
 
 /** An absent field matches any value. */
-export const lastWordsQuestionSchema = v.object({
+export const crashOutputRequestSchema = v.object({
   deployment: idSchema,
   epoch: countSchema,
   templateHash: v.exactOptional(templateHash),
   replica: v.exactOptional(countSchema),
   container: v.exactOptional(container),
 });
-export type LastWordsQuestion = v.InferOutput<typeof lastWordsQuestionSchema>;
+export type CrashOutputRequest = v.InferOutput<typeof crashOutputRequestSchema>;
 
 /** The newest crash output that matches the request. */
-export const lastWordsAnswerSchema = v.object({
+export const crashOutputResponseSchema = v.object({
   words: v.exactOptional(v.object({ replica: countSchema, atMs: millisSchema, lines: logLinesSchema })),
 });
-export type LastWordsAnswer = v.InferOutput<typeof lastWordsAnswerSchema>;
+export type CrashOutputResponse = v.InferOutput<typeof crashOutputResponseSchema>;

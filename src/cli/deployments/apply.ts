@@ -18,7 +18,7 @@ import {
 } from "./applying-flags.ts";
 import { tellLeftOver } from "./applying-words.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { tellLastWords } from "./last-words.ts";
+import { printCrashOutput } from "./last-words.ts";
 import { writeManifests } from "./manifest.ts";
 import { watchedWait } from "./watched-wait.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
@@ -70,7 +70,7 @@ export function registerApply(program: Program, context: CliContext): void {
       // The wait before pruning has already failed. Waiting again would only double the timeout.
       const { wait: _wait, ...unwaiting } = flags;
       if (flags.json !== true)
-        await tellLastWords(
+        await printCrashOutput(
           context,
           client,
           missed.map(({ write }) => write.key),

@@ -25,7 +25,7 @@ function patience({ console }: CliContext): AbortSignal {
  * Prints the crash output of these deployments to standard error. Prints nothing if no container has failed
  * or the logs are unavailable.
  */
-export async function tellLastWords(
+export async function printCrashOutput(
   context: CliContext,
   client: MusterClient,
   keys: readonly DeploymentKey[],
@@ -44,7 +44,7 @@ export async function tellLastWords(
   }
 }
 
-export async function tellLastWordsOfRun(
+export async function printRunCrashOutput(
   context: CliContext,
   client: MusterClient,
   key: DeploymentKey,

@@ -17,7 +17,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { tellLastWordsOfRun } from "./last-words.ts";
+import { printRunCrashOutput } from "./last-words.ts";
 import { watchedWait } from "./watched-wait.ts";
 
 const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
@@ -70,7 +70,7 @@ export function registerRuns(program: Program, context: CliContext): void {
       }
       const run = await over(client, key, number, options.timeout);
       if (run.result !== "ok") {
-        if (flags.json !== true) await tellLastWordsOfRun(context, client, key, run.number);
+        if (flags.json !== true) await printRunCrashOutput(context, client, key, run.number);
         throw runFailure(key, run);
       }
       await show(context, flags, { ...key, ...run }, () => `${about} ok after ${tookOf(run)}\n`);

@@ -10,7 +10,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";
 import { noteWords, stayingWords } from "./applying-words.ts";
-import { tellLastWords } from "./last-words.ts";
+import { printCrashOutput } from "./last-words.ts";
 import { watchedWait } from "./watched-wait.ts";
 
 export const waitTimeoutMsDefault = 60_000;
@@ -49,7 +49,7 @@ export async function showWrites(
   if (arrived.length > 0 || failures.length === 0)
     await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).join(""));
   const failed = missed.map(({ write }) => write.key);
-  if (flags.json !== true && failed.length > 0) await tellLastWords(context, client, failed);
+  if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
     for (const { write } of arrived.filter(isUpdated))
       await context.console.complain(withoutUnseen(`note: ${stayingWords(write)}\n`));

@@ -443,11 +443,11 @@ test("an idle group quiesces without a timer, and wakes on a proposal", () => {
 
 test("a member that shuts down wakes its quiesced peers", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
-  expect(a.machine.lastWords()).toEqual([]);
+  expect(a.machine.shutdownMessages()).toEqual([]);
   for (const member of members) member.step({ kind: "watched", members: new Set(["a", "b", "c"]) }, 0);
   a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
   deliver(members, heartbeatTicks * tickMs);
-  a.outgoing.push(...a.machine.lastWords());
+  a.outgoing.push(...a.machine.shutdownMessages());
   deliver(members, 1_000, []);
   expect([b, c].map(({ machine }) => machine.isResting)).toEqual([false, false]);
   expect(b.machine.deadline()).toBeDefined();

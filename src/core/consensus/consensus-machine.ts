@@ -125,8 +125,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
    * Returns the messages to send before this member shuts down. They wake quiesced peers, whose timers are
    * stopped and which would not notice otherwise.
    */
-  lastWords(): readonly Message[] {
-    return this.#raw.lastWords();
+  shutdownMessages(): readonly Message[] {
+    return this.#raw.shutdownMessages();
   }
 
   status(): RaftStatus {

@@ -25,7 +25,7 @@ import { receive, tick } from "./raft.ts";
 import { type RaftOptions, RaftState } from "./raft-state.ts";
 import type { ReadyRead } from "./read-queue.ts";
 import { startRead } from "./replication.ts";
-import { callsSilentLeader, lastWords, rouse, watch } from "./rest.ts";
+import { callsSilentLeader, shutdownMessages, rouse, watch } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { startTransfer } from "./transfer.ts";
 
@@ -131,8 +131,8 @@ export class RawNode {
     return this.#raft.isResting;
   }
 
-  lastWords(): readonly Message[] {
-    return lastWords(this.#raft);
+  shutdownMessages(): readonly Message[] {
+    return shutdownMessages(this.#raft);
   }
 
   /**

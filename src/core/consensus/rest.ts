@@ -95,7 +95,7 @@ export function callLeader(raft: RaftState): void {
 }
 
 /** Q5: returns the messages that wake all other members when this member shuts down while quiesced. */
-export function lastWords(raft: RaftState): readonly Message[] {
+export function shutdownMessages(raft: RaftState): readonly Message[] {
   if (!raft.isResting) return [];
   return raft.tracker.members.filter((member) => member !== raft.id).map((member) => callTo(raft, member));
 }

@@ -262,7 +262,7 @@ export class Group {
 
   /** Stops the member and notifies its peers, which may be quiescent and would not notice otherwise. */
   #end(): void {
-    this.#ports.send(this.id, this.#consensus.lastWords());
+    this.#ports.send(this.id, this.#consensus.shutdownMessages());
     this.#role.end();
     this.#consensusLane.close();
     this.#cohortLane.close();

@@ -80,7 +80,7 @@ export class Containers implements ContainersApi {
       isHeld: ports.book.restart(promise, container, askedRestartCause),
     }));
     ports.peers.handle(methods.lastWords, (_from, question) =>
-      ports.book.lastWords.answer(question, ports.book.entries()),
+      ports.book.crashOutput.answer(question, ports.book.entries()),
     );
     ports.peers.handle(methods.usage, async () => ({ json: JSON.stringify(await this.#ownUsage()) }));
   }

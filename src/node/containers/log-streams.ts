@@ -47,7 +47,7 @@ const lookPauseMs = 1_000;
 /** Initial poll interval while there is no replica to read. It doubles after each poll. */
 const firstLookPauseMs = 100;
 /** Time to wait for the final lines of a deleted deployment. */
-const lastWordsMs = 2_000;
+const finalLinesWaitMs = 2_000;
 
 /** The range of lines to request from one replica's node. */
 interface Range {
@@ -145,7 +145,7 @@ export class LogStreams {
       if (!seen.ok || seen.value.status === "deleted") break;
       for (const replica of wantedOf(seen.value, query)) read(replica, true);
     }
-    await Promise.race([Promise.all(underWay), pause(this.#ports.clock, lastWordsMs, query.signal)]);
+    await Promise.race([Promise.all(underWay), pause(this.#ports.clock, finalLinesWaitMs, query.signal)]);
   }
 
   /**

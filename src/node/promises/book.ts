@@ -28,7 +28,7 @@ import { decodeAs, encode } from "../../wire/codec.ts";
 import { promiseTableRecordSchema } from "../../wire/book.ts";
 import { ApiSockets } from "./api-sockets.ts";
 import { Inventory } from "./inventory.ts";
-import { LastWords, type LastWordsPorts } from "./last-words.ts";
+import { CrashOutput, type CrashOutputPorts } from "./last-words.ts";
 import { RunOutputs } from "./run-outputs.ts";
 import { hasOutput, withOutput } from "./output-tails.ts";
 import { LimitWatch } from "./limit-watch.ts";
@@ -45,7 +45,7 @@ import { ProblemLeases, type ProblemLeasePorts } from "./problem-leases.ts";
 import { Reloads } from "./reloads.ts";
 
 export interface PromiseTableDriverPorts
-  extends AwardPorts, InstanceLeasePorts, LastWordsPorts, ProblemLeasePorts {
+  extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly volumes: VolumeStore;
@@ -86,7 +86,7 @@ const unableMs = 60_000;
 
 export class PromiseTableDriver {
   readonly awards: Awards;
-  readonly lastWords: LastWords;
+  readonly crashOutput: CrashOutput;
   readonly outputs: RunOutputs;
   readonly sockets: ApiSockets;
   readonly reloads: Reloads;
@@ -112,7 +112,7 @@ export class PromiseTableDriver {
     this.#ports = ports;
     this.#options = options;
     this.#machine = new KeeperMachine(options.keeper);
-    this.lastWords = new LastWords(ports);
+    this.crashOutput = new CrashOutput(ports);
     this.outputs = new RunOutputs(ports);
     const feed = (input: KeeperInput): void => this.#lane.feed(input);
     this.#inventory = new Inventory(ports, feed);
@@ -162,7 +162,7 @@ export class PromiseTableDriver {
   /** Loads the promise table, lists the existing containers and endpoints, and starts the supervisor. */
   async start(): Promise<void> {
     const { store, runtime, clock } = this.#ports;
-    await this.lastWords.start();
+    await this.crashOutput.start();
     await this.outputs.start();
     const stored = await store.scan("promises");
     const decoded: PromiseTableRecord[] = stored.map(({ value }) =>
@@ -178,7 +178,7 @@ export class PromiseTableDriver {
     this.#rooms.close();
     this.#limits.close();
     this.problems.close();
-    this.lastWords.close();
+    this.crashOutput.close();
     this.#lane.close();
     this.#unwatch?.();
     this.#steps.close();
@@ -444,11 +444,11 @@ export class PromiseTableDriver {
       this.#unable.set(event.deployment, { until: clock.now() + unableMs, reason: event.reason });
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
-      void this.lastWords.sweep(event.deployment);
+      void this.crashOutput.sweep(event.deployment);
     }
     if (event.name === "run-failed") {
       const view = this.get(event.promise);
-      if (view !== undefined) this.lastWords.keep(view, { name: event.container, id: event.containerId });
+      if (view !== undefined) this.crashOutput.keep(view, { name: event.container, id: event.containerId });
     }
     logKeeper(logger, event);
   }
@@ -481,7 +481,7 @@ export class PromiseTableDriver {
     const { promise, step, container } = effect;
     const of =
       container === undefined ? { promise, step } : { promise, step, container: container.template.name };
-    const reading = this.lastWords.reading(promise);
+    const reading = this.crashOutput.reading(promise);
     if (reading !== undefined && (step === "create" || step === "remove")) await reading;
     if (step === "remove" && container !== undefined && effect.terms.run !== undefined)
       await this.outputs.keep(effect.terms, container.template.name, container.id);

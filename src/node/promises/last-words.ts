@@ -15,14 +15,14 @@ import { encode, jsonAs } from "../../wire/codec.ts";
 import {
   keptWordsSchema,
   type KeptWords,
-  type LastWordsAnswer,
-  type LastWordsQuestion,
+  type CrashOutputResponse,
+  type CrashOutputRequest,
 } from "../../wire/last-words.ts";
 import { logLinesSchema } from "../../wire/stream-headers.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { readableRecords } from "../turn/stored-records.ts";
 
-export interface LastWordsPorts {
+export interface CrashOutputPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Store;
@@ -49,15 +49,15 @@ const sweepPauseMs = 3_600_000;
 
 type Origin = Omit<KeptWords, "atMs" | "sealed">;
 
-export class LastWords {
-  readonly #ports: LastWordsPorts;
+export class CrashOutput {
+  readonly #ports: CrashOutputPorts;
   /** Oldest first. */
   readonly #kept = new Map<string, KeptWords>();
   readonly #readings = new Map<PromiseId, Promise<void>>();
   #cancelSweep: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(ports: LastWordsPorts) {
+  constructor(ports: CrashOutputPorts) {
     this.#ports = ports;
   }
 
@@ -94,7 +94,10 @@ export class LastWords {
    * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
    * can fail through a replica that runs but never becomes ready.
    */
-  async answer(question: LastWordsQuestion, held: readonly PromiseEntryView[]): Promise<LastWordsAnswer> {
+  async answer(
+    question: CrashOutputRequest,
+    held: readonly PromiseEntryView[],
+  ): Promise<CrashOutputResponse> {
     await Promise.all(this.#readings.values());
     for (const view of question.templateHash === undefined ? [] : held)
       for (const { name, id } of view.containers) {
@@ -230,7 +233,7 @@ function keyOf({ deployment, templateHash, replica, container }: Origin): string
  * Returns whether a record matches the query. The epoch distinguishes a deployment from a deleted one with
  * the same name.
  */
-function fits(origin: Origin, asked: LastWordsQuestion): boolean {
+function fits(origin: Origin, asked: CrashOutputRequest): boolean {
   const fields = ["deployment", "epoch", "templateHash", "replica", "container"] as const;
   return fields.every((field) => asked[field] === undefined || asked[field] === origin[field]);
 }

@@ -5,7 +5,7 @@
 import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import { outputBytesKept } from "../../model/jobs/job.ts";
 import type { InstanceReport } from "../../model/promise.ts";
-import type { LastWordsPorts } from "./last-words.ts";
+import type { CrashOutputPorts } from "./last-words.ts";
 
 const readingMsMax = 2_000;
 
@@ -21,7 +21,7 @@ export function hasOutput(
  * container. Never rejects.
  */
 export async function withOutput(
-  { clock, logger, runtime, seal }: Omit<LastWordsPorts, "charterOf" | "store">,
+  { clock, logger, runtime, seal }: Omit<CrashOutputPorts, "charterOf" | "store">,
   report: InstanceReport,
   view: PromiseEntryView | undefined,
 ): Promise<InstanceReport> {

@@ -12,7 +12,7 @@ import { encode, jsonAs } from "../../wire/codec.ts";
 import { keptOutputSchema, type HeldTry, type KeptOutput, type RunKey } from "../../wire/run-outputs.ts";
 import { logLinesSchema } from "../../wire/stream-headers.ts";
 import { readableRecords } from "../turn/stored-records.ts";
-import type { LastWordsPorts } from "./last-words.ts";
+import type { CrashOutputPorts } from "./last-words.ts";
 
 /** Size limits for one run and for all runs on this node. The oldest lines are dropped first. */
 export const runBytesMax = 1024 * 1024;
@@ -24,12 +24,12 @@ const lineBytes = 16;
 const readingMsMax = 10_000;
 
 export class RunOutputs {
-  readonly #ports: Omit<LastWordsPorts, "charterOf">;
+  readonly #ports: Omit<CrashOutputPorts, "charterOf">;
   /** Oldest first. */
   readonly #kept = new Map<string, KeptOutput>();
   #onKept: (output: KeptOutput) => void = () => {};
 
-  constructor(ports: Omit<LastWordsPorts, "charterOf">) {
+  constructor(ports: Omit<CrashOutputPorts, "charterOf">) {
     this.#ports = ports;
   }
 
