@@ -19,7 +19,7 @@ import { Access } from "./fleet/access.ts";
 import { Detours } from "./peers/detours.ts";
 import { indexRefOf } from "./fleet/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory.ts";
-import { runErrand } from "./cohorts/errands.ts";
+import { runPendingCall } from "./cohorts/errands.ts";
 import { Membership, pushPullMethod } from "./fleet/membership.ts";
 import type { Group } from "./cohorts/group.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
@@ -246,7 +246,8 @@ export class Modules {
       {
         ...ports,
         send: (group, messages) => this.requests.mail.send(group, messages),
-        errand: (group, errand) => void runErrand({ peers, logger, settled }, group, errand),
+        pendingCall: (group, pendingCall) =>
+          void runPendingCall({ peers, logger, settled }, group, pendingCall),
         publishCharter: (charter) => directory.announce(charter),
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),

@@ -42,7 +42,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
       policy: createSpreadPolicy(createRng(1)),
       fleet: () => ({ alive: [], suspect: [], dead: [] }),
       send: () => {},
-      errand: () => {},
+      pendingCall: () => {},
       publishCharter: () => {},
       retire: () => {},
       overruled: () => undefined,

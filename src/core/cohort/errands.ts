@@ -28,7 +28,7 @@ interface Inquiry {
   readonly expected: ReadonlySet<PromiseId>;
 }
 
-export class Errands {
+export class PendingCalls {
   readonly #awards = new Map<PromiseId, Sent>();
   readonly #releases = new Map<PromiseId, Sent>();
   readonly #inquiries = new Map<NodeId, Inquiry>();

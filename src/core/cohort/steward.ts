@@ -16,7 +16,7 @@ import { Balance } from "./places/balance.ts";
 import { Scheduler } from "./places/call-desk.ts";
 import { charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
 import type { CohortCommand } from "./commands.ts";
-import { Errands, holdersToReload } from "./errands.ts";
+import { PendingCalls, holdersToReload } from "./errands.ts";
 import { slotsEverywhere } from "./places/everywhere.ts";
 import { lossOf, nodeName, type KnownFleet } from "./fleet.ts";
 import { JobController } from "./jobs/job-desk.ts";
@@ -62,7 +62,7 @@ export class Steward {
   readonly #calls: Scheduler;
   readonly #order = new DependencyTracker();
   readonly #hold = new HeldUpdateController();
-  readonly #errands = new Errands();
+  readonly #pendingCalls = new PendingCalls();
   readonly #reports = new ReportBatcher();
   readonly #group: VoterController;
   readonly #trial: Trial;
@@ -149,7 +149,7 @@ export class Steward {
       const promise = step.state.promises.get(id);
       if (promise?.node !== input.node || settling.has(id)) continue;
       if (refusal?.isMakingRoom === true) {
-        this.#errands.roomIsMade(id, step.now);
+        this.#pendingCalls.roomIsMade(id, step.now);
         continue;
       }
       if (refusal === undefined) {
@@ -165,7 +165,7 @@ export class Steward {
 
   releaseAnswer(step: StewardStep, input: Input<"release-answer">): void {
     for (const id of input.accepted)
-      this.#errands.releaseAccepted(id, step.now + this.#options.releaseCheckMs);
+      this.#pendingCalls.releaseAccepted(id, step.now + this.#options.releaseCheckMs);
     this.#proposeReleased(step, input.node, input.unknown);
   }
 
@@ -175,7 +175,7 @@ export class Steward {
     const isKnown = ({ promise, seq }: InstanceReport): boolean => seq < absentSeq || !step.isLeased(promise);
     this.#reports.receive(step, input.node, input.reports.filter(isKnown));
     if (input.inquiry === undefined) return;
-    const expected = this.#errands.inquiryAnswered(input.node, input.inquiry);
+    const expected = this.#pendingCalls.inquiryAnswered(input.node, input.inquiry);
     if (expected === undefined) return;
     this.#goingOn.heard(step.state, input.node, input.reports);
     const named = new Set(input.reports.map((report) => report.promise));
@@ -225,7 +225,7 @@ export class Steward {
 
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
     this.#calls.fleetChanged(before, step);
-    for (const node of this.#returns.look(step.state, before, step.fleet)) this.#errands.inquire(node);
+    for (const node of this.#returns.look(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 
   configChanged(config: GroupConfig): void {
@@ -239,7 +239,7 @@ export class Steward {
   /** Handles a voter that lost part of its log. The node may have lost its promises as well as its votes. */
   forgot(node: NodeId): void {
     this.#group.forgot(node);
-    this.#errands.inquire(node);
+    this.#pendingCalls.inquire(node);
   }
 
   /** Reacts to an applied entry. `isOwn` is true if this leader proposed it. */
@@ -260,12 +260,12 @@ export class Steward {
     }
     // Query the node, so that each of its replicas is adopted by this cohort or released.
     if (command.kind === "met") {
-      this.#errands.inquire(command.node);
+      this.#pendingCalls.inquire(command.node);
       this.#returns.met(command.node, step.fleet);
     }
-    for (const node of holdersToReload(step.state, command)) this.#errands.inquire(node);
+    for (const node of holdersToReload(step.state, command)) this.#pendingCalls.inquire(node);
     // Query the node, because its reports were not logged while the promise was broken.
-    if (command.kind === "gone-on") this.#errands.inquire(command.node);
+    if (command.kind === "gone-on") this.#pendingCalls.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
   }
@@ -311,7 +311,7 @@ export class Steward {
     this.#reports.advance(step);
     const back = this.#goingOn.look(step);
     for (const node of this.#goingOn.unheard(back))
-      if (!this.#errands.isInquiring(node)) this.#errands.inquire(node);
+      if (!this.#pendingCalls.isInquiring(node)) this.#pendingCalls.inquire(node);
     this.#deadline = earlier(this.#deadline, this.#hold.advance(step, this.#order.versions));
     this.#restore(step, back);
     this.#forgottenHomes.advance(step);
@@ -322,14 +322,14 @@ export class Steward {
     if (locks !== undefined) step.propose(locks);
     this.#waitFor(this.#locks);
     const settling = this.#proposals.settling();
-    this.#errands.advance(step, {
+    this.#pendingCalls.advance(step, {
       isSettling: (promise) => settling.has(promise) || back.some(({ id }) => id === promise),
       makesRoom: (promise) => this.#calls.makesRoom(step.state, promise),
     });
-    if (!this.#errands.hasOpenInquiries && this.#reports.isIdle) this.#briefingEndsAt = undefined;
+    if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#briefingEndsAt = undefined;
     this.#group.advance(step, config, this.#proposeChange);
     this.#publish(step);
-    this.#waitFor(this.#errands, this.#group, this.#expiry, this.#forgottenHomes);
+    this.#waitFor(this.#pendingCalls, this.#group, this.#expiry, this.#forgottenHomes);
   }
 
   /**
@@ -444,7 +444,7 @@ export class Steward {
   #inquireAll(step: StewardStep): void {
     const nodes = new Set<NodeId>();
     for (const promise of step.state.promises.values()) nodes.add(promise.node);
-    for (const node of nodes) this.#errands.inquire(node);
+    for (const node of nodes) this.#pendingCalls.inquire(node);
   }
 
   #publish(step: StewardStep): void {

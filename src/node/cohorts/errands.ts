@@ -4,12 +4,12 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { promiseViewsSchema } from "../../wire/views.ts";
-import type { Errand, Group } from "./group.ts";
+import type { PendingCall, Group } from "./group.ts";
 import type { Peers } from "../peers/peers.ts";
 import { tookMs } from "../../model/route.ts";
 import { replicasMax } from "../../model/spec.ts";
 
-export interface ErrandPorts {
+export interface PendingCallPorts {
   readonly peers: Peers;
   readonly logger: Logger;
   /**
@@ -34,82 +34,94 @@ const loadTimeoutMs = 5_000;
  * Never rejects. A failed request for offers is reported to the group as a refusal. The group retries all
  * other calls.
  */
-export async function runErrand(ports: ErrandPorts, group: Group, errand: Errand): Promise<void> {
+export async function runPendingCall(
+  ports: PendingCallPorts,
+  group: Group,
+  pendingCall: PendingCall,
+): Promise<void> {
   try {
-    await carryOut(ports, group, errand);
+    await carryOut(ports, group, pendingCall);
   } catch (error) {
-    ports.logger.debug("call to a peer failed", { errand: errand.kind, to: errand.to, error: String(error) });
-    if (errand.kind !== "call") return;
+    ports.logger.debug("call to a peer failed", {
+      errand: pendingCall.kind,
+      to: pendingCall.to,
+      error: String(error),
+    });
+    if (pendingCall.kind !== "call") return;
     const detail = error instanceof TransportError ? error.message : String(error);
     group.feed({
       kind: "call-answer",
-      callId: errand.callId,
-      node: errand.to,
-      answer: { kind: "refusal", refusal: { node: errand.to, reason: "unreachable", detail } },
+      callId: pendingCall.callId,
+      node: pendingCall.to,
+      answer: { kind: "refusal", refusal: { node: pendingCall.to, reason: "unreachable", detail } },
     });
   }
 }
 
-async function carryOut({ peers, settled }: ErrandPorts, group: Group, errand: Errand): Promise<void> {
-  const { to: node } = errand;
-  switch (errand.kind) {
+async function carryOut(
+  { peers, settled }: PendingCallPorts,
+  group: Group,
+  pendingCall: PendingCall,
+): Promise<void> {
+  const { to: node } = pendingCall;
+  switch (pendingCall.kind) {
     case "call": {
-      const answer = await peers.call(node, methods.call, errand.request, callTimeoutMs);
-      group.feed({ kind: "call-answer", callId: errand.callId, node, answer });
+      const answer = await peers.call(node, methods.call, pendingCall.request, callTimeoutMs);
+      group.feed({ kind: "call-answer", callId: pendingCall.callId, node, answer });
       return;
     }
     case "prepare": {
-      const { kind: _kind, to: _to, ...request } = errand;
+      const { kind: _kind, to: _to, ...request } = pendingCall;
       const answer = await peers.call(node, methods.prepare, request, callTimeoutMs);
-      group.feed({ kind: "prepare-answer", node, replaces: errand.replaces, answer });
+      group.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, answer });
       return;
     }
     case "award": {
-      const { kind: _kind, to: _to, ...award } = errand;
+      const { kind: _kind, to: _to, ...award } = pendingCall;
       const results = await peers.call(node, methods.award, award, awardTimeoutMs);
       group.feed({ kind: "award-answer", node, results });
       return;
     }
     case "release": {
-      const { cohort, promises, reason } = errand;
+      const { cohort, promises, reason } = pendingCall;
       await settled(group, group.state?.spec.programs === undefined ? settledTimeoutMs : tookMs);
       const answer = await peers.call(node, methods.release, { cohort, promises, reason }, callTimeoutMs);
       group.feed({ kind: "release-answer", node, ...answer });
       return;
     }
     case "ask-unnamed-data": {
-      const { promise } = errand;
+      const { promise } = pendingCall;
       const { json } = await peers.call(node, methods.promises, {}, loadTimeoutMs);
       const held = jsonAs(promiseViewsSchema, json).find((one) => one.promise === promise);
       group.feed({ kind: "unnamed-data-answer", promise, hasData: held?.unnamedData !== undefined });
       return;
     }
     case "ask-load": {
-      const { namespace, name, steps } = errand;
+      const { namespace, name, steps } = pendingCall;
       const question = { namespaces: [namespace], name, steps, containersMax: replicasMax };
       const { containers } = await peers.call(node, methods.pastUsage, question, loadTimeoutMs);
       group.feed({ kind: "load-answer", node, containers });
       return;
     }
     case "inquire": {
-      const { kind: _kind, to: _to, inquiry: _inquiry, ...request } = errand;
+      const { kind: _kind, to: _to, inquiry: _inquiry, ...request } = pendingCall;
       const { reports, isPartial } = await peers.call(node, methods.inquire, request, callTimeoutMs);
       // A promise that is missing from a partial response may still exist, so the inquiry stays open.
       group.feed({
         kind: "report",
         node,
         reports,
-        ...(isPartial === true ? {} : { inquiry: errand.inquiry }),
+        ...(isPartial === true ? {} : { inquiry: pendingCall.inquiry }),
       });
       return;
     }
     case "ask-clock": {
       const { wallMs } = await peers.call(node, methods.clock, {}, callTimeoutMs);
-      group.feed({ kind: "clock-answer", ask: errand.ask, node, wallMs });
+      group.feed({ kind: "clock-answer", ask: pendingCall.ask, node, wallMs });
       return;
     }
     case "ack-report": {
-      const { cohort, acked, unknown } = errand;
+      const { cohort, acked, unknown } = pendingCall;
       await peers.call(node, methods.acknowledge, { cohort, acked, unknown }, callTimeoutMs);
       return;
     }

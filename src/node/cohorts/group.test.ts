@@ -83,7 +83,7 @@ function started(
       logger,
       policy: createSpreadPolicy(createRng(1)),
       send: (_group, messages) => sent.push(...messages),
-      errand: () => {},
+      pendingCall: () => {},
       publishCharter: () => {},
       retire: () => {},
       stepped: () => {},
@@ -218,7 +218,7 @@ describe("data written by a newer release", () => {
     const groups = new Groups(
       {
         ...{ turn, clock, logger, store: disk, policy: createSpreadPolicy(createRng(1)) },
-        ...{ send: () => {}, errand: () => {}, publishCharter: () => {}, retire: () => {} },
+        ...{ send: () => {}, pendingCall: () => {}, publishCharter: () => {}, retire: () => {} },
         overruled: () => undefined,
         stepped: () => {},
         confirm: async () => true,

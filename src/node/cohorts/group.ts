@@ -51,14 +51,14 @@ import { WaitingRequests } from "./waiting-requests.ts";
 import { Confirmations } from "./confirmations.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
-export type Errand = Extract<CohortEffect, { readonly to: NodeId }>;
+export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
 
 export interface GroupPorts {
   readonly turn: Turn;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly send: (group: GroupId, messages: readonly Message[]) => void;
-  readonly errand: (group: Group, errand: Errand) => void;
+  readonly pendingCall: (group: Group, pendingCall: PendingCall) => void;
   readonly publishCharter: (charter: Charter) => void;
   readonly retire: (group: Group) => void;
   /** Called when the group's state or role may have changed. */
@@ -459,7 +459,7 @@ export class Group {
         this.#ports.retire(this);
         return;
       default:
-        this.#ports.errand(this, effect);
+        this.#ports.pendingCall(this, effect);
     }
   }
 
