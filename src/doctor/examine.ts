@@ -17,7 +17,7 @@ const openFilesMin = 65_536;
 
 export function examine(facts: MachineFacts): readonly Finding[] {
   return [
-    rights(facts),
+    permissions(facts),
     kernel(facts),
     namespaces(facts),
     userNamespaces(facts),
@@ -46,7 +46,7 @@ export function examine(facts: MachineFacts): readonly Finding[] {
   ];
 }
 
-function rights({ userId, capabilities }: MachineFacts): Finding {
+function permissions({ userId, capabilities }: MachineFacts): Finding {
   if (userId !== 0)
     return failed("user", `user id ${userId}`, "run doctor and the agent as root, for example with sudo");
   const has = (bit: bigint): boolean => (capabilities & (1n << bit)) !== 0n;

@@ -62,14 +62,18 @@ async function copyOut(
 ): Promise<number> {
   const archive = await client.copyOut(from.target.key, choice, from.path);
   if (to.kind === "local") {
-    const { leftOut, withoutRights, bytes } = await unpackLocal(archive, to.path, {
+    const {
+      leftOut,
+      setIdCleared: withoutPermissions,
+      bytes,
+    } = await unpackLocal(archive, to.path, {
       isContents: from.path.endsWith("/."),
     });
     const tell = async (what: string, names: readonly string[]): Promise<void> => {
       if (names.length > 0) await console.complain(`note: ${what}: ${listed(names)}\n`);
     };
     await tell("devices and pipes are not copied", leftOut);
-    await tell("copied without set-user-id and set-group-id", withoutRights);
+    await tell("copied without set-user-id and set-group-id", withoutPermissions);
     return bytes;
   }
   let bytes = 0;

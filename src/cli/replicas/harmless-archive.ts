@@ -9,11 +9,11 @@ import { CommandFailure } from "../../client/failures.ts";
 /** The affected entries, with names formatted for display. */
 export interface Disarmed {
   readonly leftOut: string[];
-  readonly withoutRights: string[];
+  readonly setIdCleared: string[];
 }
 
 /** The setuid and setgid bits. On a directory, setgid only sets the group of new files. */
-const rightsBits = 0o6000;
+const setIdBits = 0o6000;
 
 /** Returns the sanitized archive. `disarmed` is filled in as the archive is read. */
 export async function* disarm(
@@ -67,9 +67,9 @@ class Filter implements TarSink {
       this.#disarmed.leftOut.push(displayName(entry.path));
       return;
     }
-    const hasRights = entry.kind === "file" && (entry.mode & rightsBits) !== 0;
-    if (hasRights) this.#disarmed.withoutRights.push(displayName(entry.path));
-    const mode = hasRights ? entry.mode & ~rightsBits : entry.mode;
+    const hasSetId = entry.kind === "file" && (entry.mode & setIdBits) !== 0;
+    if (hasSetId) this.#disarmed.setIdCleared.push(displayName(entry.path));
+    const mode = hasSetId ? entry.mode & ~setIdBits : entry.mode;
     this.#chunks.push(tarHeader({ ...entry, mode, mtimeMs: Number(entry.mtimeNs / 1_000_000n) }));
   }
 

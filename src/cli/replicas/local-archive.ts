@@ -72,7 +72,7 @@ export async function unpackLocal(
     });
   const parent = isDirectory ? place : dirname(place);
   if (!isDirectoryAt(parent)) throw failure(`there is no directory ${parent}`);
-  const disarmed: Disarmed = { leftOut: [], withoutRights: [] };
+  const disarmed: Disarmed = { leftOut: [], setIdCleared: [] };
   const counted = { bytes: 0 };
   await inDirectory(
     parent,

@@ -21,7 +21,7 @@ interface Upload {
   readonly chunkBytesMin: number;
 }
 
-type Rights = Pick<RegistryRequest, "signal" | "actions" | "alsoFrom">;
+type RequestScope = Pick<RegistryRequest, "signal" | "actions" | "alsoFrom">;
 
 const blobHeaders = { "content-type": "application/octet-stream" };
 
@@ -71,7 +71,7 @@ export class RegistryPush {
     signal: AbortSignal,
   ): Promise<void> {
     const from = image.repositories[blob.digest];
-    const rights = {
+    const scope = {
       signal,
       actions: "pull,push",
       ...(from === undefined ? {} : { alsoFrom: from }),
@@ -81,7 +81,7 @@ export class RegistryPush {
       signal.throwIfAborted();
       const isThere = await this.#session.once(
         destination,
-        { ...rights, method: "HEAD", path: `blobs/${blob.digest}` },
+        { ...scope, method: "HEAD", path: `blobs/${blob.digest}` },
         // A registry's storage may reject HEAD, so ignore errors here. The upload will report them.
         async ({ response }) => response.ok,
       );
@@ -90,7 +90,7 @@ export class RegistryPush {
         from === undefined
           ? ""
           : `?mount=${encodeURIComponent(blob.digest)}&from=${encodeURIComponent(from)}`;
-      const upload = await this.#begin(destination, mount, rights);
+      const upload = await this.#begin(destination, mount, scope);
       if (upload === undefined) return;
       const file = Bun.file(defined(image.files[blob.digest], "a file for each blob"));
       const isTaken = await this.#session.once(
@@ -107,8 +107,8 @@ export class RegistryPush {
   }
 
   /** Starts an upload session. Returns undefined if the registry mounted the blob from another repository. */
-  #begin(destination: ImageReference, query: string, rights: Rights): Promise<Upload | undefined> {
-    const request = { ...rights, method: "POST", path: `blobs/uploads/${query}` } as const;
+  #begin(destination: ImageReference, query: string, scope: RequestScope): Promise<Upload | undefined> {
+    const request = { ...scope, method: "POST", path: `blobs/uploads/${query}` } as const;
     return this.#session.once(destination, request, async (exchange) => {
       await requireSuccess(exchange, destination.written);
       const { response } = exchange;
@@ -131,8 +131,8 @@ export class RegistryPush {
     file: Blob,
     signal: AbortSignal,
   ): Promise<void> {
-    const rights = { signal, actions: "pull,push" } as const;
-    const upload = await this.#begin(destination, "", rights);
+    const scope = { signal, actions: "pull,push" } as const;
+    const upload = await this.#begin(destination, "", scope);
     if (upload === undefined) return;
     const chunkBytes = Math.max(this.#options.chunkBytes, upload.chunkBytesMin);
     let { location } = upload;
@@ -141,7 +141,7 @@ export class RegistryPush {
       const end = sent + chunkBytes;
       const headers = { ...blobHeaders, "content-range": `${sent}-${end - 1}` };
       const body = file.slice(sent, end);
-      const request = { ...rights, method: "PATCH", path: location, headers, body } as const;
+      const request = { ...scope, method: "PATCH", path: location, headers, body } as const;
       location = await this.#session.once(destination, request, async (exchange) => {
         await requireSuccess(exchange, destination.written);
         const { response } = exchange;

@@ -108,14 +108,14 @@ class Watching {
     const tell = (line: FleetLine): void => void (kept === this.#kept && this.#note(line));
     const network = new NetworkReadings(client, tell);
     using entrance = new EntranceReadings(this.#reach, tell);
-    let rights: string | undefined;
+    let permissions: string | undefined;
     for await (const line of watchFleet(client, request, { signal: this.#over.signal, onBreak })) {
       this.#note(line);
       network.take(line);
       entrance.take(line);
       if (this.#onlooker === undefined && "synced" in line) {
         const self = await client.self();
-        if (rightsOf(self) !== (rights ??= rightsOf(self))) return;
+        if (permissionsOf(self) !== (permissions ??= permissionsOf(self))) return;
         this.#onlooker = { ...self, mayChange: !isReadOnly && self.role !== "viewer", aims: aimsOf(aimed) };
         clearInterval(this.#beat);
         this.#tell();
@@ -157,6 +157,6 @@ class Watching {
   }
 }
 
-function rightsOf({ role, namespaces }: SelfView): string {
+function permissionsOf({ role, namespaces }: SelfView): string {
   return JSON.stringify([role, namespaces]);
 }
