@@ -18,7 +18,7 @@ import {
 } from "../src/addons/entrance/haproxy/buffers.ts";
 import { section } from "../src/addons/entrance/haproxy/syntax.ts";
 import { mustRun } from "../test/e2e/binary.ts";
-import { EntranceLab, proxyByHand, selfSigned, shippedTag } from "../test/e2e/entrance-lab.ts";
+import { IngressLab, proxyByHand, selfSigned, shippedTag } from "../test/e2e/entrance-lab.ts";
 
 const { values } = parseArgs({
   options: {
@@ -100,7 +100,7 @@ const quantile = (numbers: readonly number[], share: number): number =>
   numbers.toSorted((a, b) => a - b)[Math.floor(numbers.length * share)] ?? 0;
 
 const scripts = mkdtempSync(`${tmpdir()}/bench-entrance-`);
-const lab = await EntranceLab.up("bentr", 1, { productionTimers: true });
+const lab = await IngressLab.up("bentr", 1, { productionTimers: true });
 
 /**
  * Returns the CPU time of all threads in a deployment's containers. For the ingress, this includes the

@@ -1,5 +1,5 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
-import { entrance } from "./entrance/entrance.ts";
+import { ingress } from "./entrance/entrance.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { nats } from "./nats/nats.ts";
 import { notify } from "./notify/notify.ts";
@@ -7,4 +7,4 @@ import type { Shipped } from "./shipped.ts";
 import { tasks } from "./tasks/tasks.ts";
 import { ui } from "./ui/ui.ts";
 
-export const shippedPrograms: readonly Shipped[] = [entrance, gitops, tasks, notify, nats, ui];
+export const shippedPrograms: readonly Shipped[] = [ingress, gitops, tasks, notify, nats, ui];

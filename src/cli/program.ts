@@ -26,7 +26,7 @@ import { registerRun } from "./deployments/run.ts";
 import { registerRuns } from "./deployments/runs.ts";
 import { registerScale } from "./deployments/scale.ts";
 import { registerStop } from "./deployments/stop.ts";
-import { entranceCommand } from "./entrance/entrance.ts";
+import { ingressCommand } from "./entrance/entrance.ts";
 import { registerImage } from "./images/image.ts";
 import { registerVolume } from "./images/volume.ts";
 import { registerLock } from "./locks/lock.ts";
@@ -280,7 +280,7 @@ export const commands: readonly CommandEntry[] = [
     description: "read and write key-value stores, and list, delete or recover them",
     register: registerStore,
   },
-  entranceCommand,
+  ingressCommand,
   {
     name: "net",
     group: groups.network,

@@ -9,10 +9,10 @@ import type { StoreView } from "../../src/model/store.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run, type Ran } from "./binary.ts";
-import { EntranceLab, missingForEntrance } from "./entrance-lab.ts";
+import { IngressLab, missingForIngress } from "./entrance-lab.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 
-const missing = missingForEntrance();
+const missing = missingForIngress();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const page = await Bun.file(join(import.meta.dir, "../../docs/guides/ingress.md")).text();
@@ -24,7 +24,7 @@ const [host, second] = ["wiki.example.org", "notes.example.org"];
 const wikiPage = "the database wiki\n";
 
 describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
-  let lab: EntranceLab;
+  let lab: IngressLab;
 
   function type(machine: string, line: string): Promise<Ran> {
     return run(lab.asClient("bash", "-c", `cd "$0" && ${line}`, lab.fleet.directory), {
@@ -46,7 +46,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
     });
 
   beforeAll(async () => {
-    lab = await EntranceLab.up("entr2", 2, isLong ? { lifeSeconds: 400 } : {});
+    lab = await IngressLab.up("entr2", 2, isLong ? { lifeSeconds: 400 } : {});
     const images = Object.entries(exampleImages).filter(([name]) => /postgres|wiki/.test(name));
     await Promise.all([lab.pushProxy(), pushExampleImages(lab.fleet, Object.fromEntries(images))]);
   });

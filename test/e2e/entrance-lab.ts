@@ -18,7 +18,7 @@ const authorityControl = `${switchAddress4}:15000`;
 export const authorityUrl = `https://${switchAddress4}:14000/dir`;
 
 /** Returns the missing prerequisites of these tests. */
-export function missingForEntrance(): readonly string[] {
+export function missingForIngress(): readonly string[] {
   return [...missingTools(), ...programs.filter((program) => Bun.which(program) === null)];
 }
 
@@ -56,7 +56,7 @@ export interface AuthorityOptions {
   readonly lifeSeconds?: number;
 }
 
-export class EntranceLab {
+export class IngressLab {
   readonly fleet: Fleet;
   readonly #directory: string;
   readonly #servers: Bun.Subprocess[] = [];
@@ -71,9 +71,9 @@ export class EntranceLab {
     subject: string,
     machines: number,
     options: AuthorityOptions & FleetOptions = {},
-  ): Promise<EntranceLab> {
+  ): Promise<IngressLab> {
     const fleet = await Fleet.up(subject, machines, options);
-    const lab = new EntranceLab(fleet);
+    const lab = new IngressLab(fleet);
     try {
       await mkdir(lab.#directory);
       await Bun.write(lab.#file("resolv.conf"), `nameserver ${switchAddress4}\n`);

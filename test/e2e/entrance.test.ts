@@ -4,29 +4,29 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import { entranceKey } from "../../src/model/entrance/status.ts";
+import { ingressKey } from "../../src/model/entrance/status.ts";
 import { switchAddress4 } from "../../src/lab/switch.ts";
 import { defined } from "../../src/model/assert.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
-import { EntranceLab, missingForEntrance, proxyByHand, selfSigned, shippedTag } from "./entrance-lab.ts";
+import { IngressLab, missingForIngress, proxyByHand, selfSigned, shippedTag } from "./entrance-lab.ts";
 import { linesOf, siteManifest, visitsDuring } from "./entrance/visitors.ts";
 
-const missing = missingForEntrance();
+const missing = missingForIngress();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const host = "shop.example.org";
 
 describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
-  let lab: EntranceLab;
+  let lab: IngressLab;
   let firstSerial: string;
   let version = 1;
   const onSwitch = (...words: readonly string[]) => mustRun(lab.asClient(...words));
   const everywhere = () => ({ host, machines: lab.fleet.machines });
 
   beforeAll(async () => {
-    lab = await EntranceLab.up("entr3", 3, { lifeSeconds: 100 });
+    lab = await IngressLab.up("entr3", 3, { lifeSeconds: 100 });
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     const parameters = ["mail=ann@example.org", ...lab.authorityParameters];
     await lab.fleet.text("n1", "add", "entrance", ...parameters, "--timeout", "2m");
@@ -135,7 +135,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
     const declare = (port: number) =>
       lab.apply({ name: "typo", ...replica, hosts: [{ host: "typo.example.org", protocol: "tls", port }] });
     const problem = async () =>
-      (await lab.fleet.client("n1").inspect(entranceKey)).replicas
+      (await lab.fleet.client("n1").inspect(ingressKey)).replicas
         .flatMap(({ problems = [] }) => problems)
         .find(({ id }) => id.startsWith("backends:"));
     await declare(8081);

@@ -8,7 +8,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { guide, machineOf, query, type } from "./backup-guide.ts";
 import { rootPrograms } from "./debian-root.ts";
-import { EntranceLab } from "./entrance-lab.ts";
+import { IngressLab } from "./entrance-lab.ts";
 import { examplePrograms } from "./example-images.ts";
 import { ShopLab, site, webManifest } from "./shop-lab.ts";
 
@@ -49,7 +49,7 @@ describe.skipIf(!isLong || !canRun("an application with all add-ons", programs))
 
     beforeAll(async () => {
       const flags = ["--metrics-listen", "[::]:9440"];
-      lab = new ShopLab(await EntranceLab.up("shop", 3, { flags, productionTimers: false }));
+      lab = new ShopLab(await IngressLab.up("shop", 3, { flags, productionTimers: false }));
       await lab.start();
     });
     afterAll(async () => lab?.down());

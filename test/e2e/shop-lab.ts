@@ -4,7 +4,7 @@ import { switchAddress4 } from "../../src/lab/switch.ts";
 import { GitRepository } from "../git-repository.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { clients, exampleOf, guide, machineOf, prepareGuide, type } from "./backup-guide.ts";
-import type { EntranceLab } from "./entrance-lab.ts";
+import type { IngressLab } from "./entrance-lab.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 import { type Fleet, registryHost } from "./fleet.ts";
 
@@ -49,7 +49,7 @@ const receiver = `Bun.serve({ hostname: "${switchAddress4}", port: 8080, async f
 } });`;
 
 export class ShopLab {
-  readonly internet: EntranceLab;
+  readonly internet: IngressLab;
   readonly fleet: Fleet;
   readonly repository: GitRepository;
   /** The machine of the backups and of Prometheus, which no test breaks. */
@@ -57,7 +57,7 @@ export class ShopLab {
   readonly #hooks: string;
   readonly #servers: Bun.Subprocess[] = [];
 
-  constructor(internet: EntranceLab) {
+  constructor(internet: IngressLab) {
     this.internet = internet;
     this.fleet = internet.fleet;
     this.repository = new GitRepository(join(this.fleet.directory, "shop"));

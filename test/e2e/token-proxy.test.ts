@@ -10,16 +10,16 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, run } from "./binary.ts";
 import { accessibilityFaults, Browser, missingBrowser } from "./browser.ts";
-import { addressOf, authorityUrl, EntranceLab, missingForEntrance } from "./entrance-lab.ts";
+import { addressOf, authorityUrl, IngressLab, missingForIngress } from "./entrance-lab.ts";
 
-const missing = [...missingForEntrance(), ...missingBrowser()];
+const missing = [...missingForIngress(), ...missingBrowser()];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const host = "fleet.example.org";
 const origin = `https://${host}`;
 
 describe.skipIf(missing.length > 0)("the page and the API behind the ingress", () => {
-  let lab: EntranceLab;
+  let lab: IngressLab;
   let browser: Browser;
   let page: Page;
   const tokens = { ci: "", wall: "" };
@@ -34,7 +34,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     });
 
   beforeAll(async () => {
-    lab = await EntranceLab.up("token", 2);
+    lab = await IngressLab.up("token", 2);
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     expect((await lab.fleet.on("n1", "add", "ui", `host=${host}`)).errors).toContain("muster add ingress");
     const authority = [`authority=${authorityUrl}`, `authority-ca=@${lab.authorityCaFile}`];

@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:tls";
 import { MusterClient } from "../../src/client/muster-client.ts";
-import { entranceKey as self } from "../../src/model/entrance/status.ts";
+import { ingressKey as self } from "../../src/model/entrance/status.ts";
 import { keyOf } from "../../src/addons/entrance/certificates/stored.ts";
 import { feed } from "../../src/addons/entrance/feeder.ts";
 import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
@@ -37,8 +37,8 @@ async function rigOf(nodes: number) {
     return () => (stop.abort(), done);
   }
   async function declare(namespace: string, ...hosts: readonly string[]): Promise<void> {
-    const entrance = hosts.map((host) => ({ host, redirectTo: `${namespace}.test` }));
-    const manifest = { name: "web", namespace, image: "web", replicas: 0, programs: { entrance } };
+    const ingress = hosts.map((host) => ({ host, redirectTo: `${namespace}.test` }));
+    const manifest = { name: "web", namespace, image: "web", replicas: 0, programs: { entrance: ingress } };
     expect((await node.muster("apply -f -", JSON.stringify(manifest))).code).toBe(0);
   }
   const leadOf = async (host: string) =>
@@ -205,8 +205,15 @@ test.skipIf(!hasHaproxy)(
         `x.test redirects to ${target}`,
         async () => (await leadOf("x.test")) === `https://${target}.test/`,
       );
-    const apply = async (name: string, entrance: readonly object[], more: object = {}) => {
-      const manifest = { name, namespace: "ant", image: "web", replicas: 0, programs: { entrance }, ...more };
+    const apply = async (name: string, ingress: readonly object[], more: object = {}) => {
+      const manifest = {
+        name,
+        namespace: "ant",
+        image: "web",
+        replicas: 0,
+        programs: { entrance: ingress },
+        ...more,
+      };
       expect((await node.muster("apply -f -", JSON.stringify(manifest))).code).toBe(0);
     };
     try {

@@ -8,10 +8,10 @@ import { connectTcp } from "../../src/adapters/system/tcp-connection.ts";
 import { createApi } from "../../src/server/server.ts";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { Feeders } from "../../src/client/entrance/feeders.ts";
-import { readEntrance } from "../../src/client/entrance/reading.ts";
+import { readIngress } from "../../src/client/entrance/reading.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
-import { entranceKey, type FeederStatus } from "../../src/model/entrance/status.ts";
+import { ingressKey, type FeederStatus } from "../../src/model/entrance/status.ts";
 import { serveStatus } from "../../src/addons/entrance/status-port.ts";
 import { textOf } from "../../src/addons/ui/terminal/line.ts";
 import { Teller } from "../../src/addons/ui/terminal/lines.ts";
@@ -155,7 +155,7 @@ describe("a fleet of two", () => {
   });
 
   test("the table sums all machines, and each problem has a hint", async () => {
-    await apply({ ...entranceKey, place: { everywhere: true } });
+    await apply({ ...ingressKey, place: { everywhere: true } });
     const listed = await out("entrance");
     expect(listed).toMatch(/\nshop.example.org shop\/web:80 1\/1 until \S+ \(60d\) 300 2 3 17 ms 1.4 s\n/);
     for (const words of [
@@ -201,8 +201,8 @@ describe("a fleet of two", () => {
 
   test("a reader reuses its connections, and a namespace filter hides other names", async () => {
     const [before, feeders] = [connections, new Feeders(client)];
-    await readEntrance(client, feeders, undefined);
-    const reading = JSON.stringify(await readEntrance(client, feeders, "blog"));
+    await readIngress(client, feeders, undefined);
+    const reading = JSON.stringify(await readIngress(client, feeders, "blog"));
     feeders.close();
     expect(connections - before).toBe(2);
     expect(reading).toContain("blog/web");
@@ -232,8 +232,8 @@ describe("a fleet of two", () => {
 
   test("a viewer's redacted password hash is not reported as invalid, and a path keeps its asterisk", async () => {
     const users = [`ann:${await Bun.password.hash("secret", { algorithm: "bcrypt", cost: 4 })}`];
-    const entrance = [{ host: "admin.example.org", path: "/admin*", port: 80, users }];
-    await apply({ name: "admin", namespace: "shop", programs: { entrance } });
+    const ingress = [{ host: "admin.example.org", path: "/admin*", port: 80, users }];
+    await apply({ name: "admin", namespace: "shop", programs: { entrance: ingress } });
     const ann = userAt(node, { name: "ann", role: "viewer" });
     const { out: shown } = await ann.muster("entrance admin.example.org").finally(() => ann.close());
     expect(shown).toContain("name:      admin.example.org/admin*\nroutes to: shop/admin:80\n");
@@ -258,7 +258,7 @@ test("when the only voter is dead, the output notes its missing figures and sugg
   const { world } = node;
   try {
     const documents = [
-      { ...entranceKey, place: { everywhere: true } },
+      { ...ingressKey, place: { everywhere: true } },
       {
         name: "web",
         namespace: "shop",
@@ -269,7 +269,7 @@ test("when the only voter is dead, the output notes its missing figures and sugg
     const text = documents.map((one) => JSON.stringify({ image: "web", ...one })).join("\n---\n");
     await node.muster("apply -f - --wait", text);
     const first = new MusterClient(node.socketPath);
-    await first.stores.put(entranceKey, "account", "x");
+    await first.stores.put(ingressKey, "account", "x");
     expect((await first.stores.list())[0]?.voters).toEqual(["n1"]);
     const socketPath = `${node.directory}/n2.sock`;
     const api = await createApi(defined(world.node(2).agent, "n2's agent"), { socketPath });

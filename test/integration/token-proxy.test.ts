@@ -41,7 +41,7 @@ const viewer = await tokenOf("wall --role viewer -n blog");
 const unknown = (n: number): string => `muster_${String(n).padStart(64, "0")}`;
 
 const host = "fleet.example.org";
-const fromEntrance = { host, "x-forwarded-proto": "https", "x-forwarded-for": "192.0.2.7" };
+const fromIngress = { host, "x-forwarded-proto": "https", "x-forwarded-for": "192.0.2.7" };
 const files = { "/index.html": { type: "text/html", gzip: Bun.gzipSync("<p>page").toBase64() } };
 const cleanUps: (() => unknown)[] = [];
 let proxy: TokenProxy;
@@ -69,13 +69,13 @@ afterAll(async () => {
 type Init = Omit<RequestInit, "headers"> & { readonly headers?: Readonly<Record<string, string>> };
 function ask(token: string | undefined, path: string, init: Init = {}): Promise<Response> {
   const bearer = token === undefined ? {} : { authorization: `Bearer ${token}` };
-  const headers = { ...fromEntrance, ...bearer, ...init.headers };
+  const headers = { ...fromIngress, ...bearer, ...init.headers };
   return fetch(`http://127.0.0.1:${proxy.port}${path}`, { ...init, headers });
 }
 const statusOf = async (...words: Parameters<typeof ask>): Promise<number> => (await ask(...words)).status;
 
 function open(path: string, options: Bun.WebSocketOptions) {
-  const headers = { ...fromEntrance, ...options.headers };
+  const headers = { ...fromIngress, ...options.headers };
   const socket = new WebSocket(`ws://127.0.0.1:${proxy.port}${path}`, { ...options, headers });
   const messages: string[] = [];
   socket.addEventListener("message", ({ data }) => messages.push(String(data)));
@@ -277,7 +277,7 @@ test("uploads and session output are subject to backpressure", async () => {
   expect(await (await upload).json()).toBe(2 * heldPiecesMax * piece.length);
 
   const socket = new WebSocket(`ws://127.0.0.1:${proxy.port}/v1/deployments/shop/web/exec`, {
-    headers: { ...fromEntrance, authorization: `Bearer ${editor}` },
+    headers: { ...fromIngress, authorization: `Bearer ${editor}` },
   });
   cleanUps.push(() => socket.terminate());
   let got = 0;

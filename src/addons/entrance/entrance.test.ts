@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
-import { entrance } from "./entrance.ts";
+import { ingress } from "./entrance.ts";
 
 const errorOf = (name: string, value: string): string | undefined =>
-  entrance.parameters.find((one) => one.name === name)?.fault?.(value);
+  ingress.parameters.find((one) => one.name === name)?.fault?.(value);
 
 test("trusted-proxies accepts up to 256 networks, including one per line", () => {
   const networks = (count: number): string =>

@@ -14,7 +14,7 @@ import { listeningFault, listeningOf, listeningParameters, portsOf } from "./lis
 const directory = "/dev/shm";
 const startFile = "/etc/entrance/start.cfg";
 
-export const entrance: Shipped = {
+export const ingress: Shipped = {
   name: "entrance",
   summary: "routes HTTP and HTTPS traffic to deployments on every node, with automatic certificates",
   namespace: "muster",

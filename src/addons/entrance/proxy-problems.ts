@@ -1,7 +1,7 @@
 /** The proxy's problems that the ingress reports to its agent, so that `muster ps`, the alerts and notify show them. */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { placeOfSite } from "../../model/entrance/site.ts";
-import { entranceName } from "../../model/entrance/status.ts";
+import { ingressName } from "../../model/entrance/status.ts";
 import type { SiteHealth } from "./backend-health.ts";
 import type { Driver } from "./haproxy/driver.ts";
 
@@ -30,7 +30,7 @@ export class ProxyProblems {
     driver: Pick<Driver, "fault" | "hasRefused">,
     nowMs: number,
   ): readonly ProgramProblem[] {
-    const next = `muster logs ${entranceName} -c proxy shows the reason`;
+    const next = `muster logs ${ingressName} -c proxy shows the reason`;
     const reload = {
       id: "reload",
       message: "HAProxy rejected the newest configuration and still serves the previous one",

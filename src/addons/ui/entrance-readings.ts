@@ -3,19 +3,19 @@
  * the dashboard shows the ingress or a deployment with hosts.
  */
 import { Feeders } from "../../client/entrance/feeders.ts";
-import { readEntrance } from "../../client/entrance/reading.ts";
+import { readIngress } from "../../client/entrance/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { entranceName } from "../../model/entrance/status.ts";
+import { ingressName } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { WatchLine } from "../../model/watch.ts";
-import type { EntranceLine } from "./picture/picture.ts";
+import type { IngressLine } from "./picture/picture.ts";
 
 const everyMs = 5_000;
 
-export class EntranceReadings {
+export class IngressPoller {
   readonly #client: MusterClient;
   readonly #namespace: string | undefined;
-  readonly #tell: (line: EntranceLine) => void;
+  readonly #tell: (line: IngressLine) => void;
   readonly #feeders: Feeders;
   readonly #concerned = new Set<DeploymentName>();
   #isSynced = false;
@@ -24,7 +24,7 @@ export class EntranceReadings {
 
   constructor(
     { client, namespace }: { readonly client: MusterClient; readonly namespace?: string | undefined },
-    tell: (line: EntranceLine) => void,
+    tell: (line: IngressLine) => void,
   ) {
     this.#client = client;
     this.#namespace = namespace;
@@ -36,7 +36,7 @@ export class EntranceReadings {
   take(line: WatchLine): void {
     if ("deployment" in line) {
       const { deployment } = line;
-      if ("is" in line && (deployment === entranceName || line.is.programs?.[entranceName] !== undefined))
+      if ("is" in line && (deployment === ingressName || line.is.programs?.[ingressName] !== undefined))
         this.#concerned.add(deployment);
       else this.#concerned.delete(deployment);
     }
@@ -55,10 +55,10 @@ export class EntranceReadings {
     this.#wasNeeded = isNeeded;
     if (!isNeeded) return;
     this.#dueMs = Infinity;
-    const entrance = await readEntrance(this.#client, this.#feeders, this.#namespace).catch(
+    const ingress = await readIngress(this.#client, this.#feeders, this.#namespace).catch(
       () => ({ kind: "failed", message: "the agent did not respond" }) as const,
     );
-    this.#tell({ entrance });
+    this.#tell({ entrance: ingress });
     this.#dueMs = performance.now() + everyMs;
   }
 }

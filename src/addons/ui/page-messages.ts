@@ -8,7 +8,7 @@ import type { Problem } from "../../model/problem.ts";
 import type { SelfView } from "../../model/rights/caller.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { Aims } from "./aims.ts";
-import type { EntranceLine, NetworkLine } from "./picture/picture.ts";
+import type { IngressLine, NetworkLine } from "./picture/picture.ts";
 
 export interface Named {
   readonly namespace: string;
@@ -37,7 +37,7 @@ export interface Onlooker extends SelfView {
 }
 
 /** An event that updates a `Picture`. */
-export type FleetLine = WatchLine | NetworkLine | EntranceLine;
+export type FleetLine = WatchLine | NetworkLine | IngressLine;
 
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =

@@ -4,7 +4,7 @@
 import { once } from "node:events";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { siteValues } from "../../model/entrance/site-values.ts";
-import { entranceProgram } from "../../model/entrance/site.ts";
+import { ingressProgram } from "../../model/entrance/site.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Shipped, Values } from "../shipped.ts";
 
@@ -51,7 +51,7 @@ export const ui: Shipped = {
   async hint({ values }, client) {
     const host = hostIn(values);
     return [
-      ...((await hasEntrance(client))
+      ...((await hasIngress(client))
         ? []
         : [
             `next: install the ingress, which is needed to serve ${host}: muster add ingress mail=YOU@example.org`,
@@ -97,7 +97,7 @@ function listIn(text: string): string[] {
   return text.split(",").map((one) => one.trim());
 }
 
-async function hasEntrance(client: MusterClient): Promise<boolean> {
-  const deployments = await client.deployments(entranceProgram.split("/")[0]);
-  return deployments.some((view) => deploymentName(view) === entranceProgram);
+async function hasIngress(client: MusterClient): Promise<boolean> {
+  const deployments = await client.deployments(ingressProgram.split("/")[0]);
+  return deployments.some((view) => deploymentName(view) === ingressProgram);
 }

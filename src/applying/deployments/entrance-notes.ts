@@ -4,8 +4,8 @@
  */
 import { claimsOfSpec } from "../../model/entrance/claims.ts";
 import { blockOf, namespaceOf, settle, type Owners } from "../../model/entrance/owners.ts";
-import { entranceProgram } from "../../model/entrance/site.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressProgram } from "../../model/entrance/site.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -27,16 +27,16 @@ export async function surveyHosts(
   specs: readonly DeploymentSpec[],
   pruned: readonly DeploymentView[] = [],
 ): Promise<HostSurvey> {
-  const first = specs.find(({ programs }) => programs?.[entranceProgram] !== undefined);
+  const first = specs.find(({ programs }) => programs?.[ingressProgram] !== undefined);
   if (first === undefined) return nothing;
-  const isDeclared = specs.some((spec) => deploymentName(spec) === entranceProgram);
+  const isDeclared = specs.some((spec) => deploymentName(spec) === ingressProgram);
   if (!isDeclared && (await lacksIngress(client)))
     return {
       ...nothing,
       notesOf: (spec) => (deploymentName(spec) === deploymentName(first) ? [{ kind: "no-entrance" }] : []),
     };
   const namespaces = [...new Set(specs.map(({ namespace }) => namespace))];
-  const store = new OwnersStore(client.stores, entranceKey);
+  const store = new OwnersStore(client.stores, ingressKey);
   const [{ role }, views] = await Promise.all([
     client.self(),
     Promise.all(namespaces.map((namespace) => client.deployments(namespace).catch(undefinedIfRefused))),
@@ -51,7 +51,7 @@ export async function surveyHosts(
 }
 
 function lacksIngress(client: MusterClient): Promise<boolean> {
-  return client.inspect(entranceKey).then(
+  return client.inspect(ingressKey).then(
     ({ status }) => status !== "active",
     (error: unknown) => {
       if (error instanceof ProblemError) return error.problem.code === "not-found";

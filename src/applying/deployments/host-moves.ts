@@ -6,7 +6,7 @@ import { sleep } from "../../client/sleep.ts";
 import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/entrance/claims.ts";
 import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/entrance/owners.ts";
 import { readSites } from "../../model/entrance/site.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { programsBytesMax } from "../../model/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -237,7 +237,7 @@ async function untilServing(
  */
 async function transfer(client: MusterClient, { from, transfers }: HostMove): Promise<void> {
   if (transfers.size === 0) return;
-  await new OwnersStore(client.stores, entranceKey).update((owners) => {
+  await new OwnersStore(client.stores, ingressKey).update((owners) => {
     const next = new Map(owners);
     for (const [host, namespace] of transfers)
       if (owners.get(host)?.namespace === from.namespace) next.set(host, { namespace, places: {} });

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { readPair } from "../../addons/entrance/certificates/pem.ts";
 import { keyOf } from "../../addons/entrance/certificates/stored.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -92,9 +92,9 @@ test("--renew resets the backoff after failed requests, but keeps the CA's retry
   const renew = async (name: string) =>
     JSON.parse((await own.muster(`entrance certificate ${name} --renew --json`)).out);
   try {
-    await stores.put(entranceKey, keyOf("attempt", host), JSON.stringify(attempt), { secret: true });
+    await stores.put(ingressKey, keyOf("attempt", host), JSON.stringify(attempt), { secret: true });
     await stores.put(
-      entranceKey,
+      ingressKey,
       keyOf("notes"),
       JSON.stringify({ byHost: [["new.example.org", { message: "waits" }]] }),
     );
@@ -103,7 +103,7 @@ test("--renew resets the backoff after failed requests, but keeps the CA's retry
       { changed: false },
       { changed: false },
     ]);
-    const stored = await stores.get(entranceKey, keyOf("attempt", host));
+    const stored = await stores.get(ingressKey, keyOf("attempt", host));
     expect(stored?.secret).toBe(true);
     expect(JSON.parse(Buffer.from(stored?.bytes ?? []).toString())).toEqual({ ...attempt, failures: 0 });
   } finally {

@@ -3,7 +3,7 @@
  * to the ingress store, where the ingress controllers read it.
  */
 import { parseHost } from "../../model/entrance/site-values.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { harmless } from "../../model/unseen.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/entrance/certificates/pem.ts";
@@ -16,14 +16,14 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { requestRenewal } from "./renew.ts";
 
-/** Registers `muster ingress`. `entrance` is a hidden alias, because scripts use that name. */
-export const entranceParent = (program: Program) =>
+/** Registers `muster ingress`. `ingress` is a hidden alias, because scripts use that name. */
+export const ingressParent = (program: Program) =>
   program.command("ingress").alias("entrance").helpCommand(false);
 
 const inputBytesMax = 1024 * 1024;
 
-export function registerCertificate(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {
-  entrance
+export function registerCertificate(ingress: ReturnType<typeof ingressParent>, context: CliContext): void {
+  ingress
     .command("certificate")
     .description(
       "upload your own certificate for a host name; reads the key and chain as PEM from standard input",
@@ -53,7 +53,7 @@ export function registerCertificate(entrance: ReturnType<typeof entranceParent>,
       }
       const pair = await pairOfInput(host, context);
       const text = JSON.stringify({ host, ...pair } satisfies Stored["own"]);
-      const { changed } = await connect(flags, context).stores.put(entranceKey, keyOf("own", host), text, {
+      const { changed } = await connect(flags, context).stores.put(ingressKey, keyOf("own", host), text, {
         secret: true,
       });
       const isAlone = lacksIssuer(pair);
@@ -86,9 +86,8 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
 }
 
 async function remove(client: MusterClient, host: string): Promise<void> {
-  const has = async (name: string) =>
-    (await client.stores.get(entranceKey, keyOf("own", name))) !== undefined;
-  if (await has(host)) return void (await client.stores.remove(entranceKey, keyOf("own", host)));
+  const has = async (name: string) => (await client.stores.get(ingressKey, keyOf("own", name))) !== undefined;
+  if (await has(host)) return void (await client.stores.remove(ingressKey, keyOf("own", host)));
   const [, wildcard = host] = namesCovering(host);
   throw new ProblemError({
     code: "not-found",

@@ -5,31 +5,31 @@ import { ProblemError } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { Feeders } from "../../client/entrance/feeders.ts";
 import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/entrance/overview.ts";
-import { readEntrance } from "../../client/entrance/reading.ts";
-import { entranceTroubles } from "../../client/entrance/troubles.ts";
+import { readIngress } from "../../client/entrance/reading.ts";
+import { ingressProblems } from "../../client/entrance/troubles.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { groups } from "../words/groups.ts";
-import { entranceParent, registerCertificate } from "./certificate.ts";
+import { ingressParent, registerCertificate } from "./certificate.ts";
 import { formatHost, formatNames, type Shown } from "./names.ts";
 import { registerPassword } from "./password.ts";
 import { registerRelease } from "./release.ts";
 
-export const entranceCommand = {
+export const ingressCommand = {
   name: "ingress",
   group: groups.network,
   description: "list host names with their targets, certificates, request counts and errors",
-  register: registerEntrance,
+  register: registerIngress,
 };
 
-function registerEntrance(program: Program, context: CliContext): void {
-  const entrance = entranceParent(program);
-  registerCertificate(entrance, context);
-  registerPassword(entrance, context);
-  registerRelease(entrance, context);
-  entrance
+function registerIngress(program: Program, context: CliContext): void {
+  const ingress = ingressParent(program);
+  registerCertificate(ingress, context);
+  registerPassword(ingress, context);
+  registerRelease(ingress, context);
+  ingress
     .argument("[host]", "show details of this host name for each machine", flag(parseHost))
     .action(async (host, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -60,7 +60,7 @@ async function lookAt(
   const feeders = new Feeders(client);
   const [deployments, reading] = await Promise.all([
     client.deployments(namespace),
-    readEntrance(client, feeders, namespace),
+    readIngress(client, feeders, namespace),
   ]).finally(() => feeders.close());
   const declarers = deployments.filter(isKnown).flatMap(
     ({ spec, ...view }) =>
@@ -84,7 +84,7 @@ async function lookAt(
       const { isOrdering, countedMs } = one.status;
       return { node: one.node, isOrdering, ...(countedMs === undefined ? {} : { countedMs }) };
     }),
-    troubles: entranceTroubles(concerned, names, reading, Date.now()),
+    troubles: ingressProblems(concerned, names, reading, Date.now()),
     notes: notesOf(reading),
   };
 }

@@ -1,8 +1,8 @@
 import { afterAll, expect, spyOn, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { claimsOfSpec } from "../../model/entrance/claims.ts";
-import { entranceProgram } from "../../model/entrance/site.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressProgram } from "../../model/entrance/site.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { OwnersStore } from "../../client/entrance/owners-store.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { apply } from "../../applying/apply.ts";
@@ -13,7 +13,7 @@ const { signal } = new AbortController();
 const node = await createMemoryNode();
 afterAll(() => node.close());
 await node.muster("run web -n muster --name entrance");
-const store = new OwnersStore(new MusterClient(node.socketPath).stores, entranceKey);
+const store = new OwnersStore(new MusterClient(node.socketPath).stores, ingressKey);
 
 const web = (name: string, hosts: readonly string[], more: object = {}): string => {
   const [namespace, own] = name.split("/");
@@ -27,7 +27,7 @@ async function applied(...manifests: readonly string[]) {
   const [declare, remove] = [client.declare.bind(client), client.delete.bind(client)];
   spyOn(client, "declare").mockImplementation((spec, options) => {
     const hosts = claimsOfSpec(spec).map(({ site }) => site.host);
-    const shown = spec.programs?.[entranceProgram] === undefined ? "closed" : `[${hosts.join()}]`;
+    const shown = spec.programs?.[ingressProgram] === undefined ? "closed" : `[${hosts.join()}]`;
     log.push(`${spec.name} ${shown}${spec.replicas === 0 ? " stopped" : ""}`);
     return declare(spec, options);
   });

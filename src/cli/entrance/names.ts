@@ -12,16 +12,16 @@ import {
   withDown,
 } from "../../client/entrance/cells.ts";
 import { formatAge } from "../../format/duration.ts";
-import type { EntranceReading, NameRow } from "../../client/entrance/overview.ts";
-import { addingHelp, type EntranceTrouble } from "../../client/entrance/troubles.ts";
+import type { IngressReading, NameRow } from "../../client/entrance/overview.ts";
+import { addingHelp, type IngressProblem } from "../../client/entrance/troubles.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 
 /** The output of `--json`. */
 export interface Shown {
-  readonly entrance: EntranceReading["kind"];
+  readonly entrance: IngressReading["kind"];
   readonly names: readonly NameRow[];
   readonly machines: readonly ShownMachine[];
-  readonly troubles: readonly EntranceTrouble[];
+  readonly troubles: readonly IngressProblem[];
   readonly notes: readonly string[];
 }
 

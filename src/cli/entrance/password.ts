@@ -4,7 +4,7 @@
 import { userPattern } from "../../model/entrance/site-values.ts";
 import { givenContent, onlyLineOf } from "../configs/given-content.ts";
 import { show } from "../root.ts";
-import type { entranceParent } from "./certificate.ts";
+import type { ingressParent } from "./certificate.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
@@ -16,8 +16,8 @@ const cost = 5;
 /** bcrypt ignores bytes beyond this length. */
 const passwordBytesMax = 72;
 
-export function registerPassword(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {
-  entrance
+export function registerPassword(ingress: ReturnType<typeof ingressParent>, context: CliContext): void {
+  ingress
     .command("password")
     .description(
       "print an entry for the users field of a host; prompts for the password or reads it from standard input",

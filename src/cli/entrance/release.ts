@@ -5,7 +5,7 @@
 import { claimsOfSpec } from "../../model/entrance/claims.ts";
 import { wildcardOver, type Owners } from "../../model/entrance/owners.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { harmless } from "../../model/unseen.ts";
@@ -15,10 +15,10 @@ import { OwnersStore } from "../../client/entrance/owners-store.ts";
 import { connect, show } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import type { entranceParent } from "./certificate.ts";
+import type { ingressParent } from "./certificate.ts";
 
-export function registerRelease(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {
-  entrance
+export function registerRelease(ingress: ReturnType<typeof ingressParent>, context: CliContext): void {
+  ingress
     .command("release")
     .description(
       "release host names that their namespace no longer declares, so that another namespace can use them immediately",
@@ -32,7 +32,7 @@ export function registerRelease(entrance: ReturnType<typeof entranceParent>, con
         throw new ProblemError({ code: "forbidden", message: "only an operator can release a host name" });
       const views = await client.deployments(undefined);
       let released: readonly { readonly host: string; readonly namespace: string }[] = [];
-      await new OwnersStore(client.stores, entranceKey).update((owners) => {
+      await new OwnersStore(client.stores, ingressKey).update((owners) => {
         released = hosts.map((host) => ({ host, namespace: formerOwner(host, owners, views) }));
         return new Map([...owners].filter(([host]) => !hosts.includes(host)));
       });

@@ -2,7 +2,7 @@
  * `muster ingress certificate HOST --renew`: marks a certificate as due for renewal in the store. The old
  * certificate is served until the new one is issued.
  */
-import { entranceKey } from "../../model/entrance/status.ts";
+import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { namesCovering, ownCommand } from "../../addons/entrance/certificates/served.ts";
 import { keyOf, readStored, type Kind, type Stored } from "../../addons/entrance/certificates/stored.ts";
@@ -62,7 +62,7 @@ async function nothingToRenew(stores: StoreClient, host: string): Promise<Proble
 
 async function read<K extends Kind>(stores: StoreClient, kind: K, host?: string) {
   const key = keyOf(kind, host);
-  const found = await stores.get(entranceKey, key);
+  const found = await stores.get(ingressKey, key);
   if (found === undefined || readStored(key, found.bytes) === undefined) return undefined;
   // Parse the stored JSON directly, so that fields written by later releases are preserved.
   return { version: found.version, value: JSON.parse(Buffer.from(found.bytes).toString()) as Stored[K] };
@@ -81,7 +81,7 @@ async function update<K extends Kind>(
     if (found === undefined || value === undefined) return false;
     try {
       const conditions = { secret: true, ifVersion: found.version };
-      await stores.put(entranceKey, keyOf(kind, host), JSON.stringify(value), conditions);
+      await stores.put(ingressKey, keyOf(kind, host), JSON.stringify(value), conditions);
       return true;
     } catch (error) {
       if (tries === triesMax || !(error instanceof ProblemError && error.problem.code === "changed"))

@@ -89,7 +89,7 @@ function inward({ headers: { authorization = "", ...rest } }: IncomingMessage) {
   return { ...rest, [tokenHeader]: authorization.replace("Bearer ", "") };
 }
 
-async function entrance({ tls = good, address = "127.0.0.1", port = 0, page = (() => false) as Page } = {}) {
+async function ingress({ tls = good, address = "127.0.0.1", port = 0, page = (() => false) as Page } = {}) {
   const seen: IncomingMessage[] = [];
   const server = createServer(tls, (asked, answer) => {
     seen.push(asked);
@@ -128,7 +128,7 @@ const muster = (url: string, words: string, { input, ...options }: Options = {})
   });
 
 test("commands run as the token's user, and every request carries the host and the token", async () => {
-  const { url, seen, port } = await entrance();
+  const { url, seen, port } = await ingress();
   const must = async (words: string, input = ""): Promise<string> => {
     const { code, out, errors } = await muster(url, words, { input });
     expect(code, errors).toBe(0);
@@ -148,7 +148,7 @@ test("commands run as the token's user, and every request carries the host and t
 });
 
 test("cp sends and fetches archives", async () => {
-  const { url } = await entrance();
+  const { url } = await ingress();
   const bytes = Buffer.alloc(1_000_000, "some bytes");
   writeFileSync(at("sent"), bytes);
   expect(await muster(url, `cp ${at("sent")} web:/srv`)).toMatchObject({ code: 0 });
@@ -159,7 +159,7 @@ test("cp sends and fetches archives", async () => {
 });
 
 test("port-forward carries data in both directions", async () => {
-  const { url } = await entrance();
+  const { url } = await ingress();
   const { containers } = node.agent;
   // In-memory containers have no ports.
   const spy = spyOn(containers, "forward").mockImplementation((key) =>
@@ -178,7 +178,7 @@ test("port-forward carries data in both directions", async () => {
 });
 
 test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", async (words) => {
-  const { url } = await entrance();
+  const { url } = await ingress();
   const { promise: hasBegun, resolve } = Promise.withResolvers<unknown>();
   const attach = node.agent.containers.attach.bind(node.agent.containers);
   const spy = spyOn(node.agent.containers, "attach").mockImplementation(async (...asked) => {
@@ -200,7 +200,7 @@ test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", a
 });
 
 test("a context or $MUSTER_HOST can name the host, and the contexts file stores no token", async () => {
-  const { url } = await entrance();
+  const { url } = await ingress();
   const run = (words: string, more = {}) =>
     runAgainst("", words.split(" "), "", { env: { ...env, ...more } });
   expect((await run(`context add prod ${url} ssh://n1`)).errors).toContain("the only host in its context");
@@ -213,7 +213,7 @@ test("a context or $MUSTER_HOST can name the host, and the contexts file stores 
 });
 
 test("client-side errors are reported before anything is sent", async () => {
-  const { url, sockets } = await entrance();
+  const { url, sockets } = await ingress();
   const cases: readonly (readonly [string, string, Options["env"], string])[] = [
     [url.replace("https", "http"), "ps", {}, `nothing was sent: use ${url}`],
     [url.replace("//", `//${token}@`), "ps", {}, "must not contain a user, path or token"],
@@ -238,7 +238,7 @@ test("client-side errors are reported before anything is sent", async () => {
 });
 
 test("a token with a line break works with a note, and an invalid token gets a hint", async () => {
-  const { url } = await entrance();
+  const { url } = await ingress();
   expect(await muster(url, "ps", { env: { MUSTER_TOKEN: `\ufeff${token}\r\n` } })).toMatchObject({
     code: 0,
     errors: expect.stringContaining("ignoring whitespace"),
@@ -250,7 +250,7 @@ test("a token with a line break works with a note, and an invalid token gets a h
 });
 
 test("no request is sent to a server without a trusted certificate for the hostname", async () => {
-  const [right, wrong] = [await entrance(), await entrance({ tls: other })];
+  const [right, wrong] = [await ingress(), await ingress({ tls: other })];
   const plain = await listening(
     createPlainServer((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")),
     "127.0.0.1",
@@ -265,7 +265,7 @@ test("no request is sent to a server without a trusted certificate for the hostn
       code: 3,
       errors: expect.stringContaining(said),
     });
-  const named = await entrance({ tls: other });
+  const named = await ingress({ tls: other });
   const client = clientOf(named.port, ["127.0.0.1"], { SSL_CERT_FILE: at("other.crt") });
   await expect(client.self()).rejects.toThrow("is not for fleet.test");
   expect([...right.seen, ...wrong.seen, ...named.seen]).toEqual([]);
@@ -283,12 +283,12 @@ test.each([
 ])(
   "a proxy error page with status %d is reported, on the first request and on later ones",
   async (status, said) => {
-    const elsewhere = await entrance();
+    const elsewhere = await ingress();
     for (const spared of ["", "/v1/self"]) {
       const page: Page = ({ url }, answer) =>
         url !== spared &&
         Boolean(answer.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
-      const { url } = await entrance({ page });
+      const { url } = await ingress({ page });
       for (const words of ["ps", "logs -f web", "restart web/0"])
         expect((await muster(url, words)).errors).toContain(said);
     }
@@ -313,7 +313,7 @@ const web = { namespace: "shop", name: "web" };
 
 test("addresses that are down, unresponsive, have a wrong certificate or serve no API are skipped", async () => {
   let openToSilent: number | undefined;
-  const { port } = await entrance({
+  const { port } = await ingress({
     page: () => {
       openToSilent ??= silentSockets.filter(
         ({ readableEnded, destroyed }) => !readableEnded && !destroyed,
@@ -321,11 +321,11 @@ test("addresses that are down, unresponsive, have a wrong certificate or serve n
       return false;
     },
   });
-  (await entrance({ address: "127.0.0.2", port })).kill();
+  (await ingress({ address: "127.0.0.2", port })).kill();
   const silent = createPlainServer((socket) => socket.resume());
   const { sockets: silentSockets } = await listening(silent, "127.0.0.3", port);
-  await entrance({ address: "127.0.0.4", port, tls: other });
-  await entrance({
+  await ingress({ address: "127.0.0.4", port, tls: other });
+  await ingress({
     address: "127.0.0.5",
     port,
     page: (_asked, answer) => Boolean(answer.writeHead(503).end()),
@@ -346,8 +346,8 @@ test("addresses that are down, unresponsive, have a wrong certificate or serve n
 test("a write is retried on the next address only with its request id, and a watch resumes there", async () => {
   const page: Page = ({ method, url, socket }) =>
     method !== "GET" && url !== "/v1/watch" && Boolean(socket.destroy());
-  const first = await entrance({ page });
-  const second = await entrance({ address: "127.0.0.2", port: first.port });
+  const first = await ingress({ page });
+  const second = await ingress({ address: "127.0.0.2", port: first.port });
   const client = () => clientOf(first.port, ["127.0.0.1", "127.0.0.2"]);
   const writesAt = ({ seen }: typeof first) =>
     seen.filter(({ method }) => method !== "GET").map(({ headers }) => headers["idempotency-key"]);

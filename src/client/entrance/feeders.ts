@@ -3,7 +3,7 @@
  * leader or the store.
  */
 import * as v from "valibot";
-import { entranceKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
+import { ingressKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -128,7 +128,7 @@ export class Feeders {
       const kept = this.#take(promise);
       const anew = async (): Promise<FeederStatus> => {
         signal.throwIfAborted();
-        const session = await this.#client.forward(entranceKey, {
+        const session = await this.#client.forward(ingressKey, {
           replica: feeder.replica,
           port: statusPort,
         });

@@ -7,7 +7,7 @@ import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/entrance/owners.ts";
 import { readSites, type Site, type Sites } from "../../model/entrance/site.ts";
 import {
-  entranceName,
+  ingressName,
   type BackendStatus,
   type CertificateStatus,
   type Counters,
@@ -31,7 +31,7 @@ export type FeederReading =
   | { readonly node: string; readonly status: FeederStatus }
   | { readonly node: string; readonly silence: string; readonly isExpected?: true };
 
-export type EntranceReading =
+export type IngressReading =
   | { readonly kind: "absent" }
   /**
    * Only operators can query the ingress controllers. `isSeen` means that the ingress exists and the caller
@@ -52,7 +52,7 @@ export function declarerOf(
   is: Pick<WatchedDeployment, "namespace" | "name" | "status" | "programs" | "ports" | "running" | "desired">,
 ): Declarer | undefined {
   const { programs, ports, running, desired, status } = is;
-  const settings = programs?.[entranceName];
+  const settings = programs?.[ingressName];
   if (settings === undefined || status !== "active") return undefined;
   return { deployment: deploymentName(is), running, desired, ...readSites(withHashes(settings), ports) };
 }
@@ -98,14 +98,14 @@ export interface NameOnMachine extends Pick<NameStatus, "ready" | "down" | "back
   readonly countedMs?: number;
 }
 
-export function answersOf(reading: EntranceReading | undefined) {
+export function answersOf(reading: IngressReading | undefined) {
   return reading?.kind === "read" ? reading.feeders.filter((one) => "status" in one) : [];
 }
 
 /** Returns the table's rows, sorted by host and then by path. */
 export function nameRows(
   declarers: readonly Declarer[],
-  reading: EntranceReading | undefined,
+  reading: IngressReading | undefined,
 ): readonly NameRow[] {
   const feeders = answersOf(reading).map(({ node, status }) => ({
     node: harmless(node),
@@ -245,7 +245,7 @@ function sumOf(all: readonly Counters[]): Counters | undefined {
 }
 
 /** Returns the footnotes of the table: which data is missing, and which period the counters cover. */
-export function notesOf(reading: EntranceReading | undefined): readonly string[] {
+export function notesOf(reading: IngressReading | undefined): readonly string[] {
   if (reading === undefined || reading.kind === "absent") return [];
   if (reading.kind === "failed") return [harmless(`showing only the declared hosts: ${reading.message}`)];
   if (reading.kind === "withheld")

@@ -1,20 +1,20 @@
 /** Reads as much ingress status as the caller's permissions allow. Sends no request that would be refused. */
-import { entranceKey, type StoreFault } from "../../model/entrance/status.ts";
+import { ingressKey, type StoreFault } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { deadMachine, type Feeders } from "./feeders.ts";
-import type { EntranceReading, FeederReading } from "./overview.ts";
+import type { IngressReading, FeederReading } from "./overview.ts";
 
 /** With `namespace`, the result omits the hosts of other namespaces. */
-export async function readEntrance(
+export async function readIngress(
   client: MusterClient,
   feeders: Feeders,
   namespace: string | undefined,
-): Promise<EntranceReading> {
+): Promise<IngressReading> {
   try {
     const { role, namespaces } = await client.self();
-    if (namespaces?.includes(entranceKey.namespace) === false) return { kind: "withheld", isSeen: false };
-    const [{ status, replicas }, nodes] = await Promise.all([client.inspect(entranceKey), client.nodes()]);
+    if (namespaces?.includes(ingressKey.namespace) === false) return { kind: "withheld", isSeen: false };
+    const [{ status, replicas }, nodes] = await Promise.all([client.inspect(ingressKey), client.nodes()]);
     if (status !== "active") return { kind: "absent" };
     const dead = new Set(nodes.flatMap((one) => (one.status === "dead" ? one.name : [])));
     const [readings, storeFault] = await Promise.all([
@@ -44,7 +44,7 @@ export async function readEntrance(
  */
 async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefined> {
   try {
-    await client.stores.values(entranceKey, { prefix: "-" });
+    await client.stores.values(ingressKey, { prefix: "-" });
     return undefined;
   } catch (error) {
     if (!(error instanceof ProblemError)) throw error;

@@ -3,15 +3,15 @@
  */
 import { joined } from "../../format/counting.ts";
 import { faultWords } from "../../model/entrance/site.ts";
-import { entranceName } from "../../model/entrance/status.ts";
+import { ingressName } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { harmless } from "../../model/unseen.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
 import { dayWords } from "./cells.ts";
-import { answersOf, type Declarer, type EntranceReading, type NameRow } from "./overview.ts";
+import { answersOf, type Declarer, type IngressReading, type NameRow } from "./overview.ts";
 
-export interface EntranceTrouble {
+export interface IngressProblem {
   readonly kind:
     | "no-entrance"
     | "no-feeder"
@@ -34,7 +34,7 @@ export interface EntranceTrouble {
   readonly command?: string;
 }
 
-type Helping = Pick<EntranceTrouble, "next" | "command">;
+type Helping = Pick<IngressProblem, "next" | "command">;
 
 /** Builds a hint by replacing `%` in `words` with the command. */
 function helping(command: string, words: string): Helping {
@@ -42,19 +42,19 @@ function helping(command: string, words: string): Helping {
 }
 
 export const addingHelp = helping("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
-const inspectingHelp = helping(`muster inspect ${entranceName}`, "% shows its replicas");
-const loggedHelp = (what: string): Helping => helping(`muster logs ${entranceName}`, `% shows ${what}`);
+const inspectingHelp = helping(`muster inspect ${ingressName}`, "% shows its replicas");
+const loggedHelp = (what: string): Helping => helping(`muster logs ${ingressName}`, `% shows ${what}`);
 
 /** Renewal is due when a third of the lifetime remains, so at a sixth it is long overdue. */
 const endingShare = 1 / 6;
 const endingMsMax = 30 * 24 * 3_600_000;
 
-export function entranceTroubles(
+export function ingressProblems(
   declarers: readonly Declarer[],
   names: readonly NameRow[],
-  reading: EntranceReading | undefined,
+  reading: IngressReading | undefined,
   nowMs: number,
-): readonly EntranceTrouble[] {
+): readonly IngressProblem[] {
   const all = [
     ...(reading?.kind === "absent" ? declarers.map(unserved) : []),
     ...ofMachines(reading),
@@ -66,14 +66,14 @@ export function entranceTroubles(
   return [...new Map(all.map((one) => [`${one.deployment} ${one.what}`, one])).values()];
 }
 
-function unserved({ deployment }: Declarer): EntranceTrouble {
+function unserved({ deployment }: Declarer): IngressProblem {
   const what = `the fleet has no ingress, so the hosts of ${deployment} are not served`;
   return { kind: "no-entrance", deployment, what, ...addingHelp };
 }
 
-function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrouble[] {
+function ofMachines(reading: IngressReading | undefined): readonly IngressProblem[] {
   if (reading?.kind !== "read") return [];
-  const deployment = entranceName;
+  const deployment = ingressName;
   if (reading.feeders.every((one) => "silence" in one && one.isExpected))
     return [{ kind: "no-feeder", deployment, what: "no ingress replica is running", ...inspectingHelp }];
   const faults = reading.feeders.flatMap((one) => {
@@ -81,7 +81,7 @@ function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrou
     if ("silence" in one) return one.isExpected ? [] : [{ node, kind: "feeder", message: one.silence }];
     return one.status.proxyFault === undefined ? [] : [{ node, ...one.status.proxyFault }];
   });
-  return [...Map.groupBy(faults, ({ kind }) => kind)].map(([kind, alike]): EntranceTrouble => {
+  return [...Map.groupBy(faults, ({ kind }) => kind)].map(([kind, alike]): IngressProblem => {
     const on = `on ${joined(alike.map(({ node }) => node))}`;
     const message = alike[0]?.message;
     if (kind === "reload") {
@@ -93,13 +93,13 @@ function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrou
   });
 }
 
-function ofStore(reading: EntranceReading | undefined): readonly EntranceTrouble[] {
+function ofStore(reading: IngressReading | undefined): readonly IngressProblem[] {
   const statuses = answersOf(reading).map(({ status }) => status);
   const isOrdered = statuses.some(({ isOrdering, storeFault }) => isOrdering && storeFault === undefined);
   const own = reading !== undefined && "storeFault" in reading ? reading.storeFault : undefined;
   const fault = own ?? (isOrdered ? undefined : statuses.find(({ storeFault }) => storeFault)?.storeFault);
   if (fault === undefined) return [];
-  const command = `muster store recover ${entranceName} --lost-are-off`;
+  const command = `muster store recover ${ingressName} --lost-are-off`;
   const usual =
     fault.code === "no-quorum"
       ? helping(
@@ -109,13 +109,13 @@ function ofStore(reading: EntranceReading | undefined): readonly EntranceTrouble
       : loggedHelp("each attempt");
   const told = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
   const what = `${fault.message}; existing certificates are still served`;
-  return [{ kind: "store", deployment: entranceName, what, ...(told || usual) }];
+  return [{ kind: "store", deployment: ingressName, what, ...(told || usual) }];
 }
 
 function invalidItems(
   declarers: readonly Declarer[],
-  reading: EntranceReading | undefined,
-): readonly EntranceTrouble[] {
+  reading: IngressReading | undefined,
+): readonly IngressProblem[] {
   const told = Map.groupBy(
     answersOf(reading).flatMap(({ status }) => status.invalid),
     ({ deployment }) => deployment,
@@ -138,7 +138,7 @@ function invalidItems(
   });
 }
 
-function ofTarget(row: NameRow): readonly EntranceTrouble[] {
+function ofTarget(row: NameRow): readonly IngressProblem[] {
   const { name, host, deployment, takenBy, replicas } = row;
   if (takenBy !== undefined) {
     const { cause, ...help } = formatBlock(host, { ...row, takenBy });
@@ -154,7 +154,7 @@ function ofTarget(row: NameRow): readonly EntranceTrouble[] {
   return [{ kind: "no-replica", deployment, host, what, ...help }];
 }
 
-function ofBackends({ name, host, deployment, port, machines }: NameRow): readonly EntranceTrouble[] {
+function ofBackends({ name, host, deployment, port, machines }: NameRow): readonly IngressProblem[] {
   const failing = machines.filter(({ ready, down }) => ready > 0 && down === ready);
   if (failing.length === 0) return [];
   const reason = failing[0]?.backends?.[0]?.reason ?? "check failed";
@@ -167,10 +167,7 @@ function ofBackends({ name, host, deployment, port, machines }: NameRow): readon
   return [{ kind: "backends-down", deployment, host, what, ...help }];
 }
 
-function ofCertificate(
-  { host, deployment, certificate }: NameRow,
-  nowMs: number,
-): readonly EntranceTrouble[] {
+function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number): readonly IngressProblem[] {
   if (certificate === undefined) return [];
   const { served, obstacle } = certificate;
   const about = { deployment, host };

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { isList, isMap, itemOfText, parseHost } from "../../model/entrance/site-values.ts";
-import { entranceProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/entrance/site.ts";
+import { ingressProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/entrance/site.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { programsBytesMax, type Json, type Programs } from "../../model/programs.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
@@ -155,8 +155,8 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
       ),
       v.rawTransform(({ dataset, addIssue }) => {
         // Enforces the size limits and sorts the keys.
-        const checked = v.safeParse(programsBody, { [entranceProgram]: typed(dataset.value) });
-        const items = checked.success ? (checked.output[entranceProgram] ?? []) : [];
+        const checked = v.safeParse(programsBody, { [ingressProgram]: typed(dataset.value) });
+        const items = checked.success ? (checked.output[ingressProgram] ?? []) : [];
         for (const { message } of checked.issues ?? []) addIssue({ message });
         return isList(items) && items.length > 0 ? items.map(itemOf) : undefined;
       }),
@@ -179,14 +179,14 @@ interface WithHosts {
 
 /** Moves `hosts` into `programs`, where the spec stores them. */
 export function hostsInPrograms<Spec extends WithHosts>({ hosts, ...spec }: Spec): Omit<Spec, "hosts"> {
-  return hosts === undefined ? spec : { ...spec, programs: { ...spec.programs, [entranceProgram]: hosts } };
+  return hosts === undefined ? spec : { ...spec, programs: { ...spec.programs, [ingressProgram]: hosts } };
 }
 
 /**
  * The inverse of `hostsInPrograms`. Leaves the spec unchanged if `hosts` cannot express the settings exactly.
  */
 export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
-  const { [entranceProgram]: hosts = null, ...programs } = spec.programs ?? {};
+  const { [ingressProgram]: hosts = null, ...programs } = spec.programs ?? {};
   if (!isList(hosts) || hosts.length === 0 || hosts.some((item) => writtenItem(item) === undefined))
     return spec;
   return { ...spec, hosts, programs: Object.keys(programs).length === 0 ? undefined : programs };
@@ -194,7 +194,7 @@ export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
 
 /** Returns the errors in `hosts` or `programs.entrance`. */
 export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemplate }): readonly Conflict[] {
-  const long = spec.programs?.[entranceProgram];
+  const long = spec.programs?.[ingressProgram];
   const settings = spec.hosts ?? long;
   if (settings === undefined) return [];
   if (spec.hosts !== undefined && long !== undefined)

@@ -4,20 +4,20 @@ import { deploymentName, type DeploymentSpec } from "../spec.ts";
 import { portsOf } from "../template.ts";
 import type { Claim } from "./owners.ts";
 import { isList, isMap, itemOfText, siteValues } from "./site-values.ts";
-import { entranceProgram, readSites } from "./site.ts";
+import { ingressProgram, readSites } from "./site.ts";
 
 type Item = { readonly [field: string]: Json };
 
 /** Returns the items of `hosts`, with the short form expanded. */
 export function hostItemsOf({ programs }: DeploymentSpec): readonly Item[] {
-  const items = programs?.[entranceProgram] ?? [];
+  const items = programs?.[ingressProgram] ?? [];
   return isList(items)
     ? items.map((one) => (typeof one === "string" ? itemOfText(one) : one)).filter(isMap)
     : [];
 }
 
 export function withHosts(spec: DeploymentSpec, items: readonly Json[]): DeploymentSpec {
-  return { ...spec, programs: { ...spec.programs, [entranceProgram]: items } };
+  return { ...spec, programs: { ...spec.programs, [ingressProgram]: items } };
 }
 
 /** Returns whether the item routes to replicas but specifies no port. */
@@ -26,7 +26,7 @@ export function lacksPort(item: Item): boolean {
 }
 
 export function claimsOfSpec(spec: DeploymentSpec): readonly Claim[] {
-  const { sites } = readSites(spec.programs?.[entranceProgram] ?? [], portsOf(spec.template));
+  const { sites } = readSites(spec.programs?.[ingressProgram] ?? [], portsOf(spec.template));
   const hasApi = spec.template.api === undefined ? undefined : true;
   return sites.map((site) => ({ deployment: deploymentName(spec), site, hasApi }));
 }

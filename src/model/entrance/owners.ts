@@ -4,7 +4,7 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { httpsPort, type Site } from "./site.ts";
-import { entranceKey, hostReleaseMs, type NameStatus } from "./status.ts";
+import { ingressKey, hostReleaseMs, type NameStatus } from "./status.ts";
 
 export interface Claim {
   readonly deployment: DeploymentName;
@@ -50,7 +50,7 @@ export function placeOf(site: Site): string {
 /** Only the claims with the highest priority share a host. Requests to an operator's deployment may carry an operator's token. */
 function priorityOf({ deployment, hasApi }: Pick<Claim, "deployment" | "hasApi">): number {
   if (hasApi === true) return 2;
-  return namespaceOf(deployment) === entranceKey.namespace ? 1 : 0;
+  return namespaceOf(deployment) === ingressKey.namespace ? 1 : 0;
 }
 
 function ownerOf(namespace: string, places: Owner["places"], priority: number): Owner {

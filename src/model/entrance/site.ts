@@ -12,7 +12,7 @@ import type { Header, RateLimit, SitePath, User } from "./site-values.ts";
 export type { Header, RateLimit, User } from "./site-values.ts";
 
 /** The ingress's key in `programs`. */
-export const entranceProgram = "muster/entrance";
+export const ingressProgram = "muster/entrance";
 export const sitesMax = 128;
 export const httpsPort = 443;
 

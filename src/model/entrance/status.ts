@@ -5,8 +5,8 @@
  */
 import type { DeploymentName } from "../ids.ts";
 
-export const entranceKey = { namespace: "muster", name: "entrance" } as const;
-export const entranceName: DeploymentName = `${entranceKey.namespace}/${entranceKey.name}`;
+export const ingressKey = { namespace: "muster", name: "entrance" } as const;
+export const ingressName: DeploymentName = `${ingressKey.namespace}/${ingressKey.name}`;
 
 /**
  * The controller's status port. It is not published: clients use the API's `forward`, which cannot reach a

@@ -1,6 +1,6 @@
 /** A test site behind the ingress, and load from its clients. */
 import { join } from "node:path";
-import { addressOf, type EntranceLab } from "../entrance-lab.ts";
+import { addressOf, type IngressLab } from "../entrance-lab.ts";
 
 /** The connection types: one per request, HTTP/1.1 keep-alive, HTTP/2, WebSocket and event stream. */
 export type Way = "fresh" | "kept" | "h2" | "socket" | "events";
@@ -63,7 +63,7 @@ export async function siteManifest(
  * starts during an action passed to `betweenRequests`, so each request is clearly before or after it.
  */
 export async function visitsDuring(
-  lab: EntranceLab,
+  lab: IngressLab,
   { host, machines, streams = true }: Visiting,
   work: (betweenRequests: (act: () => Promise<unknown>) => Promise<void>) => Promise<void>,
 ): Promise<Visits> {

@@ -34,7 +34,7 @@ export interface AcceptorPorts {
 }
 
 /** The certificates that this node presents to clients, and the roots that it verifies them against. */
-export interface Entrance {
+export interface ServerCredentials {
   readonly tls: Bun.TLSOptions;
   readonly roots: FleetRoots;
   /** The PEM certificates sent to guests, newest root first. */
@@ -71,7 +71,7 @@ interface Bound {
 
 export class Acceptor {
   readonly #ports: AcceptorPorts;
-  #entrance: Entrance;
+  #credentials: ServerCredentials;
   readonly #bound: Bound[] = [];
   readonly #accepted = new Set<Accepted>();
   readonly #newest = new Map<NodeId, Connection>();
@@ -79,10 +79,10 @@ export class Acceptor {
   readonly #joins = new JoinRateLimit<Accepted>();
   readonly #refusals: JoinRefusals;
 
-  constructor(ports: AcceptorPorts, entrance: Entrance) {
+  constructor(ports: AcceptorPorts, credentials: ServerCredentials) {
     this.#ports = ports;
     this.#refusals = new JoinRefusals(ports.logger);
-    this.#entrance = entrance;
+    this.#credentials = credentials;
   }
 
   /** The number of open connections, authenticated or not. */
@@ -101,8 +101,8 @@ export class Acceptor {
    * Applies new keys. A listener's roots cannot change, so each listener is replaced within the same turn of
    * the event loop. Existing connections stay open unless `isWelcome` rejects their peer.
    */
-  change(entrance: Entrance, isWelcome: (peer: NodeId) => boolean): void {
-    this.#entrance = entrance;
+  change(credentials: ServerCredentials, isWelcome: (peer: NodeId) => boolean): void {
+    this.#credentials = credentials;
     for (const bound of this.#bound) {
       bound.listener.stop(false);
       this.#listenAgain(bound);
@@ -129,7 +129,7 @@ export class Acceptor {
     return Bun.listen<Accepted>({
       hostname: host,
       port,
-      tls: this.#entrance.tls,
+      tls: this.#credentials.tls,
       socket: {
         open: (socket) => this.#open(socket),
         handshake: (socket) => this.#handshake(socket),
@@ -208,10 +208,10 @@ export class Acceptor {
       const guest = this.#guest(socket);
       accepted.connection = new Connection(socket, guest, joinBytesMax);
       // The roots let a guest verify the fleet before it reveals its invite.
-      accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#entrance.greeting));
+      accepted.connection.send("urgent", frameTypes.root, 0, encodeText(this.#credentials.greeting));
       return;
     }
-    const verdict = this.#entrance.roots.memberOf(certificate, Date.now());
+    const verdict = this.#credentials.roots.memberOf(certificate, Date.now());
     if (!socket.authorized || "fault" in verdict) {
       const fault = "fault" in verdict ? verdict.fault : "its certificate does not verify";
       const refusing = new Connection(socket, this.#silentEvents(), joinBytesMax);

@@ -19,7 +19,7 @@ import {
   type Transport,
   type TransportHandlers,
 } from "../../../ports/transport.ts";
-import { Acceptor, type Entrance, type JoinHandler } from "./acceptor.ts";
+import { Acceptor, type ServerCredentials, type JoinHandler } from "./acceptor.ts";
 import { formatAddress, isIpv6, isWildcard, parseAddress } from "./address.ts";
 import { DatagramKeys } from "./datagram-keys.ts";
 import type { DatagramKind } from "./datagram-seal.ts";
@@ -105,7 +105,7 @@ export class TlsTransport implements Transport {
         join: this.#ports.join,
         memberSeen: (id) => this.#links.get(id)?.heard(),
       },
-      this.#entrance(),
+      this.#credentials(),
     );
     this.#acceptor = acceptor;
     try {
@@ -134,7 +134,7 @@ export class TlsTransport implements Transport {
     this.#roots = new FleetRoots(keys.chain);
     this.#tls = tlsOptions(this.#options.identity, rootsOf(keys.chain));
     this.#seals.change(datagramKeyOf(keys.chain), performance.now());
-    this.#acceptor?.change(this.#entrance(), (id) => isKnownTo(keys.chain, id));
+    this.#acceptor?.change(this.#credentials(), (id) => isKnownTo(keys.chain, id));
     for (const [peer, link] of this.#links) {
       if (isKnownTo(keys.chain, peer)) continue;
       link.close();
@@ -142,7 +142,7 @@ export class TlsTransport implements Transport {
     }
   }
 
-  #entrance(): Entrance {
+  #credentials(): ServerCredentials {
     const { chain, proofPem } = this.#keys;
     const [newest = "", ...earlier] = rootsOf(chain);
     const proof = proofPem === undefined ? [] : [proofPem];

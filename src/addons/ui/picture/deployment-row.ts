@@ -4,7 +4,7 @@
  */
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
-import type { EntranceTrouble } from "../../../client/entrance/troubles.ts";
+import type { IngressProblem } from "../../../client/entrance/troubles.ts";
 import { details, plainSymptomWords, statusWords, troubleWords } from "../../../format/trouble-words.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
@@ -73,7 +73,7 @@ export interface DeploymentRow extends Use {
 }
 
 export interface TroubleRow {
-  readonly kind: Trouble["kind"] | `entrance-${EntranceTrouble["kind"]}`;
+  readonly kind: Trouble["kind"] | `entrance-${IngressProblem["kind"]}`;
   /** The ID of a problem that a program reports. */
   readonly id?: string;
   readonly needs: Need;

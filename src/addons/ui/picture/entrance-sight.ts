@@ -9,16 +9,16 @@ import {
   type Declarer,
   type NameRow,
 } from "../../../client/entrance/overview.ts";
-import { entranceTroubles, type EntranceTrouble } from "../../../client/entrance/troubles.ts";
-import { entranceName } from "../../../model/entrance/status.ts";
+import { ingressProblems, type IngressProblem } from "../../../client/entrance/troubles.ts";
+import { ingressName } from "../../../model/entrance/status.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import type { DeploymentRow, TroubleRow } from "./deployment-row.ts";
 import type { Picture } from "./picture.ts";
 
-export interface EntranceSight {
+export interface IngressViewModel {
   readonly names: readonly NameRow[];
   readonly notes: readonly string[];
-  readonly troubles: readonly EntranceTrouble[];
+  readonly troubles: readonly IngressProblem[];
 }
 
 /** Caches the parsed hosts of each deployment state across redraws. */
@@ -27,7 +27,10 @@ const read = new WeakMap<WatchedDeployment, Declarer | undefined>();
 /**
  * Returns the ingress view model, or undefined if neither the ingress nor a deployment with hosts is visible.
  */
-export function entranceSight({ deployments, entrance }: Picture, nowMs: number): EntranceSight | undefined {
+export function ingressViewModel(
+  { deployments, entrance: ingress }: Picture,
+  nowMs: number,
+): IngressViewModel | undefined {
   const declarers: Declarer[] = [];
   for (const is of deployments.values()) {
     if (is.programs === undefined) continue;
@@ -35,22 +38,22 @@ export function entranceSight({ deployments, entrance }: Picture, nowMs: number)
     const declarer = read.get(is);
     if (declarer !== undefined) declarers.push(declarer);
   }
-  if (declarers.length === 0 && deployments.get(entranceName)?.status !== "active") return undefined;
-  const names = nameRows(declarers, entrance);
-  return { names, notes: notesOf(entrance), troubles: entranceTroubles(declarers, names, entrance, nowMs) };
+  if (declarers.length === 0 && deployments.get(ingressName)?.status !== "active") return undefined;
+  const names = nameRows(declarers, ingress);
+  return { names, notes: notesOf(ingress), troubles: ingressProblems(declarers, names, ingress, nowMs) };
 }
 
 /** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
-const toldAnyway: ReadonlySet<EntranceTrouble["kind"]> = new Set(["no-replica", "no-feeder"]);
+const toldAnyway: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
 
-export function withEntrance(
+export function withIngress(
   rows: readonly DeploymentRow[],
-  entrance: EntranceSight | undefined,
+  ingress: IngressViewModel | undefined,
 ): readonly DeploymentRow[] {
-  if (entrance === undefined) return rows;
-  const names = Map.groupBy(entrance.names, ({ deployment }) => deployment);
+  if (ingress === undefined) return rows;
+  const names = Map.groupBy(ingress.names, ({ deployment }) => deployment);
   const troubles = Map.groupBy(
-    entrance.troubles.filter(({ kind }) => !toldAnyway.has(kind)),
+    ingress.troubles.filter(({ kind }) => !toldAnyway.has(kind)),
     ({ deployment }) => deployment,
   );
   return rows.map((row) => {
@@ -66,7 +69,7 @@ export function withEntrance(
 }
 
 /** Returns one row per kind of problem, which shows the first problem and counts the others. */
-function troubleRows(troubles: readonly EntranceTrouble[]): readonly TroubleRow[] {
+function troubleRows(troubles: readonly IngressProblem[]): readonly TroubleRow[] {
   return [...Map.groupBy(troubles, ({ kind }) => kind).values()].flatMap(([first, ...alike]) => {
     if (first === undefined) return [];
     const { kind, what, next, command } = first;

@@ -2,7 +2,7 @@
  * The dashboards' copy of the fleet's state, reduced from watch events. It uses no I/O and no clock.
  * `sightOf` turns it into a view model.
  */
-import type { EntranceReading } from "../../../client/entrance/overview.ts";
+import type { IngressReading } from "../../../client/entrance/overview.ts";
 import type { HistoryEvent } from "../../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
@@ -30,8 +30,8 @@ export interface NetworkLine {
 export const networkEveryMs = 15_000;
 
 /** The ingress controllers' status, which the watch does not include either. Null clears the last reading. */
-export interface EntranceLine {
-  readonly entrance: EntranceReading | null;
+export interface IngressLine {
+  readonly entrance: IngressReading | null;
 }
 
 /** Maximum number of events to keep per deployment. Also a suitable `tail` for the watch. */
@@ -56,20 +56,20 @@ export class Picture {
   #rates: Rates | undefined;
   #measured: ReadonlySet<string> = new Set();
   #network: NetworkView | undefined;
-  #entrance: EntranceReading | undefined;
+  #ingress: IngressReading | undefined;
 
   /**
    * Applies an event, ignoring unknown kinds. Events may come from successive streams if the watch was
    * resumed with `have`.
    */
-  take(line: WatchLine | NetworkLine | EntranceLine): void {
+  take(line: WatchLine | NetworkLine | IngressLine): void {
     if ("deployment" in line) this.#takeDeployment(line);
     else if ("node" in line) this.#takeNode(line);
     else if ("event" in line) this.#takeEvent(line);
     else if ("usage" in line) this.#takeUsage(line.usage);
     else if ("beat" in line) this.#beatMs = line.beat;
     else if ("network" in line) this.#network = line.network;
-    else if ("entrance" in line) this.#entrance = line.entrance ?? undefined;
+    else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
     else if ("synced" in line) [this.#isSynced, this.#unsure] = [true, new Set(line.unsure)];
   }
 
@@ -127,8 +127,8 @@ export class Picture {
     return this.#network;
   }
 
-  get entrance(): EntranceReading | undefined {
-    return this.#entrance;
+  get entrance(): IngressReading | undefined {
+    return this.#ingress;
   }
 
   /** Returns a node's name, even if the node has since been removed. */

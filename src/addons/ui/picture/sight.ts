@@ -9,7 +9,7 @@ import { deploymentName, type Resources } from "../../../model/spec.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { byName, deploymentRow, type DeploymentRow, type ReplicaRow, type Use } from "./deployment-row.ts";
-import { entranceSight, withEntrance, type EntranceSight } from "./entrance-sight.ts";
+import { ingressViewModel, withIngress, type IngressViewModel } from "./entrance-sight.ts";
 import type { Picture } from "./picture.ts";
 
 export interface Sight {
@@ -33,7 +33,7 @@ export interface Sight {
   /** The replicas of all deployments, with broken and late promises first. */
   readonly promises: readonly ReplicaRow[];
   /** Undefined if neither the ingress nor a deployment with hosts is visible. */
-  readonly entrance: EntranceSight | undefined;
+  readonly entrance: IngressViewModel | undefined;
 }
 
 /** The view model of a node. `cpuMillis` and `memoryBytes` are the usage of the whole machine. */
@@ -86,8 +86,8 @@ export function sightOf(picture: Picture, ownNowMs: number): Sight {
     .map((name) =>
       deploymentRow(name, { picture, machines: nodes, nowMs, network, others, rates: rates.get(name) ?? [] }),
     );
-  const entrance = entranceSight(picture, nowMs);
-  const rows = withEntrance(plain, entrance).toSorted(
+  const ingress = ingressViewModel(picture, nowMs);
+  const rows = withIngress(plain, ingress).toSorted(
     (a, b) => Number(b.needsYou) - Number(a.needsYou) || byName(a.label, b.label),
   );
   const machines = nodes.map((node, at) => machineRow(node, at, rows, picture, nowMs));
@@ -111,7 +111,7 @@ export function sightOf(picture: Picture, ownNowMs: number): Sight {
     needing: rows.filter(({ needsYou }) => needsYou).length,
     machines,
     promises: ["broken", "late", "kept"].flatMap((word) => promises.filter((one) => one.assessment === word)),
-    entrance,
+    entrance: ingress,
   };
 }
 

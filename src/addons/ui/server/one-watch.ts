@@ -10,7 +10,7 @@ import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
 import { aimsOf } from "../aims.ts";
-import { EntranceReadings } from "../entrance-readings.ts";
+import { IngressPoller } from "../entrance-readings.ts";
 import type { FleetLine, Onlooker } from "../page-messages.ts";
 import { eventsKept, KeptLines } from "./kept-lines.ts";
 import { NetworkReadings } from "./network-readings.ts";
@@ -107,12 +107,12 @@ class Watching {
     const kept = this.#kept;
     const tell = (line: FleetLine): void => void (kept === this.#kept && this.#note(line));
     const network = new NetworkReadings(client, tell);
-    using entrance = new EntranceReadings(this.#reach, tell);
+    using ingress = new IngressPoller(this.#reach, tell);
     let permissions: string | undefined;
     for await (const line of watchFleet(client, request, { signal: this.#over.signal, onBreak })) {
       this.#note(line);
       network.take(line);
-      entrance.take(line);
+      ingress.take(line);
       if (this.#onlooker === undefined && "synced" in line) {
         const self = await client.self();
         if (permissionsOf(self) !== (permissions ??= permissionsOf(self))) return;

@@ -4,7 +4,7 @@ import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
 import type { Asking } from "../asking.ts";
-import { EntranceReadings } from "../entrance-readings.ts";
+import { IngressPoller } from "../entrance-readings.ts";
 import { eventsKeptMax, networkEveryMs, Picture } from "../picture/picture.ts";
 import { sightOf } from "../picture/sight.ts";
 import type { Fleet } from "./state.ts";
@@ -90,11 +90,11 @@ export class Watching {
       },
     );
     void this.#readNetwork(signal);
-    using entrance = new EntranceReadings(this.#subject, (line) => this.#picture.take(line));
+    using ingress = new IngressPoller(this.#subject, (line) => this.#picture.take(line));
     try {
       for await (const line of lines) {
         this.#picture.take(line);
-        entrance.take(line);
+        ingress.take(line);
         this.#heardMs = Date.now();
         changed();
       }

@@ -25,20 +25,20 @@ import {
  * Whether the `ui` add-on serves the page. It always uses HTTPS and accepts fleet tokens, whereas `muster ui
  * --web` does neither.
  */
-export const isAtEntrance = location.protocol === "https:";
+export const isAtIngress = location.protocol === "https:";
 
 /**
  * Web storage is scoped to host and port, whereas a cookie would go to every port of the host. A fleet token
  * is long-lived, so it is stored per tab. Two tabs can then use different tokens, and a closed tab leaves
  * nothing behind.
  */
-const storage = isAtEntrance ? sessionStorage : localStorage;
+const storage = isAtIngress ? sessionStorage : localStorage;
 const tokenPlace = "muster-session";
 const token = (): string => storage.getItem(tokenPlace) ?? "";
 const keyInLink = (): string | undefined =>
-  (isAtEntrance ? /^#(?!\/)(.+)/ : /^#key=([\w-]+)/).exec(location.hash)?.[1];
+  (isAtIngress ? /^#(?!\/)(.+)/ : /^#key=([\w-]+)/).exec(location.hash)?.[1];
 
-const serverGone: Problem = isAtEntrance
+const serverGone: Problem = isAtIngress
   ? { code: "unreachable", message: `${location.host} does not respond` }
   : {
       code: "unreachable",
@@ -69,7 +69,7 @@ export async function signIn(): Promise<Problem | undefined> {
   const key = keyInLink();
   if (key === undefined) return sessionProblem();
   history.replaceState(null, "", location.pathname);
-  if (isAtEntrance) return showToken(key);
+  if (isAtIngress) return showToken(key);
   try {
     storage.setItem(tokenPlace, await request<string>("/session", { key }));
     return undefined;
@@ -106,7 +106,7 @@ async function request<Answer>(path: string, body?: object): Promise<Answer> {
 }
 
 function connect(path: string): WebSocket {
-  const scheme = isAtEntrance ? "wss" : "ws";
+  const scheme = isAtIngress ? "wss" : "ws";
   const socket = new WebSocket(`${scheme}://${location.host}${path}`, [subprotocol, `bearer.${token()}`]);
   socket.binaryType = "arraybuffer";
   return socket;
@@ -178,7 +178,7 @@ export function watch(watcher: Watcher): () => void {
       const problem = socket === own ? await sessionProblem() : undefined;
       if (socket !== own) return;
       // A revoked token never becomes valid again. A local session can, because another tab may sign in.
-      if (isAtEntrance && problem?.code === "unauthorized") hangUp();
+      if (isAtIngress && problem?.code === "unauthorized") hangUp();
       else lose();
       watcher.onLost(problem ?? serverGone);
     });
@@ -275,6 +275,6 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
 
 const cutOff: Problem = {
   code: "unreachable",
-  message: `the connection to ${isAtEntrance ? location.host : "muster ui --web"} was lost`,
+  message: `the connection to ${isAtIngress ? location.host : "muster ui --web"} was lost`,
   next: "open it again",
 };

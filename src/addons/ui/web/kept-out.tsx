@@ -1,7 +1,7 @@
 /** The sign-in page, shown to a browser without a valid session or token. */
 import { useRef, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
-import { hasToken, isAtEntrance, showToken } from "./connection.ts";
+import { hasToken, isAtIngress, showToken } from "./connection.ts";
 import { problemWords } from "./sentences.ts";
 import { Command } from "./words.tsx";
 
@@ -12,14 +12,14 @@ export function KeptOut({ problem }: { readonly problem: Problem }) {
       <header>
         <span class="brand">Muster</span>
       </header>
-      {isAtEntrance && isRefused ? (
+      {isAtIngress && isRefused ? (
         <TokenForm first={hasToken() ? problem : undefined} />
       ) : (
         <main>
           <h1>{isRefused ? "This page needs a new link." : "The server does not respond."}</h1>
           <p role="alert">{problemWords(problem)}</p>
           <p class="muted">
-            {isAtEntrance ? (
+            {isAtIngress ? (
               "Reload the page to try again."
             ) : (
               <>

@@ -1,6 +1,6 @@
 /** Translates `x-hosts` to the `hosts` field. A service without it gets its hosts from its Traefik labels. */
 import { itemOfText } from "../../../model/entrance/site-values.ts";
-import { entranceProgram } from "../../../model/entrance/site.ts";
+import { ingressProgram } from "../../../model/entrance/site.ts";
 import { programName } from "../../../model/programs.ts";
 import type { Project } from "../files/project.ts";
 import { expectList } from "../files/expect.ts";
@@ -41,7 +41,7 @@ export function hostsOfServices(project: Project, report: Report): ReadonlyMap<s
 export function saysHosts(service: MapTree): boolean {
   const programs = memberOf(service, "x-programs");
   const names = programs?.kind === "map" ? [...programs.entries.keys()] : [];
-  return service.entries.has("x-hosts") || names.map(programName).includes(entranceProgram);
+  return service.entries.has("x-hosts") || names.map(programName).includes(ingressProgram);
 }
 
 /** Returns the TCP ports in `ports` and `expose`. Their errors are reported when the service is read. */

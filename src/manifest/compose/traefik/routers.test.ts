@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { entranceProgram, placeOfSite, readSites } from "../../../model/entrance/site.ts";
+import { ingressProgram, placeOfSite, readSites } from "../../../model/entrance/site.ts";
 import { refused } from "../../../model/outcome.ts";
 import { readCompose } from "../compose.ts";
 
@@ -23,7 +23,7 @@ function read(lines: readonly string[], others: object = {}) {
   );
   if (!composed.ok) throw new Error(JSON.stringify(composed.error));
   const { specs, notes } = composed.value;
-  const sites = specs.flatMap(({ programs }) => readSites(programs?.[entranceProgram] ?? [], []).sites);
+  const sites = specs.flatMap(({ programs }) => readSites(programs?.[ingressProgram] ?? [], []).sites);
   return {
     specs,
     sites,

@@ -7,7 +7,7 @@ import type { Frame, Size } from "../screen.ts";
 import { chosenRow, type Change, type State } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
-import { entranceSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
+import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
 
 /** Returns the height of the header. A small screen omits the blank line, and a tiny one omits the header. */
 function rowsAbove({ rows }: Size): number {
@@ -74,7 +74,7 @@ export function sheetOf(state: State, { columns }: Size): Sheet {
   if (state.page === "keys") return keysSheet(columns);
   if (state.page === "machines") return machinesSheet(state, columns);
   if (state.page === "promises") return promisesSheet(state);
-  if (state.page === "entrance") return entranceSheet(state, columns);
+  if (state.page === "entrance") return ingressSheet(state, columns);
   const row = chosenRow(state);
   const lines = row === undefined ? [] : deploymentInFull(state, row, columns);
   return { head: lines.slice(0, 1), lines: lines.slice(1) };
@@ -187,14 +187,14 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter timeline", "l logs", "/ find"];
   if (fleet.sight.rows.length === 0) return ["n nodes"];
   const first = find === "" ? ["↑↓ select"] : [...finding, "esc all"];
-  const entrance = fleet.sight.entrance === undefined ? [] : ["e ingress"];
+  const ingress = fleet.sight.entrance === undefined ? [] : ["e ingress"];
   return [
     ...first,
     "l logs",
     ...deeds,
     "/ find",
     "enter timeline",
-    ...entrance,
+    ...ingress,
     "m matrix",
     "n nodes",
     "p promises",

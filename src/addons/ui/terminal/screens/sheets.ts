@@ -80,22 +80,22 @@ export function promisesSheet(state: State): Sheet {
   );
 }
 
-export function entranceSheet({ fleet: { sight, aimed } }: State, columns: number): Sheet {
-  const { entrance, nowMs } = sight;
+export function ingressSheet({ fleet: { sight, aimed } }: State, columns: number): Sheet {
+  const { entrance: ingress, nowMs } = sight;
   const how = "No deployment has a host. Add one to a manifest with hosts: [shop.example.org]";
-  if (entrance === undefined)
+  if (ingress === undefined)
     return {
       head: [],
       lines: paragraph([], [span(`${how}. If the fleet has no ingress, ${aimed(addingHelp.next)}`)], columns),
     };
-  const troubles = entrance.troubles.flatMap(({ what, next }) => [
+  const troubles = ingress.troubles.flatMap(({ what, next }) => [
     ...paragraph([bad("! ")], [bad(what)], columns),
     ...paragraph([span("→ ")], [span(aimed(next))], columns),
   ]);
-  if (entrance.names.length === 0)
+  if (ingress.names.length === 0)
     return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...troubles] };
-  const { titles, figureTitles, rows } = namesTable(entrance.names, nowMs);
-  const troubled = new Set(entrance.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
+  const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
   const sheetOf = (
     heads: readonly string[],
     cellsOf: (one: (typeof rows)[number]) => readonly string[],
@@ -110,7 +110,7 @@ export function entranceSheet({ fleet: { sight, aimed } }: State, columns: numbe
         ...cellsOf(one).map((cell) => [span(cell)]),
       ]),
     );
-  const below = [[], ...entrance.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...troubles];
+  const below = [[], ...ingress.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...troubles];
   const whole = sheetOf([...titles.slice(1), ...figureTitles], (one) => [
     ...one.words.slice(1),
     ...one.figures,

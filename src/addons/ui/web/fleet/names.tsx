@@ -20,13 +20,13 @@ export function Name({ row: { url, name, kind, takenBy } }: { readonly row: Name
 
 const namesFew = 20;
 
-export function Names({ sight: { entrance, rows: deployments, nowMs } }: { readonly sight: Sight }) {
+export function Names({ sight: { entrance: ingress, rows: deployments, nowMs } }: { readonly sight: Sight }) {
   const [isAll, setAll] = useState(false);
-  if (entrance === undefined) return null;
-  const { titles, figureTitles, rows } = namesTable(entrance.names, nowMs);
-  const troubled = new Set(entrance.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  if (ingress === undefined) return null;
+  const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
+  const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
   // If only one namespace is visible, the ingress has no row on which these problems could appear.
-  const untold = entrance.troubles.filter((one) => !deployments.some(({ name }) => name === one.deployment));
+  const untold = ingress.troubles.filter((one) => !deployments.some(({ name }) => name === one.deployment));
   return (
     <section class="names">
       <h2 id="names">Ingress</h2>
@@ -80,7 +80,7 @@ export function Names({ sight: { entrance, rows: deployments, nowMs } }: { reado
           <span class="bad">{sentence(trouble.what)}</span> <Next {...trouble} />
         </p>
       ))}
-      {rows.length > 0 && <small>{entrance.notes.map(sentence).join(" ")}</small>}
+      {rows.length > 0 && <small>{ingress.notes.map(sentence).join(" ")}</small>}
     </section>
   );
 }
