@@ -12,15 +12,15 @@ import { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
 import { SqliteStore } from "../src/adapters/stores/sqlite-store.ts";
 import { SystemClock } from "../src/adapters/system/system-clock.ts";
 import { containerLabels } from "../src/core/keeper/container-ids.ts";
-import { KeeperMachine } from "../src/core/keeper/machine.ts";
+import { SupervisorMachine } from "../src/core/keeper/machine.ts";
 import type {
   PromiseTableRecord,
   ContainerRun,
-  KeeperEffect,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorInput,
   StepEffect,
 } from "../src/core/keeper/messages.ts";
-import { keeperDefaults } from "../src/core/keeper/options.ts";
+import { supervisorDefaults } from "../src/core/keeper/options.ts";
 import { replicaAddress } from "../src/model/network/address.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/promise.ts";
 import { portsOf, requestOf, singleContainer } from "../src/model/template.ts";
@@ -35,12 +35,12 @@ export interface ExampleHost {
 }
 
 export class ExampleAgent {
-  readonly #keeper = new KeeperMachine(keeperDefaults);
+  readonly #supervisor = new SupervisorMachine(supervisorDefaults);
   readonly #store: SqliteStore;
   readonly #runtime: MemoryRuntime;
   readonly #fabric: MemoryFabric;
   readonly #listen: (report: InstanceReport) => void;
-  readonly #effects: KeeperEffect[] = [];
+  readonly #effects: SupervisorEffect[] = [];
   #isBusy = false;
   #isStopped = false;
   #cancelTimer = (): void => {};
@@ -70,12 +70,12 @@ export class ExampleAgent {
     await this.#store.close();
   }
 
-  feed(input: KeeperInput): void {
+  feed(input: SupervisorInput): void {
     if (this.#isStopped) return;
-    this.#effects.push(...this.#keeper.step(input, clock.now()));
+    this.#effects.push(...this.#supervisor.step(input, clock.now()));
     void this.#carryOut();
     this.#cancelTimer();
-    const deadline = this.#keeper.deadline();
+    const deadline = this.#supervisor.deadline();
     if (deadline !== undefined) this.#cancelTimer = clock.at(deadline, () => this.feed({ kind: "timeout" }));
   }
 

@@ -249,7 +249,7 @@ function chooseStrike(
     return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), dice));
   }
   if (victim === "all-but-one") {
-    const heirs = logKeepers(cohort).filter(({ name }) => name !== steward);
+    const heirs = membersWithLog(cohort).filter(({ name }) => name !== steward);
     const left = heirs.length === 0 ? undefined : pick(heirs, dice).name;
     return powerCut(
       lab,
@@ -301,7 +301,7 @@ function votersOf({ members }: CohortView): readonly CohortMember[] {
 }
 
 /** Returns the members that have the log: voters and learners. */
-function logKeepers({ members }: CohortView): readonly CohortMember[] {
+function membersWithLog({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter") || roles.includes("learner"));
 }
 
@@ -312,11 +312,11 @@ function hasMajority(cohort: CohortView, isUp: (machine: string) => boolean): bo
 
 function missingVoters(cohort: CohortView, machines: number): string | undefined {
   const voters = votersOf(cohort);
-  const keepers = logKeepers(cohort);
+  const withLog = membersWithLog(cohort);
   // With two machines, one is the voter and the other keeps a copy of the log.
   if (voters.length < (machines < 3 ? 1 : 3)) return `${voters.length} voters`;
-  if (keepers.length < Math.min(3, machines)) return `${keepers.length} machines have its log`;
-  const behind = keepers.find(
+  if (withLog.length < Math.min(3, machines)) return `${withLog.length} machines have its log`;
+  const behind = withLog.find(
     ({ status, match }) => status !== "alive" || (match !== undefined && match < cohort.commitIndex),
   );
   return behind === undefined

@@ -5,7 +5,7 @@
 import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, namesBehind } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
-import { keeperDefaults } from "../core/keeper/options.ts";
+import { supervisorDefaults } from "../core/keeper/options.ts";
 import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/book.ts";
@@ -226,7 +226,7 @@ export class Modules {
         changed: this.#agent.promiseTableChanged,
         askLeases: leaseQuestions({ ...this.ports, ...questions }),
       },
-      { ...this.#options, node: this.#options.id, keeper: keeperDefaults },
+      { ...this.#options, node: this.#options.id, supervisor: supervisorDefaults },
     );
   }
 

@@ -60,23 +60,23 @@ exec "$@"`,
       rmSync(directory, { recursive: true });
     });
 
-    const keepers = () => cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`);
+    const supervisors = () => cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`);
     const open = () => openGroupPlace({ log: silentLogger }, options);
 
     test("container cgroups are in a scope that outlives the agent", async () => {
       const first = await open();
       expect(first.group).toBe(`${slice}/muster-abc.scope/containers`);
-      const keeper = defined(keepers()[0], "a process in the scope");
+      const supervisor = defined(supervisors()[0], "a process in the scope");
       makeCgroup(tree, `${first.group}/web`, { cpuMillis: 0, memoryBytes: 0, pids: 5 });
       first.close();
-      expect(keepers()).toEqual([keeper]);
+      expect(supervisors()).toEqual([supervisor]);
       const second = await open();
       expect(second.group).toBe(first.group);
-      expect(keepers()).toEqual([keeper]);
+      expect(supervisors()).toEqual([supervisor]);
 
       removeCgroup(tree, second.group);
       second.close();
-      await waitFor("the scope is empty", async () => keepers().length === 0 || undefined);
+      await waitFor("the scope is empty", async () => supervisors().length === 0 || undefined);
     });
 
     test("no process stays in the parent of the container cgroups", async () => {

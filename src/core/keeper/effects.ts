@@ -1,20 +1,20 @@
 import type { PromiseId } from "../../model/ids.ts";
-import type { PromiseTableRecord, KeeperEffect, KeeperEvent } from "./messages.ts";
+import type { PromiseTableRecord, SupervisorEffect, SupervisorEvent } from "./messages.ts";
 
 /** Collects the effects of one input and orders them around the `persist` effect, as K1 requires. */
 export class Effects {
-  readonly #before: KeeperEffect[] = [];
+  readonly #before: SupervisorEffect[] = [];
   readonly #records: PromiseTableRecord[] = [];
   readonly #removed: PromiseId[] = [];
-  readonly #after: KeeperEffect[] = [];
+  readonly #after: SupervisorEffect[] = [];
 
   /** Adds an effect that does not depend on this input's changes. */
-  atOnce(effect: KeeperEffect): void {
+  atOnce(effect: SupervisorEffect): void {
     this.#before.push(effect);
   }
 
   /** Adds an effect that must wait until this input's changes to the promise table are durable. */
-  afterPersist(effect: KeeperEffect): void {
+  afterPersist(effect: SupervisorEffect): void {
     this.#after.push(effect);
   }
 
@@ -26,11 +26,11 @@ export class Effects {
     this.#removed.push(...promises);
   }
 
-  event(event: KeeperEvent): void {
+  event(event: SupervisorEvent): void {
     this.#after.push({ kind: "event", event });
   }
 
-  inOrder(): readonly KeeperEffect[] {
+  inOrder(): readonly SupervisorEffect[] {
     const isChanged = this.#records.length > 0 || this.#removed.length > 0;
     if (!isChanged) return [...this.#before, ...this.#after];
     const records = this.#records;

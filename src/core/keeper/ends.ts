@@ -3,7 +3,7 @@ import { isPlannedEnd } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
 import { amendPart, entryOf, isCompleted, setEnd, setPartMessage, type Instance } from "./instance.ts";
 import type { ObservedContainer } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 import { isSidecar, noRun, type Part } from "./part.ts";
 import { crashDelayMs, describeEnd, shouldRestart } from "./restart.ts";
 
@@ -48,7 +48,7 @@ export function settleEnd(
   instance: Instance,
   part: Part,
   now: Instant,
-  options: KeeperOptions,
+  options: SupervisorOptions,
 ): string | undefined {
   const { state } = part;
   if (state.kind !== "ended" || state.isSettled || state.remains === "doubtful") return undefined;

@@ -21,10 +21,10 @@ import {
   type PromiseEntry,
   type PromiseTableRecord,
   type HeldPromise,
-  type KeeperInput,
+  type SupervisorInput,
   type Tombstone,
 } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 import { unaskedLease } from "./lease.ts";
 import { freshEntries } from "./part.ts";
 import { noteReported, resend, stoppedReport } from "./report.ts";
@@ -33,7 +33,7 @@ import { canOverlap, portNeedsOf, requestOf } from "../../model/template.ts";
 import { newsFor, withCopies } from "../../model/config.ts";
 
 export class HeldPromises {
-  readonly #options: KeeperOptions;
+  readonly #options: SupervisorOptions;
   /** In order of admission. */
   readonly #instances = new Map<PromiseId, Instance>();
   /** Promises of each slot, in order of admission. */
@@ -48,7 +48,7 @@ export class HeldPromises {
   #isHalting = false;
   #isHeld: (terms: PromiseTerms) => boolean = () => false;
 
-  constructor(options: KeeperOptions) {
+  constructor(options: SupervisorOptions) {
     this.#options = options;
     this.#tombstones = new Tombstones(options);
   }
@@ -100,7 +100,7 @@ export class HeldPromises {
     }
   }
 
-  admit(input: Extract<KeeperInput, { readonly kind: "admit" }>, effects: Effects, now: Instant): void {
+  admit(input: Extract<SupervisorInput, { readonly kind: "admit" }>, effects: Effects, now: Instant): void {
     const admitted: PromiseId[] = [];
     const refused: PromiseId[] = [];
     for (const terms of input.terms) {
@@ -253,7 +253,7 @@ export class HeldPromises {
   }
 
   /** Stores reloaded configs, so that later runs of the promise's containers start with them. */
-  reloaded({ promise, copies }: Extract<KeeperInput, { readonly kind: "reloaded" }>): void {
+  reloaded({ promise, copies }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
     const { terms } = instance.entry;
@@ -263,7 +263,7 @@ export class HeldPromises {
     instance.isDirty = true;
   }
 
-  withdraw({ promises, reason }: Extract<KeeperInput, { readonly kind: "withdraw" }>): void {
+  withdraw({ promises, reason }: Extract<SupervisorInput, { readonly kind: "withdraw" }>): void {
     for (const [promise, instance] of this.#instances) {
       if (instance.entry.desired === "released" || promises?.includes(promise) === false) continue;
       instance.isWithdrawn = true;
@@ -272,7 +272,7 @@ export class HeldPromises {
     }
   }
 
-  inquired({ group, isAnew }: Extract<KeeperInput, { readonly kind: "inquired" }>, now: Instant): void {
+  inquired({ group, isAnew }: Extract<SupervisorInput, { readonly kind: "inquired" }>, now: Instant): void {
     for (const instance of this.ofGroup(group)) {
       if (isAnew) {
         amend(instance, { seq: instance.entry.seq + 1 });

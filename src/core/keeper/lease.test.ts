@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { leaseMs } from "../../model/lease.ts";
 import { singleContainer } from "../../model/template.ts";
-import { keeperDefaults } from "./options.ts";
+import { supervisorDefaults } from "./options.ts";
 import { Bench } from "./testing/bench.ts";
 
-const { leaseAskMs, leaseEndMs, leaseWordMs } = keeperDefaults;
+const { leaseAskMs, leaseEndMs, leaseWordMs } = supervisorDefaults;
 
 function exclusive(): Bench {
   return new Bench(singleContainer({ image: "web" }), { guarantee: "exclusive" });

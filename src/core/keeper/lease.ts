@@ -7,7 +7,7 @@ import { leaseMs } from "../../model/lease.ts";
 import type { Instant } from "../machine.ts";
 import { beginEnding } from "./ends.ts";
 import { isCompleted, setMessage, type Instance } from "./instance.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 
 export interface Lease {
   /** The expiry of the lease granted in this agent run. Undefined before the first grant. */
@@ -30,7 +30,7 @@ export function unaskedLease(now: Instant): Lease {
 const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
 
 /** Returns true if the instance needs no lease, or has enough of it left to start a container. */
-export function mayStart({ lease }: Instance, now: Instant, { leaseEndMs }: KeeperOptions): boolean {
+export function mayStart({ lease }: Instance, now: Instant, { leaseEndMs }: SupervisorOptions): boolean {
   return lease === undefined || (lease.until !== undefined && now < lease.until - leaseEndMs);
 }
 
@@ -38,7 +38,7 @@ export function mayStart({ lease }: Instance, now: Instant, { leaseEndMs }: Keep
  * Records a grant, which counts from the time of the request. A late response to an earlier request never
  * shortens the lease.
  */
-export function granted(instance: Instance, askedAt: Instant, options: KeeperOptions): void {
+export function granted(instance: Instance, askedAt: Instant, options: SupervisorOptions): void {
   const { lease } = instance;
   if (lease === undefined) return;
   const until = Math.max(lease.until ?? 0, askedAt + leaseMs);
@@ -46,7 +46,7 @@ export function granted(instance: Instance, askedAt: Instant, options: KeeperOpt
 }
 
 /** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
-export function takeDueAsk(instance: Instance, now: Instant, options: KeeperOptions): boolean {
+export function takeDueAsk(instance: Instance, now: Instant, options: SupervisorOptions): boolean {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance) || now < lease.askAt) return false;
   instance.lease = { ...lease, askAt: now + options.leaseRetryMs, askingSince: lease.askingSince ?? now };
@@ -63,7 +63,7 @@ function isNeeded(instance: Instance): boolean {
 export function leaseDueAt(
   instance: Instance,
   now: Instant,
-  { leaseEndMs }: KeeperOptions,
+  { leaseEndMs }: SupervisorOptions,
 ): Instant | undefined {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance)) return undefined;
@@ -75,7 +75,11 @@ export function leaseDueAt(
  * Stops running containers when the lease is about to expire, and caps their stop timeout at the expiry.
  * Returns the cause if this call started a stop.
  */
-export function endUnleased(instance: Instance, now: Instant, options: KeeperOptions): string | undefined {
+export function endUnleased(
+  instance: Instance,
+  now: Instant,
+  options: SupervisorOptions,
+): string | undefined {
   const { lease } = instance;
   if (lease === undefined || now < lease.endsAt - options.leaseEndMs) return undefined;
   let hasBegun = false;
@@ -92,7 +96,7 @@ export function endUnleased(instance: Instance, now: Instant, options: KeeperOpt
 }
 
 /** Sets a status message once the instance has waited for its lease for `leaseWordMs`. */
-export function noteWaiting(instance: Instance, now: Instant, options: KeeperOptions): void {
+export function noteWaiting(instance: Instance, now: Instant, options: SupervisorOptions): void {
   const since = instance.lease?.askingSince;
   const isLong = since !== undefined && now >= since + options.leaseWordMs;
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")

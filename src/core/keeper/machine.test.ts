@@ -2,17 +2,17 @@ import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./container-ids.ts";
-import { KeeperMachine } from "./machine.ts";
+import { SupervisorMachine } from "./machine.ts";
 import type {
   PromiseTableRecord,
-  KeeperEffect,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorInput,
   ObservedContainer,
   ObservedEndpoint,
   StepFailure,
   StepName,
 } from "./messages.ts";
-import { keeperDefaults } from "./options.ts";
+import { supervisorDefaults } from "./options.ts";
 import { simulatedTerms } from "./testing/simulated-terms.ts";
 
 const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
@@ -20,10 +20,10 @@ const web = simulatedTerms(1, 0, "always");
 
 /** Drives a supervisor with a fake clock. `effects` holds the effects of the last input. */
 class Bench {
-  readonly machine = new KeeperMachine(keeperDefaults);
+  readonly machine = new SupervisorMachine(supervisorDefaults);
   readonly disk = new Map<string, PromiseTableRecord>();
   now = 0;
-  effects: readonly KeeperEffect[] = [];
+  effects: readonly SupervisorEffect[] = [];
 
   constructor(
     found: {
@@ -36,7 +36,7 @@ class Bench {
     this.feed({ kind: "start", records: [], containers: [], endpoints: [], wallMs: 1_000_000, ...found });
   }
 
-  feed(input: KeeperInput): this {
+  feed(input: SupervisorInput): this {
     this.effects = this.machine.step(input, this.now);
     for (const effect of this.effects) {
       if (effect.kind !== "persist") continue;
@@ -158,12 +158,12 @@ describe("starting", () => {
   test("concurrent pulls, starts and stops are limited, and the oldest promise goes first", () => {
     const many = Array.from({ length: 20 }, (_, i) => simulatedTerms(i, i, "always"));
     const bench = new Bench().admit(...many);
-    expect(bench.steps.length).toBe(keeperDefaults.stepsMax);
+    expect(bench.steps.length).toBe(supervisorDefaults.stepsMax);
     bench.done("ensure-image", "g/0");
     // The finished pull frees capacity for another pull, and its promise continues in the start lane.
     expect(bench.steps).toEqual(["attach", "ensure-image 0"]);
     bench.feed({ kind: "stop-all", reason: "leaving" });
-    expect(bench.kinds.filter((kind) => kind === "abort").length).toBe(keeperDefaults.stepsMax);
+    expect(bench.kinds.filter((kind) => kind === "abort").length).toBe(supervisorDefaults.stepsMax);
   });
 
   test("a slot's next promise waits until the previous one has stopped", () => {
@@ -390,14 +390,14 @@ describe("release", () => {
     expect(bench.kinds).toEqual(["persist", "report"]);
     const again = new Bench({ records: [...bench.disk.values()] }).admit(web);
     expect(again.effects).toEqual([{ kind: "admission", admitted: [], refused: [web.id] }]);
-    again.at(keeperDefaults.forgetAfterMs);
+    again.at(supervisorDefaults.forgetAfterMs);
     expect(again.disk.size).toBe(0);
     expect(again.machine.released().size).toBe(0);
   });
 
   test("drops a stopped promise after an hour without an ack", () => {
     const bench = new Bench().admit(web).release().fail("ensure-image");
-    bench.at(keeperDefaults.forgetAfterMs);
+    bench.at(supervisorDefaults.forgetAfterMs);
     expect(bench.machine.entries()).toEqual([]);
   });
 
@@ -581,7 +581,7 @@ describe("a restarted agent", () => {
 
   test("handles exits that arrive before the initial container list", () => {
     const before = new Bench().admit(web).up();
-    const machine = new KeeperMachine(keeperDefaults);
+    const machine = new SupervisorMachine(supervisorDefaults);
     expect(
       machine.step({ kind: "container-ended", status: container(0, "exited", { exitCode: 1 }) }, 0),
     ).toEqual([]);

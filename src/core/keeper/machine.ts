@@ -30,12 +30,12 @@ import { endUnleased, granted } from "./lease.ts";
 import type {
   PromiseEntryView,
   HeldPromise,
-  KeeperEffect,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorInput,
   ObservedContainer,
   SweepTarget,
 } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 import { isSidecar, type Part } from "./part.ts";
 import { Pass } from "./pass.ts";
 import { probed } from "./probing.ts";
@@ -45,10 +45,10 @@ import { Sweeps } from "./sweeps.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { attended } from "./attendance.ts";
 
-type Input<Kind extends KeeperInput["kind"]> = Extract<KeeperInput, { readonly kind: Kind }>;
+type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 
-export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
-  readonly #options: KeeperOptions;
+export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEffect> {
+  readonly #options: SupervisorOptions;
   readonly #held: HeldPromises;
   readonly #sweeps = new Sweeps();
   readonly #pass: Pass;
@@ -68,13 +68,13 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
   #observesAgain = false;
   #deadline: Instant | undefined;
 
-  constructor(options: KeeperOptions) {
+  constructor(options: SupervisorOptions) {
     this.#options = options;
     this.#held = new HeldPromises(options);
     this.#pass = new Pass({ held: this.#held, nextSerial: () => ++this.#serial }, options);
   }
 
-  step(input: KeeperInput, now: Instant): readonly KeeperEffect[] {
+  step(input: SupervisorInput, now: Instant): readonly SupervisorEffect[] {
     this.#effects = new Effects();
     // These inputs can be ignored, because `start` provides the complete state.
     if (!this.#isStarted && (input.kind === "timeout" || input.kind === "endpoints-changed")) return [];
@@ -136,7 +136,7 @@ export class KeeperMachine implements Machine<KeeperInput, KeeperEffect> {
     return this.#held.released;
   }
 
-  #apply(input: KeeperInput, now: Instant): void {
+  #apply(input: SupervisorInput, now: Instant): void {
     const effects = this.#effects;
     switch (input.kind) {
       case "start":

@@ -162,7 +162,7 @@ export interface StepFailure {
   readonly owner: "machine" | "spec";
 }
 
-export type KeeperInput =
+export type SupervisorInput =
   /** Newer versions of configs that are used only by files with `reload`. */
   | { readonly kind: "reloaded"; readonly promise: PromiseId; readonly copies: readonly ConfigCopy[] }
   /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
@@ -327,7 +327,7 @@ export interface SweepTarget {
  * wait until it is durable. `step`, `sweep` and `observe` are only started in that order, and their results
  * come back as inputs.
  */
-export type KeeperEffect =
+export type SupervisorEffect =
   /** Write all changes in one commit. A record replaces the existing record of the same promise. */
   | {
       readonly kind: "persist";
@@ -367,7 +367,7 @@ export type KeeperEffect =
       readonly report: InstanceReport;
       readonly cohort: CohortRef;
     }
-  | { readonly kind: "event"; readonly event: KeeperEvent };
+  | { readonly kind: "event"; readonly event: SupervisorEvent };
 
 export interface StepEffect {
   readonly kind: "step";
@@ -414,7 +414,7 @@ export interface ProbeEffect {
 }
 
 /** Events for logs and event streams. */
-export type KeeperEvent =
+export type SupervisorEvent =
   | { readonly name: "admitted"; readonly promise: PromiseId }
   | {
       readonly name: "adopted";

@@ -1,5 +1,5 @@
 /** Settings of the keeper. All times are milliseconds. */
-export interface KeeperOptions {
+export interface SupervisorOptions {
   /** Maximum number of concurrent steps in each lane: image pulls, starts, stops and hooks. */
   readonly stepsMax: number;
   /** Maximum number of concurrent probes on the node. */
@@ -43,7 +43,7 @@ export interface KeeperOptions {
   readonly tombstonesMax: number;
 }
 
-export const keeperDefaults: KeeperOptions = {
+export const supervisorDefaults: SupervisorOptions = {
   stepsMax: 8,
   probesMax: 16,
   backoffMinMs: 1_000,

@@ -9,10 +9,10 @@ import type { Effects } from "./effects.ts";
 import { beginEnding, giveUpOn, renewAttempt, settleEnd } from "./ends.ts";
 import { entryOf, pinOf, replacedIdOf, runIdOf, setMessage, type Instance } from "./instance.ts";
 import { haltNext } from "./halt.ts";
-import type { ContainerRun, KeeperEffect } from "./messages.ts";
+import type { ContainerRun, SupervisorEffect } from "./messages.ts";
 import { endUnleased, leaseDueAt, mayStart, noteWaiting, takeDueAsk } from "./lease.ts";
 import { lacksNetwork, laneOf, networkMove, partMove, type Move } from "./moves.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 import type { Lane, Part, StepUnderWay } from "./part.ts";
 import { activeProbes, probeBegun } from "./probing.ts";
 import { networkStepBegun, partStepBegun } from "./progress.ts";
@@ -28,14 +28,14 @@ export interface PassPorts {
 
 export class Pass {
   readonly #ports: PassPorts;
-  readonly #options: KeeperOptions;
+  readonly #options: SupervisorOptions;
   /** The number of steps in flight in each lane. */
   readonly #lanes: Record<Lane, number> = { image: 0, start: 0, stop: 0, hook: 0 };
   /** The number of probes in flight, including probes of containers that are gone. */
   #probes = 0;
   #now: Instant = 0;
 
-  constructor(ports: PassPorts, options: KeeperOptions) {
+  constructor(ports: PassPorts, options: SupervisorOptions) {
     this.#ports = ports;
     this.#options = options;
   }
@@ -176,7 +176,7 @@ export class Pass {
     const serial = this.#ports.nextSerial();
     if (part !== undefined) part.touched = serial;
     const { entry, networkNamespace } = instance;
-    const effect: KeeperEffect = {
+    const effect: SupervisorEffect = {
       kind: "step",
       step: underWay.step,
       promise: entry.terms.id,

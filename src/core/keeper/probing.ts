@@ -8,11 +8,11 @@ import type { Probes } from "../../model/container/probe.ts";
 import type { Instant } from "../machine.ts";
 import { beginEnding } from "./ends.ts";
 import { amendPart, entryOf, setPartMessage, type Instance } from "./instance.ts";
-import type { KeeperInput, ProbePurpose } from "./messages.ts";
+import type { SupervisorInput, ProbePurpose } from "./messages.ts";
 import type { Part, ProbeRun } from "./part.ts";
 import { beginPortWait, portProbed } from "./port-wait.ts";
 
-type Probed = Extract<KeeperInput, { readonly kind: "probed" }>;
+type Probed = Extract<SupervisorInput, { readonly kind: "probed" }>;
 
 const purposes = ["startup", "readiness", "liveness"] as const;
 

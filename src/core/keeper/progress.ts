@@ -12,13 +12,13 @@ import {
   setPin,
   type Instance,
 } from "./instance.ts";
-import type { KeeperInput, StepFailure, StepName } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorInput, StepFailure, StepName } from "./messages.ts";
+import type { SupervisorOptions } from "./options.ts";
 import { endedRun, noRun, type Part, type StepUnderWay } from "./part.ts";
 import { beginProbing } from "./probing.ts";
 import { failureDelayMs } from "./restart.ts";
 
-type StepDone = Extract<KeeperInput, { readonly kind: "step-done" }>;
+type StepDone = Extract<SupervisorInput, { readonly kind: "step-done" }>;
 
 export function networkStepBegun(instance: Instance, underWay: StepUnderWay): void {
   instance.inFlight = underWay;
@@ -87,7 +87,7 @@ export function partStepDone(
   part: Part,
   done: StepDone,
   now: Instant,
-  options: KeeperOptions,
+  options: SupervisorOptions,
 ): void {
   part.inFlight = undefined;
   const { state } = part;
@@ -180,7 +180,7 @@ export function networkStepFailed(
   step: StepName,
   error: StepFailure,
   now: Instant,
-  options: KeeperOptions,
+  options: SupervisorOptions,
 ): void {
   instance.inFlight = undefined;
   // After a release, a failed `attach` does not matter, and cleanup continues without a backoff.
@@ -195,7 +195,7 @@ export function partStepFailed(
   part: Part,
   { step, error }: { readonly step: StepName; readonly error: StepFailure },
   now: Instant,
-  options: KeeperOptions,
+  options: SupervisorOptions,
 ): void {
   part.inFlight = undefined;
   const { state } = part;

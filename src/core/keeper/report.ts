@@ -4,7 +4,7 @@ import type { PromiseId } from "../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../model/promise.ts";
 import { amend, amendPart, entryOf, phaseOf, replacedIdOf, runIdOf, type Instance } from "./instance.ts";
 import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 import { partPhaseOf } from "./part.ts";
 
 export function reportOf(entry: PromiseEntry): InstanceReport {
@@ -131,7 +131,7 @@ export function resend(instance: Instance, now: Instant): void {
  * Updates the entry's phase and readiness, and creates a new report if anything changed. The `starting` phase
  * is reported only after a delay, because most starts finish before anyone could see it.
  */
-export function noteNews(instance: Instance, now: Instant, wallMs: number, options: KeeperOptions): void {
+export function noteNews(instance: Instance, now: Instant, wallMs: number, options: SupervisorOptions): void {
   const phase = phaseOf(instance);
   if (phase !== instance.entry.phase) amend(instance, { phase, sinceMs: wallMs });
   for (const part of instance.parts) {
@@ -180,7 +180,7 @@ function isReportDue({ ackedSeq, entry, resendAt }: Instance, now: Instant): boo
 export function takeDueReport(
   instance: Instance,
   now: Instant,
-  options: KeeperOptions,
+  options: SupervisorOptions,
 ): InstanceReport | undefined {
   if (instance.ackedSeq >= instance.entry.seq) instance.resendAt = undefined;
   if (!isReportDue(instance, now)) return undefined;

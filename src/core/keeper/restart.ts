@@ -1,7 +1,7 @@
 /** Restart policy and backoff for exited containers and failed steps. */
 import type { RestartPolicy } from "../../model/spec.ts";
 import type { ObservedContainer } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 
 /** Returns true if the policy restarts an exited container. An unknown exit code counts as a failure. */
 export function shouldRestart(policy: RestartPolicy, exitCode: number | undefined): boolean {
@@ -19,17 +19,17 @@ export function shouldRestart(policy: RestartPolicy, exitCode: number | undefine
  * Returns the restart delay after `crashes` consecutive exits: 0 for the first, then doubling from
  * `backoffMinMs`.
  */
-export function crashDelayMs(crashes: number, options: KeeperOptions): number {
+export function crashDelayMs(crashes: number, options: SupervisorOptions): number {
   return crashes <= 1 ? 0 : doubled(crashes - 2, options);
 }
 
 /** Returns the retry delay after `failures` consecutive failed steps. */
-export function failureDelayMs(failures: number, isPermanent: boolean, options: KeeperOptions): number {
+export function failureDelayMs(failures: number, isPermanent: boolean, options: SupervisorOptions): number {
   const delay = doubled(failures - 1, options);
   return isPermanent ? Math.max(delay, options.permanentBackoffMs) : delay;
 }
 
-function doubled(times: number, options: KeeperOptions): number {
+function doubled(times: number, options: SupervisorOptions): number {
   // Cap the exponent, so that no number of failures overflows.
   return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
 }

@@ -2,9 +2,9 @@ import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./container-ids.ts";
 import { createRng } from "../rng.ts";
-import { KeeperMachine } from "./machine.ts";
-import type { KeeperEffect, KeeperInput } from "./messages.ts";
-import { keeperDefaults } from "./options.ts";
+import { SupervisorMachine } from "./machine.ts";
+import type { SupervisorEffect, SupervisorInput } from "./messages.ts";
+import { supervisorDefaults } from "./options.ts";
 import { probeOf as probeOfCheck } from "../../model/container/health-check.ts";
 import { Bench, cohort } from "./testing/bench.ts";
 import { containerOf, probeOf, replicaOf, simulatedTerms } from "./testing/simulated-terms.ts";
@@ -272,22 +272,22 @@ describe("probes", () => {
     const terms = Array.from({ length: 20 }, (_, i) =>
       simulatedTerms(i, i, replicaOf([containerOf("app", { probes: { liveness: probeOf() } })])),
     );
-    const machine = new KeeperMachine(keeperDefaults);
+    const machine = new SupervisorMachine(supervisorDefaults);
     const containers = terms.map((one) => ({
       id: containerIdOf(one, 0, 0),
       labels: containerLabels(one, "app", 0),
       phase: "running" as const,
     }));
     const endpoints = terms.map((one) => ({ id: endpointIdOf(one), networkNamespace: "/netns" }));
-    const seed = new KeeperMachine(keeperDefaults);
+    const seed = new SupervisorMachine(supervisorDefaults);
     seed.step({ kind: "start", records: [], containers: [], endpoints: [], wallMs: 0 }, 0);
     const records = seed
       .step({ kind: "admit", terms, cohort, wallMs: 0 }, 0)
       .flatMap((effect) => (effect.kind === "persist" ? effect.records : []));
-    const countProbes = (effects: readonly KeeperEffect[]): number =>
+    const countProbes = (effects: readonly SupervisorEffect[]): number =>
       effects.filter((effect) => effect.kind === "probe").length;
     const effects = machine.step({ kind: "start", records, containers, endpoints, wallMs: 0 }, 0);
-    expect(countProbes(effects)).toBe(keeperDefaults.probesMax);
+    expect(countProbes(effects)).toBe(supervisorDefaults.probesMax);
     const answer = { kind: "probed", promise: "g/0", container: "app", purpose: "liveness" } as const;
     const id = containerIdOf(defined(terms[0], "the first"), 0, 0);
     const next = machine.step({ ...answer, containerId: id, isWell: true, detail: "fine" }, 1);
@@ -391,7 +391,7 @@ describe("a restarted agent", () => {
 });
 
 describe("a restart requested by a user", () => {
-  const asked = (container?: string): KeeperInput => ({
+  const asked = (container?: string): SupervisorInput => ({
     kind: "restart",
     promise: "g/1",
     cause: "asked for",

@@ -1,13 +1,13 @@
 import type { PromiseId } from "../../model/ids.ts";
 import type { Tombstone } from "./messages.ts";
-import type { KeeperOptions } from "./options.ts";
+import type { SupervisorOptions } from "./options.ts";
 
 /** Ids of released promises, oldest first. An award for one of them is a late duplicate. */
 export class Tombstones {
-  readonly #options: KeeperOptions;
+  readonly #options: SupervisorOptions;
   readonly #atMs = new Map<PromiseId, number>();
 
-  constructor(options: KeeperOptions) {
+  constructor(options: SupervisorOptions) {
     this.#options = options;
   }
 

@@ -2,7 +2,7 @@
  * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
  * step in the supervisor.
  */
-import type { KeeperInput } from "../../core/keeper/messages.ts";
+import type { SupervisorInput } from "../../core/keeper/messages.ts";
 import type { PromiseTableSummary, TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/placement.ts";
@@ -35,7 +35,7 @@ export interface AwardedTable {
   readonly has: (promise: PromiseId) => boolean;
   readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
   /** Queues an input that is built just before the supervisor processes it. */
-  readonly feedWith: (make: () => KeeperInput) => void;
+  readonly feedWith: (make: () => SupervisorInput) => void;
 }
 
 /** The result for one promise of an award. Results are in the order of the promises. */

@@ -5,14 +5,14 @@
 import type {
   PromiseTableRecord,
   HeldPromise,
-  KeeperEffect,
-  KeeperEvent,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorEvent,
+  SupervisorInput,
   ProbeEffect,
   StepEffect,
 } from "../../core/keeper/messages.ts";
-import { KeeperMachine } from "../../core/keeper/machine.ts";
-import type { KeeperOptions } from "../../core/keeper/options.ts";
+import { SupervisorMachine } from "../../core/keeper/machine.ts";
+import type { SupervisorOptions } from "../../core/keeper/options.ts";
 import { type PromiseRow, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -32,7 +32,7 @@ import { CrashOutput, type CrashOutputPorts } from "./last-words.ts";
 import { RunOutputs } from "./run-outputs.ts";
 import { hasOutput, withOutput } from "./output-tails.ts";
 import { LimitWatch } from "./limit-watch.ts";
-import { logKeeper } from "./keeper-log.ts";
+import { logSupervisor } from "./keeper-log.ts";
 import { InstanceLeases, type InstanceLeasePorts } from "./instance-leases.ts";
 import { InstanceProbes } from "./instance-probes.ts";
 import { failureOf, InstanceSteps } from "./instance-steps.ts";
@@ -77,7 +77,7 @@ export interface PromiseTableDriverOptions {
   readonly policy?: NodePolicy;
   readonly fleetPrefix: string;
   readonly capacity: Resources;
-  readonly keeper: KeeperOptions;
+  readonly supervisor: SupervisorOptions;
   readonly awaitsEdge?: true;
 }
 
@@ -93,8 +93,8 @@ export class PromiseTableDriver {
   readonly problems: ProblemLeases;
   readonly #ports: PromiseTableDriverPorts;
   readonly #options: PromiseTableDriverOptions;
-  readonly #machine: KeeperMachine;
-  readonly #lane: MachineLane<KeeperInput, KeeperEffect>;
+  readonly #machine: SupervisorMachine;
+  readonly #lane: MachineLane<SupervisorInput, SupervisorEffect>;
   readonly #steps: InstanceSteps;
   readonly #inventory: Inventory;
   readonly #limits: LimitWatch;
@@ -111,10 +111,10 @@ export class PromiseTableDriver {
   constructor(ports: PromiseTableDriverPorts, options: PromiseTableDriverOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#machine = new KeeperMachine(options.keeper);
+    this.#machine = new SupervisorMachine(options.supervisor);
     this.crashOutput = new CrashOutput(ports);
     this.outputs = new RunOutputs(ports);
-    const feed = (input: KeeperInput): void => this.#lane.feed(input);
+    const feed = (input: SupervisorInput): void => this.#lane.feed(input);
     this.#inventory = new Inventory(ports, feed);
     this.#limits = new LimitWatch({ ...ports, entries: () => this.entries(), feed });
     this.problems = new ProblemLeases(ports, {
@@ -190,12 +190,12 @@ export class PromiseTableDriver {
   }
 
   /** Returns every promise in the table with its latest report. */
-  entries(): ReturnType<KeeperMachine["entries"]> {
+  entries(): ReturnType<SupervisorMachine["entries"]> {
     return this.#machine.entries();
   }
 
   /** Returns one entry, or undefined if the promise is not in the table. */
-  get(promise: PromiseId): ReturnType<KeeperMachine["get"]> {
+  get(promise: PromiseId): ReturnType<SupervisorMachine["get"]> {
     return this.#machine.get(promise);
   }
 
@@ -320,7 +320,7 @@ export class PromiseTableDriver {
    * Waits for durability. Otherwise a sequence number could be reused after a power loss, and the second
    * report with that number would be ignored.
    */
-  async #ofGroup(group: GroupId): Promise<ReturnType<KeeperMachine["entries"]>> {
+  async #ofGroup(group: GroupId): Promise<ReturnType<SupervisorMachine["entries"]>> {
     return this.#lane.seen(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
   }
 
@@ -388,7 +388,7 @@ export class PromiseTableDriver {
     this.#lane.feed({ kind: "give-back", promises, reason });
   }
 
-  #work(effect: KeeperEffect): Work {
+  #work(effect: SupervisorEffect): Work {
     if (effect.kind === "persist") {
       const writes: StoreWrite[] = [
         ...effect.records.map((record): StoreWrite => ({
@@ -404,7 +404,7 @@ export class PromiseTableDriver {
     return { kind: "do", run: () => this.#carryOut(effect) };
   }
 
-  #carryOut(effect: Exclude<KeeperEffect, { kind: "persist" }>): void {
+  #carryOut(effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
         this.awards.admitted(effect.admitted);
@@ -436,7 +436,7 @@ export class PromiseTableDriver {
     }
   }
 
-  #takeEvent(event: KeeperEvent): void {
+  #takeEvent(event: SupervisorEvent): void {
     const { clock, logger } = this.#ports;
     if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
     if (event.name === "adopted") this.problems.adopt(event.promise);
@@ -450,7 +450,7 @@ export class PromiseTableDriver {
       const view = this.get(event.promise);
       if (view !== undefined) this.crashOutput.keep(view, { name: event.container, id: event.containerId });
     }
-    logKeeper(logger, event);
+    logSupervisor(logger, event);
   }
 
   /** Attaches the tail of the output to a report of a finished job attempt. */

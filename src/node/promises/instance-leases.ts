@@ -4,7 +4,7 @@
  * during suspend.
  */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
-import type { KeeperEffect } from "../../core/keeper/messages.ts";
+import type { SupervisorEffect } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { leaseMs } from "../../model/lease.ts";
@@ -19,7 +19,7 @@ export interface InstanceLeasePorts {
   readonly askLeases: (cohort: CohortRef, promises: readonly PromiseId[]) => Promise<readonly PromiseId[]>;
 }
 
-type Ask = Extract<KeeperEffect, { readonly kind: "ask-lease" }>;
+type Ask = Extract<SupervisorEffect, { readonly kind: "ask-lease" }>;
 
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;

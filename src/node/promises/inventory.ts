@@ -2,7 +2,7 @@
  * Lists the node's containers and endpoints for the supervisor, and removes the ones that belong to no
  * promise.
  */
-import type { KeeperInput, SweepTarget } from "../../core/keeper/messages.ts";
+import type { SupervisorInput, SweepTarget } from "../../core/keeper/messages.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerStatus } from "../../ports/container-runtime.ts";
 import type { Fabric } from "../../ports/fabric.ts";
@@ -16,15 +16,15 @@ export interface InventoryPorts {
   readonly fabric: Fabric;
 }
 
-type Lists = Pick<Extract<KeeperInput, { readonly kind: "start" }>, "containers" | "endpoints">;
+type Lists = Pick<Extract<SupervisorInput, { readonly kind: "start" }>, "containers" | "endpoints">;
 
 const listRetryMs = 1_000;
 
 export class Inventory {
   readonly #ports: InventoryPorts;
-  readonly #feed: (input: KeeperInput) => void;
+  readonly #feed: (input: SupervisorInput) => void;
 
-  constructor(ports: InventoryPorts, feed: (input: KeeperInput) => void) {
+  constructor(ports: InventoryPorts, feed: (input: SupervisorInput) => void) {
     this.#ports = ports;
     this.#feed = feed;
   }

@@ -1,8 +1,8 @@
 /** Writes supervisor events to the node's log. */
-import type { KeeperEvent } from "../../core/keeper/messages.ts";
+import type { SupervisorEvent } from "../../core/keeper/messages.ts";
 import type { Logger } from "../../ports/logger.ts";
 
-export function logKeeper(logger: Logger, event: KeeperEvent): void {
+export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
   switch (event.name) {
     case "step-failed": {
       const { name: _, ...fields } = event;

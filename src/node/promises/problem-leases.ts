@@ -2,7 +2,7 @@
  * Tracks the leases of the problems that this node's replicas report. A renewal only resets a local timer.
  * The promise table, and through it the deployment's log, is written only when a list changes or expires.
  */
-import type { PromiseEntryView, KeeperInput } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView, SupervisorInput } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import {
@@ -24,7 +24,7 @@ export interface ProblemLeasePorts {
 interface PromiseTableAccess {
   readonly entries: () => readonly PromiseEntryView[];
   readonly get: (promise: PromiseId) => PromiseEntryView | undefined;
-  readonly feed: (input: KeeperInput) => void;
+  readonly feed: (input: SupervisorInput) => void;
 }
 
 interface Lease {

@@ -3,7 +3,7 @@
  * stopped gracefully.
  */
 import type { PromiseEntryView } from "../../core/keeper/messages.ts";
-import { keeperDefaults } from "../../core/keeper/options.ts";
+import { supervisorDefaults } from "../../core/keeper/options.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";
 import { pause } from "../../ports/clock.ts";
@@ -44,7 +44,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
  * of concurrent hooks is limited.
  */
 function longestMs(entries: readonly PromiseEntryView[]): number {
-  const { stopGraceMs, killGraceMs, stepsMax } = keeperDefaults;
+  const { stopGraceMs, killGraceMs, stepsMax } = supervisorDefaults;
   const templates = entries.map(({ terms }) => terms.template);
   const spans = templates.map(
     ({ containers, stopTimeoutMs }) => containers.length * (stopTimeoutMs + stopGraceMs + killGraceMs),

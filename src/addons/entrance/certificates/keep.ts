@@ -83,25 +83,30 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
   say(`managing certificates, with the CA ${settings.authority}`);
   const authority = new Authority(settings, account.key, held.signal);
   const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, say };
-  const keeper = new Keeper(ordering, running, thumbprintOf(account.key), keeping.proofPort ?? 80);
+  const manager = new CertificateManager(
+    ordering,
+    running,
+    thumbprintOf(account.key),
+    keeping.proofPort ?? 80,
+  );
   try {
     for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
       if (performance.now() - freshMs >= refreshMs) {
-        await keeper.refresh();
+        await manager.refresh();
         // The store was deleted or restored, so the proxies respond with another thumbprint.
         if (mirror.get("account")?.key !== account.key) return;
         freshMs = performance.now();
       }
       const wanted = keeping.wanted();
-      if (wanted !== undefined) await keeper.tick(wanted);
+      if (wanted !== undefined) await manager.tick(wanted);
     }
   } finally {
     ended.abort();
-    await keeper.settled();
+    await manager.settled();
   }
 }
 
-class Keeper {
+class CertificateManager {
   readonly #ordering: Ordering;
   readonly #running: Running;
   readonly #thumbprint: string;

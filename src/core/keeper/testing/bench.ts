@@ -4,16 +4,16 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "../container-ids.ts";
-import { KeeperMachine } from "../machine.ts";
+import { SupervisorMachine } from "../machine.ts";
 import type {
   PromiseTableRecord,
-  KeeperEffect,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorInput,
   ObservedContainer,
   ProbePurpose,
   StepName,
 } from "../messages.ts";
-import { keeperDefaults } from "../options.ts";
+import { supervisorDefaults } from "../options.ts";
 import { simulatedTerms } from "./simulated-terms.ts";
 
 export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
@@ -25,12 +25,12 @@ export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 
 export class Bench {
   readonly disk = new Map<string, PromiseTableRecord>();
   readonly terms: PromiseTerms;
-  machine = new KeeperMachine(keeperDefaults);
+  machine = new SupervisorMachine(supervisorDefaults);
   now = 0;
   /** The health check that every image reports, for templates that ask for it. */
   imageProbe: Probe | undefined;
   #open: { step: StepName; container: string | undefined }[] = [];
-  #effects: KeeperEffect[] = [];
+  #effects: SupervisorEffect[] = [];
 
   constructor(template: ReplicaTemplate, more: Pick<PromiseTerms, "guarantee" | "portWaitMs"> = {}) {
     this.terms = { ...simulatedTerms(1, 0, template), ...more };
@@ -38,7 +38,7 @@ export class Bench {
     this.feed({ kind: "admit", terms: [this.terms], cohort, wallMs: 0 });
   }
 
-  feed(input: KeeperInput): this {
+  feed(input: SupervisorInput): this {
     for (const effect of this.machine.step(input, this.now)) {
       this.#effects.push(effect);
       if (effect.kind === "step")
@@ -102,7 +102,7 @@ export class Bench {
 
   /** Simulates an agent restart with the same promise table and the given containers. */
   restart(containers: readonly ObservedContainer[], hasNetwork = true): this {
-    this.machine = new KeeperMachine(keeperDefaults);
+    this.machine = new SupervisorMachine(supervisorDefaults);
     this.#open = [];
     this.#effects = [];
     const endpoints = hasNetwork ? [{ id: endpointIdOf(this.terms), networkNamespace: "/netns/1" }] : [];

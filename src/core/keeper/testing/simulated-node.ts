@@ -6,20 +6,20 @@ import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import { containerLabel, promiseLabel } from "../container-ids.ts";
-import { KeeperMachine } from "../machine.ts";
+import { SupervisorMachine } from "../machine.ts";
 import type {
   PromiseTableRecord,
-  KeeperEffect,
-  KeeperInput,
+  SupervisorEffect,
+  SupervisorInput,
   ObservedContainer,
   ProbeEffect,
   StepEffect,
 } from "../messages.ts";
-import { keeperDefaults } from "../options.ts";
+import { supervisorDefaults } from "../options.ts";
 import { noFaults, SimulatedMachine } from "./simulated-machine.ts";
 import { canEnd, randomTemplate, simulatedTerms } from "./simulated-terms.ts";
 
-const options = { ...keeperDefaults, stepsMax: 3, observeIntervalMs: 5_000, tombstonesMax: 64 };
+const options = { ...supervisorDefaults, stepsMax: 3, observeIntervalMs: 5_000, tombstonesMax: 64 };
 
 /** The leader's view of a promise. */
 interface Award {
@@ -38,8 +38,8 @@ interface Due {
 
 /** One run of the agent. Results for a dead agent are discarded. */
 interface Agent {
-  readonly machine: KeeperMachine;
-  readonly queue: KeeperEffect[];
+  readonly machine: SupervisorMachine;
+  readonly queue: SupervisorEffect[];
   isDraining: boolean;
   isDead: boolean;
   timerAt: number | undefined;
@@ -51,7 +51,7 @@ export class SimulatedNode {
   readonly machine: SimulatedMachine;
   readonly awards = new Map<string, Award>();
   readonly disk = new Map<string, PromiseTableRecord>();
-  readonly #trace: { readonly at: number; readonly what: KeeperEffect | string }[] = [];
+  readonly #trace: { readonly at: number; readonly what: SupervisorEffect | string }[] = [];
   readonly #rng: Rng;
   #now = 0;
   #order = 0;
@@ -79,7 +79,7 @@ export class SimulatedNode {
     return this.#effects;
   }
 
-  get agent(): KeeperMachine | undefined {
+  get agent(): SupervisorMachine | undefined {
     return this.#agent?.machine;
   }
 
@@ -130,13 +130,13 @@ export class SimulatedNode {
     return this.#rng.next() < probability;
   }
 
-  #log(what: KeeperEffect | string): void {
+  #log(what: SupervisorEffect | string): void {
     this.#trace.push({ at: this.#now, what });
   }
 
   #boot(): void {
     const agent: Agent = {
-      machine: new KeeperMachine(options),
+      machine: new SupervisorMachine(options),
       queue: [],
       isDraining: false,
       isDead: false,
@@ -145,7 +145,7 @@ export class SimulatedNode {
     };
     this.#agent = agent;
     this.#log("boot");
-    const start: KeeperInput = {
+    const start: SupervisorInput = {
       kind: "start",
       records: [...this.disk.values()],
       containers: this.machine.list(),
@@ -166,7 +166,7 @@ export class SimulatedNode {
     });
   }
 
-  #feed(agent: Agent | undefined, input: KeeperInput): void {
+  #feed(agent: Agent | undefined, input: SupervisorInput): void {
     if (agent === undefined || agent.isDead) return;
     agent.queue.push(...agent.machine.step(input, this.#now));
     this.#drain(agent);
@@ -212,7 +212,7 @@ export class SimulatedNode {
     }
   }
 
-  #carryOut(agent: Agent, effect: Exclude<KeeperEffect, { kind: "persist" }>): void {
+  #carryOut(agent: Agent, effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
         this.#admitted(effect.admitted, effect.refused);
@@ -448,7 +448,7 @@ export class SimulatedNode {
 
 const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
 
-function describe(effect: KeeperEffect): string {
+function describe(effect: SupervisorEffect): string {
   switch (effect.kind) {
     case "step":
       return `step ${effect.step} ${effect.container?.template.name ?? ""} ${effect.container?.id ?? effect.endpointId}`;

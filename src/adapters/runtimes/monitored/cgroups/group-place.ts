@@ -75,13 +75,13 @@ async function openScope(options: GroupPlaceOptions): Promise<GroupPlace> {
     close: () => {
       removeNodeCgroup(tree, besideSystemd(options));
       if (tree.mounts.some((mount) => existsSync(`${mount}${group}`))) return;
-      for (const pid of cgroupProcesses(tree, keeperOf(scope))) sendSignal(pid, SIGKILL);
+      for (const pid of cgroupProcesses(tree, placeholderCgroupOf(scope))) sendSignal(pid, SIGKILL);
     },
   };
 }
 
 /** Returns the cgroup of the placeholder process that keeps the scope alive while it has no containers. */
-function keeperOf(scope: string): string {
+function placeholderCgroupOf(scope: string): string {
   return `${scope}/keeper`;
 }
 
@@ -120,8 +120,8 @@ async function startScope(
   const scope = unitIn(groups);
   if (scope === undefined) throw new Error(`${runProgram}: ${detail.trim() || "no scope was created"}`);
   for (const mount of tree.mounts.filter((path) => existsSync(`${path}${scope}`))) {
-    mkdirSync(`${mount}${keeperOf(scope)}`, { recursive: true });
-    writeFileSync(`${mount}${keeperOf(scope)}/cgroup.procs`, String(child.pid));
+    mkdirSync(`${mount}${placeholderCgroupOf(scope)}`, { recursive: true });
+    writeFileSync(`${mount}${placeholderCgroupOf(scope)}/cgroup.procs`, String(child.pid));
   }
   return scope;
 }
