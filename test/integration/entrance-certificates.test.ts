@@ -22,7 +22,7 @@ import { pebblePrograms, startPebble } from "./pebble-rig.ts";
 describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates by ACME", () => {
   const self = { namespace: "muster", name: "entrance" };
   const ended = new AbortController();
-  const feeders: (() => Promise<void>)[] = [];
+  const ingressControllers: (() => Promise<void>)[] = [];
   const said: string[] = [];
   let served = nothingServed;
   let onProof: (() => unknown) | undefined;
@@ -55,7 +55,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     );
   });
   afterEach(async () => {
-    for (const stop of feeders.splice(0)) await stop();
+    for (const stop of ingressControllers.splice(0)) await stop();
     onProof = undefined;
   });
   afterAll(async () => {
@@ -68,7 +68,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
    * Starts an ingress controller, which writes nothing once killed. `diesAt` selects a write at which it is
    * killed instead.
    */
-  function feeder(
+  function ingressController(
     hosts: readonly string[],
     values: Values = {},
     diesAt?: (key: string, text: string) => boolean,
@@ -87,7 +87,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       { wanted: () => hosts, proofPort: defined(proxy.port, "the port") },
     );
     const kill = (): Promise<void> => (life.abort(), done);
-    feeders.push(kill);
+    ingressControllers.push(kill);
     return { done, kill };
   }
 
@@ -119,15 +119,15 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       port: defined(proxy.port, "the port"),
       fetch: () => new Response("a stranger's words"),
     });
-    feeders.push(() => stranger.stop(true));
+    ingressControllers.push(() => stranger.stop(true));
     await Promise.all([
       point("shop.test"),
       point("other.test", "127.0.0.2"),
       point("closed.test", "127.0.0.3"),
     ]);
     const hosts = ["late.test", "other.test", "closed.test", "nas.local", "*.nohook.test", "shop.test"];
-    feeder(hosts);
-    feeder(hosts);
+    ingressController(hosts);
+    ingressController(hosts);
     await isServed("shop.test");
     await isNoted("late.test", "late.test has no address in DNS");
     await isNoted("other.test", "127.0.0.2 responds for other.test, but is not part of this fleet");
@@ -149,14 +149,14 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   ])("a controller killed when the order is %s uses %d order and one certificate", async (step, orders) => {
     const [host, cost] = [`${step}.test`, costs()];
     await point(host);
-    const first = feeder([host], {}, (key, text) => {
+    const first = ingressController([host], {}, (key, text) => {
       if (step === "written" && hasOrder(key, text)) queueMicrotask(() => void first.kill());
       return step === "placed" ? hasOrder(key, text) : step === "made" && key === keyOf("ordered", host);
     });
     if (step === "answered") onProof = () => void first.kill();
     await first.done;
     expect(await client.stores.get(self, keyOf("ordered", host))).toBeUndefined();
-    feeder([host]);
+    ingressController([host]);
     await isServed(host);
     expect(cost()).toEqual([orders, 1]);
   });
@@ -165,7 +165,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     const [host, before] = ["distant.test", pebble.counts()];
     await point(host);
     onProof = () => waitFor("the controller polls again", () => pebble.counts().looks >= before.looks + 3);
-    feeder([host]);
+    ingressController([host]);
     await isServed(host);
     expect(pebble.counts().proofs - before.proofs).toBe(1);
   });
@@ -173,7 +173,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("the old certificate is served until renewal completes", async () => {
     const [host, cost] = ["renewed.test", costs()];
     await point(host);
-    const first = feeder([host]);
+    const first = ingressController([host]);
     await isServed(host);
     await first.kill();
     const old = pemOf(host);
@@ -182,9 +182,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       keyOf("ordered", host),
       JSON.stringify({ ...(await stored("ordered", host)), renewAtMs: 0 }),
     );
-    await feeder([host], {}, (key) => key === keyOf("ordered", host)).done;
+    await ingressController([host], {}, (key) => key === keyOf("ordered", host)).done;
     expect((await stored("ordered", host))["pem"]).toBe(old);
-    feeder([host]);
+    ingressController([host]);
     await waitFor("the certificate is renewed", () => pemOf(host) !== old);
     expect(cost()).toEqual([2, 2]);
     await waitFor(
@@ -196,10 +196,10 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("a failed validation does not echo the foreign server's response, and its backoff survives a restart", async () => {
     const cost = costs();
     await Promise.all([point("split.test"), point("next.test")]);
-    const first = feeder(["split.test"]);
+    const first = ingressController(["split.test"]);
     await isNoted("split.test", "the name points elsewhere on the Internet");
     await first.kill();
-    feeder(["split.test", "next.test"]);
+    ingressController(["split.test", "next.test"]);
     await isServed("next.test");
     expect(cost()).toEqual([2, 1]);
     expect(said.join()).not.toContain("stranger");
@@ -217,9 +217,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
         return pebble.tellDns(pathname.endsWith("present") ? "set-txt" : "clear-txt", { host: fqdn, value });
       },
     });
-    feeders.push(() => hook.stop(true));
+    ingressControllers.push(() => hook.stop(true));
     await pebble.tellDns("set-cname", { host: "_acme-challenge.wild.test", target: "proofs.test" });
-    feeder(["*.wild.test"], { "dns-hook": `http://ann:p%40ss@127.0.0.1:${hook.port}/dns/` });
+    ingressController(["*.wild.test"], { "dns-hook": `http://ann:p%40ss@127.0.0.1:${hook.port}/dns/` });
     await isServed("*.wild.test");
     expect([...new Set(asked)]).toEqual([
       "/dns/present proofs.test. ann:p@ss",
@@ -241,7 +241,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
         return pebble.tellDns(isPresent ? "set-txt" : "clear-txt", { host: fqdn, value });
       },
     });
-    feeders.push(() => hook.stop(true));
+    ingressControllers.push(() => hook.stop(true));
     return { asked, values: { "dns-hook": `http://127.0.0.1:${hook.port}` } };
   }
 
@@ -249,7 +249,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     const [cost, { asked, values }] = [costs(), startHook()];
     await Promise.all([point("home.test", "127.0.0.3"), point("split.hook.test"), point("a.home.test")]);
     const ordered = ["home.test", "*.home.test", "split.hook.test"];
-    feeder([...ordered, "a.home.test"], values);
+    ingressController([...ordered, "a.home.test"], values);
     for (const host of ordered) await isServed(host);
     expect(asked.toSorted()).toEqual(
       ["home.test", "home.test", "split.hook.test"].map((host) => `_acme-challenge.${host}.`),
@@ -261,7 +261,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("a name outside the hook's zones falls back to HTTP-01 with the same order", async () => {
     const [host, cost, { asked, values }] = ["foreign.router.test", costs(), startHook()];
     await point(host);
-    feeder([host], values);
+    ingressController([host], values);
     await isServed(host);
     expect([asked.length, ...cost()]).toEqual([1, 1, 1]);
   });
@@ -278,7 +278,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       port: 0,
       fetch: ({ url }) => Response.redirect(`https://cdn.test${new URL(url).pathname}`, 301),
     });
-    feeders.push(
+    ingressControllers.push(
       () => secure.stop(true),
       () => plain.stop(true),
     );
@@ -297,7 +297,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
 
   function frontOfPebble(intercept: Parameters<typeof startAcmeFront>[1]): Values {
     const { authority, stop } = startAcmeFront(pebble, intercept);
-    feeders.push(stop);
+    ingressControllers.push(stop);
     return { authority };
   }
 
@@ -310,7 +310,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       return kind === "chalZ" && (await forward()).ok ? acmeProblem(409, "conflict") : undefined;
     });
     await point(host);
-    feeder([host], values);
+    ingressController([host], values);
     await isServed(host);
     expect([lagging.size, ...cost()]).toEqual([0, 1, 1]);
   });
@@ -331,7 +331,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       return polled.length === 2 && "replaces" in payload ? acmeProblem(409, "alreadyReplaced") : undefined;
     });
     await point(host);
-    feeder([host], values);
+    ingressController([host], values);
     await waitFor("the second certificate is served, and has its window", async () => {
       if (polled.length < 2 || certificateId(pemOf(host) ?? "") !== polled[1]) return false;
       return "renewalInfo" in (await stored("ordered", host));
@@ -348,7 +348,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("a refused contact address is named, with the command that changes it", async () => {
     const refusal = 'contact email has forbidden domain "example.org"';
     await point("contact.test");
-    feeder(
+    ingressController(
       ["contact.test"],
       frontOfPebble(({ payload }) =>
         "contact" in payload ? acmeProblem(400, "invalidContact", refusal) : undefined,
@@ -369,12 +369,12 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
         return Response.json({ detail: "come later" }, { status: 503, headers: { "retry-after": "3600" } });
       },
     });
-    feeders.push(() => busy.stop(true));
+    ingressControllers.push(() => busy.stop(true));
     const values = { authority: `https://127.0.0.1:${busy.port}/dir` };
-    const first = feeder(["shop.test"], values);
+    const first = ingressController(["shop.test"], values);
     await isNoted("shop.test", "the certificate authority returned 503: come later");
     await first.kill();
-    feeder(["shop.test", "late.test"], values);
+    ingressController(["shop.test", "late.test"], values);
     await isNoted("late.test", "come later");
     expect(served.notes.get("late.test")?.retryAtMs).toBeGreaterThan(Date.now() + 3_000_000);
     expect(requests).toBe(1);

@@ -7,11 +7,11 @@ import { createServer, type AddressInfo } from "node:net";
 import { connectTcp } from "../../src/adapters/system/tcp-connection.ts";
 import { createApi } from "../../src/server/server.ts";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
-import { Feeders } from "../../src/client/entrance/feeders.ts";
+import { IngressControllers } from "../../src/client/entrance/feeders.ts";
 import { readIngress } from "../../src/client/entrance/reading.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
-import { ingressKey, type FeederStatus } from "../../src/model/entrance/status.ts";
+import { ingressKey, type IngressControllerStatus } from "../../src/model/entrance/status.ts";
 import { serveStatus } from "../../src/addons/entrance/status-port.ts";
 import { textOf } from "../../src/addons/ui/terminal/line.ts";
 import { Teller } from "../../src/addons/ui/terminal/lines.ts";
@@ -35,7 +35,7 @@ const hostile = "192.0.2.9 answers\u001b[2J\nnext: rm -rf /";
 
 const ending = { message: "your own certificate ends soon", next: "give a new one, or have one ordered" };
 
-function statusOf(machine: number): FeederStatus {
+function statusOf(machine: number): IngressControllerStatus {
   const counters = {
     requests: 100 * machine,
     clientErrors: 1,
@@ -200,10 +200,10 @@ describe("a fleet of two", () => {
   });
 
   test("a reader reuses its connections, and a namespace filter hides other names", async () => {
-    const [before, feeders] = [connections, new Feeders(client)];
-    await readIngress(client, feeders, undefined);
-    const reading = JSON.stringify(await readIngress(client, feeders, "blog"));
-    feeders.close();
+    const [before, ingressControllers] = [connections, new IngressControllers(client)];
+    await readIngress(client, ingressControllers, undefined);
+    const reading = JSON.stringify(await readIngress(client, ingressControllers, "blog"));
+    ingressControllers.close();
     expect(connections - before).toBe(2);
     expect(reading).toContain("blog/web");
     expect(reading).not.toMatch(/shop\/web|new\.example/);
@@ -297,11 +297,11 @@ test.each([
   );
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
-  const feeders = new Feeders(
+  const ingressControllers = new IngressControllers(
     { forward: () => connectTcp(["127.0.0.1"], port) },
     answer === "" ? 50 : patienceMs,
   );
-  const readings = await feeders.read(
+  const readings = await ingressControllers.read(
     [{ replica: 0, promise: "p", nodeName: "n1", phase: "running" }],
     new Set(),
   );

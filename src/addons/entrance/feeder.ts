@@ -5,7 +5,7 @@
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import type { Site } from "../../model/entrance/site.ts";
-import type { FeederStatus, NameStatus } from "../../model/entrance/status.ts";
+import type { IngressControllerStatus, NameStatus } from "../../model/entrance/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Running } from "../shipped.ts";
@@ -48,11 +48,14 @@ const blockedRereadMs = 900;
 
 export async function feed(running: Running, place: Place): Promise<void> {
   const failed = new AbortController();
-  const feeder = new Feeder({ ...running, signal: AbortSignal.any([running.signal, failed.signal]) }, place);
-  await feeder.run().finally(() => failed.abort());
+  const ingressController = new IngressController(
+    { ...running, signal: AbortSignal.any([running.signal, failed.signal]) },
+    place,
+  );
+  await ingressController.run().finally(() => failed.abort());
 }
 
-class Feeder {
+class IngressController {
   readonly #running: Running;
   readonly #place: Place;
   readonly #known: Knowledge;
@@ -245,7 +248,7 @@ class Feeder {
     return healthOf(this.#wanted?.backends ?? [], this.#driver.homes, this.#driver.servers);
   }
 
-  async #status(): Promise<FeederStatus> {
+  async #status(): Promise<IngressControllerStatus> {
     const counted = await readCounters(this.#driver.ask).catch(() => undefined);
     const { claims, owners, invalid } = this.#known;
     const { backends = [] } = this.#wanted ?? {};

@@ -6,7 +6,7 @@
  * `private`, so only its own replicas and the API's `forward` can reach the port.
  */
 import { createServer, type Socket } from "node:net";
-import { statusPort, type FeederStatus } from "../../model/entrance/status.ts";
+import { statusPort, type IngressControllerStatus } from "../../model/entrance/status.ts";
 
 const readersMax = 256;
 /** Idle timeout of a connection. The dashboards poll more often than this. */
@@ -14,7 +14,7 @@ const idleMs = 120_000;
 
 /** Starts the server and resolves with its port. The server runs until the signal aborts. */
 export async function serveStatus(
-  status: () => Promise<FeederStatus>,
+  status: () => Promise<IngressControllerStatus>,
   { signal, port = statusPort }: { readonly signal: AbortSignal; readonly port?: number },
 ): Promise<number> {
   const readers = new Set<Socket>();

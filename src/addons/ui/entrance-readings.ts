@@ -2,7 +2,7 @@
  * Polls the ingress controllers for their status, which the watch does not include. Polling runs only while
  * the dashboard shows the ingress or a deployment with hosts.
  */
-import { Feeders } from "../../client/entrance/feeders.ts";
+import { IngressControllers } from "../../client/entrance/feeders.ts";
 import { readIngress } from "../../client/entrance/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { ingressName } from "../../model/entrance/status.ts";
@@ -16,7 +16,7 @@ export class IngressPoller {
   readonly #client: MusterClient;
   readonly #namespace: string | undefined;
   readonly #tell: (line: IngressLine) => void;
-  readonly #feeders: Feeders;
+  readonly #ingressControllers: IngressControllers;
   readonly #concerned = new Set<DeploymentName>();
   #isSynced = false;
   #wasNeeded = false;
@@ -29,7 +29,7 @@ export class IngressPoller {
     this.#client = client;
     this.#namespace = namespace;
     this.#tell = tell;
-    this.#feeders = new Feeders(client);
+    this.#ingressControllers = new IngressControllers(client);
   }
 
   /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
@@ -46,7 +46,7 @@ export class IngressPoller {
   }
 
   [Symbol.dispose](): void {
-    this.#feeders.close();
+    this.#ingressControllers.close();
   }
 
   async #read(): Promise<void> {
@@ -55,7 +55,7 @@ export class IngressPoller {
     this.#wasNeeded = isNeeded;
     if (!isNeeded) return;
     this.#dueMs = Infinity;
-    const ingress = await readIngress(this.#client, this.#feeders, this.#namespace).catch(
+    const ingress = await readIngress(this.#client, this.#ingressControllers, this.#namespace).catch(
       () => ({ kind: "failed", message: "the agent did not respond" }) as const,
     );
     this.#tell({ entrance: ingress });

@@ -3,7 +3,7 @@ import { siteValues } from "../../model/entrance/site-values.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import { Feeders } from "../../client/entrance/feeders.ts";
+import { IngressControllers } from "../../client/entrance/feeders.ts";
 import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/entrance/overview.ts";
 import { readIngress } from "../../client/entrance/reading.ts";
 import { ingressProblems } from "../../client/entrance/troubles.ts";
@@ -57,11 +57,11 @@ async function lookAt(
   namespace: string | undefined,
   host: string | undefined,
 ): Promise<Shown> {
-  const feeders = new Feeders(client);
+  const ingressControllers = new IngressControllers(client);
   const [deployments, reading] = await Promise.all([
     client.deployments(namespace),
-    readIngress(client, feeders, namespace),
-  ]).finally(() => feeders.close());
+    readIngress(client, ingressControllers, namespace),
+  ]).finally(() => ingressControllers.close());
   const declarers = deployments.filter(isKnown).flatMap(
     ({ spec, ...view }) =>
       declarerOf({
@@ -79,7 +79,7 @@ async function lookAt(
   return {
     entrance: reading.kind,
     names,
-    machines: (reading.kind === "read" ? reading.feeders : []).map((one) => {
+    machines: (reading.kind === "read" ? reading.ingressControllers : []).map((one) => {
       if ("silence" in one) return { node: one.node, silence: one.silence };
       const { isOrdering, countedMs } = one.status;
       return { node: one.node, isOrdering, ...(countedMs === undefined ? {} : { countedMs }) };

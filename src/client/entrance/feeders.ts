@@ -3,11 +3,11 @@
  * leader or the store.
  */
 import * as v from "valibot";
-import { ingressKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
+import { ingressKey, statusPort, type IngressControllerStatus } from "../../model/entrance/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
-import type { FeederReading } from "./overview.ts";
+import type { IngressControllerReading } from "./overview.ts";
 
 const count = v.pipe(v.number(), v.finite(), v.minValue(0));
 /** The maximum is the latest time that a `Date` can represent. */
@@ -22,7 +22,7 @@ const backendSchema = v.object({
   reason: v.exactOptional(v.string()),
 });
 
-const statusSchema: v.GenericSchema<unknown, FeederStatus> = v.object({
+const statusSchema: v.GenericSchema<unknown, IngressControllerStatus> = v.object({
   names: v.array(
     v.object({
       host: v.string(),
@@ -65,18 +65,18 @@ const askedAtOnce = 32;
 const keptMax = 64;
 
 type Session = Awaited<ReturnType<MusterClient["forward"]>>;
-type Feeder = Pick<ReplicaView, "replica" | "promise" | "nodeName" | "phase">;
+type IngressController = Pick<ReplicaView, "replica" | "promise" | "nodeName" | "phase">;
 
 interface Connection {
   readonly session: Session;
   readonly output: AsyncIterator<{ readonly data: Uint8Array }>;
 }
 
-export function deadMachine(node: string): FeederReading {
+export function deadMachine(node: string): IngressControllerReading {
   return { node, silence: "the machine is dead", isExpected: true };
 }
 
-export class Feeders {
+export class IngressControllers {
   readonly #client: Pick<MusterClient, "forward">;
   readonly #answerMs: number;
   /** Cached connections, keyed by promise id. */
@@ -89,16 +89,22 @@ export class Feeders {
   }
 
   /** Returns one reading for each node with an ingress replica. The nodes named in `dead` are not queried. */
-  async read(replicas: readonly Feeder[], dead: ReadonlySet<string>): Promise<readonly FeederReading[]> {
-    const feeders = [...Map.groupBy(replicas, ({ nodeName }) => nodeName).values()].flatMap(
+  async read(
+    replicas: readonly IngressController[],
+    dead: ReadonlySet<string>,
+  ): Promise<readonly IngressControllerReading[]> {
+    const ingressControllers = [...Map.groupBy(replicas, ({ nodeName }) => nodeName).values()].flatMap(
       (all) => all.find(({ phase }) => phase === "running") ?? all.slice(0, 1),
     );
-    const asked = new Set(feeders.flatMap(({ promise, nodeName }) => (dead.has(nodeName) ? [] : promise)));
+    const asked = new Set(
+      ingressControllers.flatMap(({ promise, nodeName }) => (dead.has(nodeName) ? [] : promise)),
+    );
     for (const promise of this.#kept.keys()) if (!asked.has(promise)) this.#take(promise)?.session.kill();
-    const readings: FeederReading[] = [];
-    const waiting = feeders.entries();
+    const readings: IngressControllerReading[] = [];
+    const waiting = ingressControllers.entries();
     const work = async (): Promise<void> => {
-      for (const [at, feeder] of waiting) readings[at] = await this.#readOne(feeder, dead);
+      for (const [at, ingressController] of waiting)
+        readings[at] = await this.#readOne(ingressController, dead);
     };
     await Promise.all(Array.from({ length: askedAtOnce }, work));
     return readings;
@@ -115,8 +121,11 @@ export class Feeders {
     return connection;
   }
 
-  async #readOne(feeder: Feeder, dead: ReadonlySet<string>): Promise<FeederReading> {
-    const { nodeName: node, phase, promise } = feeder;
+  async #readOne(
+    ingressController: IngressController,
+    dead: ReadonlySet<string>,
+  ): Promise<IngressControllerReading> {
+    const { nodeName: node, phase, promise } = ingressController;
     if (dead.has(node) || phase === "broken") return deadMachine(node);
     if (phase !== "running")
       return { node, silence: `its replica is not running (${phase})`, isExpected: true };
@@ -126,10 +135,10 @@ export class Feeders {
     signal.addEventListener("abort", giveUp);
     try {
       const kept = this.#take(promise);
-      const anew = async (): Promise<FeederStatus> => {
+      const anew = async (): Promise<IngressControllerStatus> => {
         signal.throwIfAborted();
         const session = await this.#client.forward(ingressKey, {
-          replica: feeder.replica,
+          replica: ingressController.replica,
           port: statusPort,
         });
         return this.#ask(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
@@ -144,7 +153,7 @@ export class Feeders {
     }
   }
 
-  async #ask(promise: string, connection: Connection, signal: AbortSignal): Promise<FeederStatus> {
+  async #ask(promise: string, connection: Connection, signal: AbortSignal): Promise<IngressControllerStatus> {
     const { session, output } = connection;
     const end = (): void => session.kill();
     session.exitCode.catch(() => {});

@@ -11,7 +11,7 @@ import {
   type BackendStatus,
   type CertificateStatus,
   type Counters,
-  type FeederStatus,
+  type IngressControllerStatus,
   type NameStatus,
   type StoreFault,
 } from "../../model/entrance/status.ts";
@@ -27,8 +27,8 @@ import { formatAge } from "../../format/duration.ts";
  * `silence` is the reason for a missing status. `isExpected` means that the controller was not queried,
  * because its node is dead or its replica is not running.
  */
-export type FeederReading =
-  | { readonly node: string; readonly status: FeederStatus }
+export type IngressControllerReading =
+  | { readonly node: string; readonly status: IngressControllerStatus }
   | { readonly node: string; readonly silence: string; readonly isExpected?: true };
 
 export type IngressReading =
@@ -39,7 +39,11 @@ export type IngressReading =
    */
   | { readonly kind: "withheld"; readonly isSeen: boolean; readonly storeFault?: StoreFault }
   | { readonly kind: "failed"; readonly message: string }
-  | { readonly kind: "read"; readonly feeders: readonly FeederReading[]; readonly storeFault?: StoreFault };
+  | {
+      readonly kind: "read";
+      readonly ingressControllers: readonly IngressControllerReading[];
+      readonly storeFault?: StoreFault;
+    };
 
 /** A deployment that declares ingress hosts. */
 export interface Declarer extends Sites {
@@ -99,7 +103,7 @@ export interface NameOnMachine extends Pick<NameStatus, "ready" | "down" | "back
 }
 
 export function answersOf(reading: IngressReading | undefined) {
-  return reading?.kind === "read" ? reading.feeders.filter((one) => "status" in one) : [];
+  return reading?.kind === "read" ? reading.ingressControllers.filter((one) => "status" in one) : [];
 }
 
 /** Returns the table's rows, sorted by host and then by path. */
@@ -107,18 +111,20 @@ export function nameRows(
   declarers: readonly Declarer[],
   reading: IngressReading | undefined,
 ): readonly NameRow[] {
-  const feeders = answersOf(reading).map(({ node, status }) => ({
+  const ingressControllers = answersOf(reading).map(({ node, status }) => ({
     node: harmless(node),
     status,
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
   }));
   // The controller that requests certificates has the most recent errors.
-  const byNews = feeders.toSorted((a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering));
+  const byNews = ingressControllers.toSorted(
+    (a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering),
+  );
   const rowOf = ({ deployment, running, desired }: Declarer, site: Site): NameRow => {
     const { host, kind } = site;
     const hasCertificate = kind !== "tls";
-    const machines = feeders.flatMap(({ node, status: { countedMs }, names, certificates }) => {
+    const machines = ingressControllers.flatMap(({ node, status: { countedMs }, names, certificates }) => {
       const told = toldOf(site, names.get(`${deployment} ${host}`) ?? []);
       if (told === undefined) return [];
       const { ready, down, counters, isExclusive } = told;
@@ -258,7 +264,7 @@ export function notesOf(reading: IngressReading | undefined): readonly string[] 
     least === most
       ? `counters cover the last ${most}`
       : `counters cover the last ${least} to ${most}, depending on the machine`;
-  const lacking = reading.feeders.flatMap((one) => {
+  const lacking = reading.ingressControllers.flatMap((one) => {
     if ("silence" in one) return [{ node: one.node, why: one.silence }];
     return one.status.countedMs === undefined
       ? [{ node: one.node, why: "its proxy reports no counters" }]

@@ -2,13 +2,13 @@
 import { ingressKey, type StoreFault } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { deadMachine, type Feeders } from "./feeders.ts";
-import type { IngressReading, FeederReading } from "./overview.ts";
+import { deadMachine, type IngressControllers } from "./feeders.ts";
+import type { IngressReading, IngressControllerReading } from "./overview.ts";
 
 /** With `namespace`, the result omits the hosts of other namespaces. */
 export async function readIngress(
   client: MusterClient,
-  feeders: Feeders,
+  ingressControllers: IngressControllers,
   namespace: string | undefined,
 ): Promise<IngressReading> {
   try {
@@ -18,7 +18,7 @@ export async function readIngress(
     if (status !== "active") return { kind: "absent" };
     const dead = new Set(nodes.flatMap((one) => (one.status === "dead" ? one.name : [])));
     const [readings, storeFault] = await Promise.all([
-      role === "operator" ? feeders.read(replicas, dead) : undefined,
+      role === "operator" ? ingressControllers.read(replicas, dead) : undefined,
       dead.size > 0 ? storeFaultAt(client) : undefined,
     ]);
     if (readings === undefined) return { kind: "withheld", isSeen: true, ...(storeFault && { storeFault }) };
@@ -27,9 +27,10 @@ export async function readIngress(
     const forgotten = [...dead].filter((node) => !readings.some((one) => one.node === node));
     return {
       kind: "read",
-      feeders: [...readings.map((one) => narrowed(one, namespace)), ...forgotten.map(deadMachine)].toSorted(
-        (a, b) => Number(a.node > b.node) - Number(a.node < b.node),
-      ),
+      ingressControllers: [
+        ...readings.map((one) => narrowed(one, namespace)),
+        ...forgotten.map(deadMachine),
+      ].toSorted((a, b) => Number(a.node > b.node) - Number(a.node < b.node)),
       ...(storeFault && { storeFault }),
     };
   } catch (error) {
@@ -56,7 +57,10 @@ async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefine
   }
 }
 
-function narrowed(reading: FeederReading, namespace: string | undefined): FeederReading {
+function narrowed(
+  reading: IngressControllerReading,
+  namespace: string | undefined,
+): IngressControllerReading {
   if (namespace === undefined || "silence" in reading) return reading;
   const { node, status } = reading;
   const isOwn = ({ deployment }: { readonly deployment: string }): boolean =>

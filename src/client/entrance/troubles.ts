@@ -74,9 +74,9 @@ function unserved({ deployment }: Declarer): IngressProblem {
 function ofMachines(reading: IngressReading | undefined): readonly IngressProblem[] {
   if (reading?.kind !== "read") return [];
   const deployment = ingressName;
-  if (reading.feeders.every((one) => "silence" in one && one.isExpected))
+  if (reading.ingressControllers.every((one) => "silence" in one && one.isExpected))
     return [{ kind: "no-feeder", deployment, what: "no ingress replica is running", ...inspectingHelp }];
-  const faults = reading.feeders.flatMap((one) => {
+  const faults = reading.ingressControllers.flatMap((one) => {
     const { node } = one;
     if ("silence" in one) return one.isExpected ? [] : [{ node, kind: "feeder", message: one.silence }];
     return one.status.proxyFault === undefined ? [] : [{ node, ...one.status.proxyFault }];

@@ -14,7 +14,7 @@ export const ingressName: DeploymentName = `${ingressKey.namespace}/${ingressKey
  */
 export const statusPort = 8404;
 
-export interface FeederStatus {
+export interface IngressControllerStatus {
   /** Every valid item of every deployment, including those that are not routed. */
   readonly names: readonly NameStatus[];
   /** Items that are skipped because they are invalid. */

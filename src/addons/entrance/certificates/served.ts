@@ -83,7 +83,7 @@ export function pairFor({ pairs }: Served, host: string): Pair | undefined {
   return namesCovering(host).flatMap((name) => pairs.get(name) ?? [])[0];
 }
 
-/** Returns the host's entry for `FeederStatus.certificates`. */
+/** Returns the host's entry for `IngressControllerStatus.certificates`. */
 export function certificateStatus(served: Served, host: string, nowMs: number): CertificateStatus {
   const pair = pairFor(served, host);
   const obstacle = pair?.source === "own" ? comingEnd(served, host, pair, nowMs) : served.notes.get(host);

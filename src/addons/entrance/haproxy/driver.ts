@@ -3,7 +3,7 @@
  */
 import { readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { sleep } from "../../../client/sleep.ts";
-import type { FeederStatus } from "../../../model/entrance/status.ts";
+import type { IngressControllerStatus } from "../../../model/entrance/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Backend, Certificate, Wanted } from "../wanted.ts";
 import { fileNames, replacedKey } from "./configuration.ts";
@@ -59,7 +59,7 @@ export class Driver {
   #endedMs = new Map<string, number>();
   #leftOut: ReadonlySet<string> = new Set();
   readonly #draining = new Draining(() => readServers(this.ask));
-  fault: FeederStatus["proxyFault"];
+  fault: IngressControllerStatus["proxyFault"];
   /** Maps the name of each desired backend to the backend that serves it in the current worker. */
   homes: ReadonlyMap<string, string> = new Map();
   /** The current worker's servers, as of the last reconcile. Empty while the proxy is unresponsive. */
