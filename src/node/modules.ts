@@ -195,8 +195,8 @@ export class Modules {
     const { willed: condition, marks } = this.condition;
     const { forgotten } = this.ports.keyring;
     const lastHeardMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
-    const picture = { self: this.#options.id, condition, marks: marks.current, forgotten, lastHeardMs };
-    return fleetSnapshot(this.membership.members(), picture);
+    const localState = { self: this.#options.id, condition, marks: marks.current, forgotten, lastHeardMs };
+    return fleetSnapshot(this.membership.members(), localState);
   }
 
   #createTable(

@@ -10,7 +10,7 @@ import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet, retried, type Container } from "./fleet.ts";
-import { pictureOf, type MachinePicture } from "./machine-picture.ts";
+import { stateOf, type MachineState } from "./machine-picture.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -22,7 +22,7 @@ const machine = "n1";
 
 describe.skipIf(missing.length > 0)("one machine", () => {
   let fleet: Fleet;
-  let before: MachinePicture;
+  let before: MachineState;
   beforeAll(async () => {
     fleet = await Fleet.up("kill", 1);
     // State that the first deployment creates permanently, such as rules and the image, is not a leftover.
@@ -30,9 +30,9 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await fleet.text(machine, "delete", "first", "--wait");
     await untilNothingPromised();
     before = await waitFor("the first deployment has left nothing", async () => {
-      const picture = await pictureOf(fleet, machine);
-      const text = JSON.stringify(picture);
-      return /\b18080\b|first-0-|"(conmon|runc)/.test(text) ? notYet(text) : picture;
+      const state = await stateOf(fleet, machine);
+      const text = JSON.stringify(state);
+      return /\b18080\b|first-0-|"(conmon|runc)/.test(text) ? notYet(text) : state;
     });
   });
   afterAll(async () => fleet?.down());
@@ -104,9 +104,9 @@ describe.skipIf(missing.length > 0)("one machine", () => {
         return said.code === 0 || /no deployment/.test(said.errors) || notYet(said.errors);
       });
     await untilNothingPromised();
-    let after: MachinePicture | undefined;
+    let after: MachineState | undefined;
     await waitFor("the machine is as it was", async () => {
-      after = await pictureOf(fleet, machine);
+      after = await stateOf(fleet, machine);
       return Bun.deepEquals(after, before);
     }).catch(() => undefined);
     expect(after).toEqual(before);

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Fleet } from "./fleet.ts";
 
-export interface MachinePicture {
+export interface MachineState {
   readonly cgroups: readonly string[];
   readonly mounts: readonly string[];
   readonly links: readonly string[];
@@ -24,7 +24,7 @@ const filesOfContainers = [
 ];
 
 /** Takes the snapshot. It excludes the agent's own process, log and store. */
-export async function pictureOf(fleet: Fleet, machine: string): Promise<MachinePicture> {
+export async function stateOf(fleet: Fleet, machine: string): Promise<MachineState> {
   const dataDirectory = fleet.dataDirectory(machine);
   const on = (...words: readonly string[]): Promise<string> => fleet.lab("exec", machine, "--", ...words);
   const mounts = await on("cat", "/proc/mounts");

@@ -9,7 +9,7 @@ import { defined } from "../../src/model/assert.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
-import { pictureOf } from "./machine-picture.ts";
+import { stateOf } from "./machine-picture.ts";
 import { Requests } from "./requests.ts";
 
 const missing = missingTools();
@@ -109,7 +109,7 @@ describe.skipIf(missing.length > 0)("names", () => {
     const { answered, failures } = await requests.end();
     expect(failures).toEqual([]);
     expect(answered).toBeGreaterThanOrEqual(100);
-    const { links, routes, rules, mounts } = await pictureOf(fleet, "n3");
+    const { links, routes, rules, mounts } = await stateOf(fleet, "n3");
     expect({ links, rules, mounts }).toEqual({ links: ["lo", "eth0"], rules: [], mounts: [] });
     expect(routes.filter((route) => !/ dev eth0\b/.test(route))).toEqual([]);
   });

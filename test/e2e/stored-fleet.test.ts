@@ -35,7 +35,7 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
       // The Raft logs report replicas as ready before their nodes have restarted them.
       await waitFor("the fleet is as it was", async () => {
         try {
-          expect(await lab.picture(release)).toMatchObject(stored);
+          expect(await lab.state(release)).toMatchObject(stored);
           return true;
         } catch (error) {
           return notYet(String(error));

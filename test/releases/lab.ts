@@ -116,7 +116,7 @@ export class Lab {
   }
 
   /** Returns the state that must be the same after a power loss, whichever release starts afterwards. */
-  async picture({ protocol }: Release) {
+  async state({ protocol }: Release) {
     const deployments = (await this.whole()).map(
       async ({ namespace, name, spec, templateHash, replicas }) => {
         const events = (await this.on("n1", "events", `${namespace}/${name}`, "--json")).trim().split("\n");

@@ -39,9 +39,9 @@ export async function record(release: Release, program: string): Promise<void> {
     await writeList(release, "offers.txt", "What the program offers", offers);
 
     await fill(lab, release, await makeImage(scratch));
-    const picture = fileOf(release, "fleet.json");
-    await Bun.write(picture, JSON.stringify(await lab.picture(release)));
-    await mustRun([process.execPath, "fmt", "--no-script", picture]);
+    const state = fileOf(release, "fleet.json");
+    await Bun.write(state, JSON.stringify(await lab.state(release)));
+    await mustRun([process.execPath, "fmt", "--no-script", state]);
     await lab.powerOff();
     await pack(lab, fileOf(release, "fleet.tar.gz"));
   } finally {

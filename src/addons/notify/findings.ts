@@ -6,7 +6,7 @@ import { isDeath } from "../../format/story/causes.ts";
 import { episodesOf } from "../../format/story/episodes.ts";
 import { troublesOfWatched, type Trouble } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { Picture } from "./picture.ts";
+import type { FleetState } from "./picture.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment";
@@ -45,25 +45,25 @@ export const reportedMark = "reported ";
  * node's deaths have not been reported yet.
  */
 export function findingsOf(
-  picture: Picture,
+  state: FleetState,
   nowMs: number,
   sinceMs: (subject: string) => number,
 ): ReadonlyMap<string, Finding> {
   const found = new Map<string, Finding>();
-  const others = [...picture.deployments.values()];
-  for (const name of new Set([...picture.deployments.keys(), ...(picture.unsure ?? [])])) {
-    const view = picture.deployments.get(name);
+  const others = [...state.deployments.values()];
+  for (const name of new Set([...state.deployments.keys(), ...(state.unsure ?? [])])) {
+    const view = state.deployments.get(name);
     if (view?.outline.isOneOff === true) continue;
-    const source = picture.unsure?.has(name) === true ? "member" : "steward";
+    const source = state.unsure?.has(name) === true ? "member" : "steward";
     const troubles: readonly Trouble[] =
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : troublesOfWatched(view, source, { nowMs, others });
     found.set(name, ofDeployment(name, troubles));
   }
-  const deaths = [...picture.histories.values()].flatMap((history) => history.filter(isDeath));
+  const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
-  for (const machine of picture.machines.values()) {
+  for (const machine of state.machines.values()) {
     const news = (byNode.get(machine.id) ?? []).filter(({ atMs }) => atMs > sinceMs(machine.id));
     found.set(machine.id, ofMachine(machine, [...new Set(news.map(({ deployment }) => deployment))]));
   }
@@ -125,10 +125,10 @@ function ofMachine({ name, status, condition }: NodeView, hit: readonly Deployme
  * Describes what happened to a dead node's replicas, such as `1 replica moved to n1`. Deployments with the
  * same outcome share a line.
  */
-export function fatesOf(picture: Picture, node: NodeId, hit: readonly DeploymentName[]): readonly string[] {
-  const names = (id: NodeId): string => picture.machines.get(id)?.name ?? shortId(id);
+export function fatesOf(state: FleetState, node: NodeId, hit: readonly DeploymentName[]): readonly string[] {
+  const names = (id: NodeId): string => state.machines.get(id)?.name ?? shortId(id);
   const fates = hit.toSorted().flatMap((deployment) => {
-    const episode = episodesOf(picture.histories.get(deployment) ?? [], names).findLast(
+    const episode = episodesOf(state.histories.get(deployment) ?? [], names).findLast(
       ({ kind, headline }) => kind === "death" && headline.split(/[ ,]/).includes(names(node)),
     );
     return episode === undefined ? [] : { deployment, fate: episode.headline.replace(/^.*? died: /, "") };

@@ -7,7 +7,7 @@ import type { WatchedDeployment, WatchLine } from "../../model/watch.ts";
 /** Number of events to keep per deployment, which is enough for a node's death and all its consequences. */
 export const linesKept = 200;
 
-export class Picture {
+export class FleetState {
   readonly machines = new Map<NodeId, NodeView>();
   readonly deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly histories = new Map<DeploymentName, HistoryEvent[]>();

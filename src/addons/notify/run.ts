@@ -10,7 +10,7 @@ import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { Running } from "../shipped.ts";
 import { onlyFor, posted, settled, type Outbox } from "./outbox.ts";
-import { linesKept, Picture } from "./picture.ts";
+import { linesKept, FleetState } from "./picture.ts";
 import { postOf, verdictOf, type Answer, type Post, type Receiver } from "./services.ts";
 import { Teller, type Ledger, type Pace } from "./teller.ts";
 
@@ -68,11 +68,11 @@ export async function notify(running: Running, settings: Settings): Promise<void
   }
 
   async function watch(): Promise<void> {
-    const picture = new Picture(settings.namespaces);
+    const state = new FleetState(settings.namespaces);
     const request = { kinds: ["deployment", "node", "event"], tail: linesKept } as const;
     for await (const line of watchFleet(client, request, { signal })) {
-      picture.hear(line);
-      if (picture.unsure === undefined || !("beat" in line)) continue;
+      state.hear(line);
+      if (state.unsure === undefined || !("beat" in line)) continue;
       const isFirst = teller === undefined && memory === undefined;
       teller ??= new Teller(
         memory?.ledger ?? { sinceMs: line.beat - (isFirst ? 0 : forgottenMs), told: {} },
@@ -80,7 +80,7 @@ export async function notify(running: Running, settings: Settings): Promise<void
       );
       const strangers = ids.filter((id) => outbox.dropped[id] === undefined);
       const message =
-        strangers.length > 0 ? teller.greeting(picture, line.beat, isFirst) : teller.step(picture, line.beat);
+        strangers.length > 0 ? teller.greeting(state, line.beat, isFirst) : teller.step(state, line.beat);
       if (message === undefined) continue;
       outbox = posted(outbox, message, strangers.length > 0 ? strangers : ids);
       say(message.title);

@@ -8,7 +8,7 @@ import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { death, fatesOf, findingsOf, reportedMark, type Finding } from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";
-import type { Picture } from "./picture.ts";
+import type { FleetState } from "./picture.ts";
 
 /** The last reported state of a subject, which is a node or a deployment. */
 export interface Told {
@@ -68,10 +68,10 @@ export class Teller {
    * Returns the first message for a new receiver. With `isFirst`, no receiver has had a message yet, so the
    * current problems count as reported by this one.
    */
-  greeting(picture: Picture, nowMs: number, isFirst: boolean): Message {
-    const unwell = [...this.#findings(picture, nowMs)].filter(([, { state }]) => state === "unwell");
+  greeting(state: FleetState, nowMs: number, isFirst: boolean): Message {
+    const unwell = [...this.#findings(state, nowMs)].filter(([, { state }]) => state === "unwell");
     if (isFirst) for (const [subject, finding] of unwell) this.#note(subject, finding, nowMs);
-    const watched = `${counted(picture.machines.size, "node")} and ${counted(picture.deployments.size, "deployment")}`;
+    const watched = `${counted(state.machines.size, "node")} and ${counted(state.deployments.size, "deployment")}`;
     const details =
       unwell.length === 0 ? [] : [`currently unhealthy: ${joined(unwell.map(([, { name }]) => name))}`];
     const headline = `Muster will report here on ${watched}`;
@@ -79,8 +79,8 @@ export class Teller {
   }
 
   /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
-  step(picture: Picture, nowMs: number): Message | undefined {
-    const found = this.#findings(picture, nowMs);
+  step(fleetState: FleetState, nowMs: number): Message | undefined {
+    const found = this.#findings(fleetState, nowMs);
     for (const [subject, finding] of found) this.#weigh(subject, finding, nowMs);
     // A deleted deployment or a removed node is not reported, because a user did that on purpose.
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
@@ -95,7 +95,9 @@ export class Teller {
     this.#dueMs = due.size === 0 ? undefined : (this.#dueMs ?? nowMs);
     const deaths = [...due.values()].filter(({ finding }) => finding.marks.includes("dead"));
     const isMoving = deaths.some(({ finding }) =>
-      [...(finding.hit ?? []), ...(picture.unsure ?? [])].some((name) => found.get(name)?.state !== "well"),
+      [...(finding.hit ?? []), ...(fleetState.unsure ?? [])].some(
+        (name) => found.get(name)?.state !== "well",
+      ),
     );
     if (nowMs - (this.#dueMs ?? Infinity) < this.#pace.gatherMs * (isMoving ? gatheringsMax : 1))
       return undefined;
@@ -113,15 +115,15 @@ export class Teller {
         name,
         state,
         headline,
-        details: [...details, ...fatesOf(picture, subject as NodeId, hit)],
+        details: [...details, ...fatesOf(fleetState, subject as NodeId, hit)],
       };
     });
     this.#dueMs = undefined;
     return messageOf(items, nowMs);
   }
 
-  #findings(picture: Picture, nowMs: number): ReadonlyMap<string, Finding> {
-    return findingsOf(picture, nowMs, (subject) => this.#told.get(subject)?.atMs ?? this.#sinceMs);
+  #findings(state: FleetState, nowMs: number): ReadonlyMap<string, Finding> {
+    return findingsOf(state, nowMs, (subject) => this.#told.get(subject)?.atMs ?? this.#sinceMs);
   }
 
   #isUnwell(subject: string): boolean {

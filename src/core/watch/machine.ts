@@ -14,7 +14,7 @@ import {
   type WatchEffect,
   type WatchInput,
 } from "./protocol.ts";
-import { Reader, type Picture } from "./reader.ts";
+import { Reader, type WatchState } from "./reader.ts";
 import { Subject } from "./subject.ts";
 
 /** Maximum number of concurrent directory lookups. */
@@ -33,7 +33,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   readonly #names = new Map<DeploymentId, DeploymentName>();
   readonly #open = new Set<DeploymentName>();
   readonly #sources = new Map<NodeId, { readonly stage: SourceStage; readonly since: Instant }>();
-  #picture: Picture;
+  #state: WatchState;
   #effects: WatchEffect[] = [];
   #hasCensus = false;
   #haveNamesChanged = false;
@@ -45,7 +45,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   constructor(now: Instant) {
     this.#beatAt = now + watchBeatMs;
     const listed = { nodes: undefined, namespaces: undefined, usage: undefined };
-    this.#picture = { subjects: this.#subjects, open: this.#open, ...listed };
+    this.#state = { subjects: this.#subjects, open: this.#open, ...listed };
   }
 
   deadline(): Instant | undefined {
@@ -89,13 +89,13 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
         if (!this.#subjects.has(input.name)) return;
         return this.#change(input.name, now, (subject) => subject.found(input.finding, now));
       case "nodes":
-        this.#picture = { ...this.#picture, nodes: input.listing };
+        this.#state = { ...this.#state, nodes: input.listing };
         return;
       case "namespaces":
-        this.#picture = { ...this.#picture, namespaces: input.listing };
+        this.#state = { ...this.#state, namespaces: input.listing };
         return;
       case "usage":
-        this.#picture = { ...this.#picture, usage: input.usage };
+        this.#state = { ...this.#state, usage: input.usage };
         return;
     }
   }
@@ -113,9 +113,9 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     this.#readers.delete(reader);
     const others = [...this.#readers.values()];
     const isWanted = (kind: WatchKind): boolean => others.some((other) => other.wants(kind));
-    const { nodes, namespaces, usage } = this.#picture;
-    this.#picture = {
-      ...this.#picture,
+    const { nodes, namespaces, usage } = this.#state;
+    this.#state = {
+      ...this.#state,
       nodes: isWanted("node") ? nodes : undefined,
       namespaces: isWanted("namespace") ? namespaces : undefined,
       usage: isWanted("usage") ? usage : undefined,
@@ -188,7 +188,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   /** Returns true once this node has all the initial state that it can get quickly. */
   #hasGathered(reader: Reader, areSourcesHeard: boolean, now: Instant): boolean {
     const isLate = now >= reader.openedAt + watchTimes.patienceMs;
-    const lacksList = reader.wants("namespace") && this.#picture.namespaces === undefined;
+    const lacksList = reader.wants("namespace") && this.#state.namespaces === undefined;
     if (lacksList && !isLate) return false;
     if (!reader.wantsDeployments) return true;
     if (isLate) return [...this.#sources.values()].every(({ stage }) => stage !== "telling");
@@ -235,7 +235,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     // successor.
     const reads = reader.isGathered ? (reader.events?.reads(this.#subjects, !reader.isSynced) ?? []) : [];
     for (const read of reads) this.#effects.push({ kind: "read", read });
-    const lines = reader.take(this.#picture, now);
+    const lines = reader.take(this.#state, now);
     if (lines.length === 0) return;
     reader.isWaiting = false;
     this.#effects.push({ kind: "tell", reader: reader.id, lines });

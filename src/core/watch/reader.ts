@@ -14,7 +14,7 @@ import type { Subject } from "./subject.ts";
 const statesMax = 100;
 
 /** The state that the serving node knows. */
-export interface Picture {
+export interface WatchState {
   readonly subjects: ReadonlyMap<DeploymentName, Subject>;
   /** Deployments whose state is not confirmed by a leader's stream. */
   readonly open: ReadonlySet<DeploymentName>;
@@ -47,7 +47,7 @@ export class Reader {
   readonly #wish: Wish;
   readonly #nodes: Map<string, string>;
   readonly #namespaces: Map<string, string>;
-  #told: Pick<Picture, "nodes" | "namespaces" | "usage">;
+  #told: Pick<WatchState, "nodes" | "namespaces" | "usage">;
 
   constructor(id: ReaderId, wish: Wish, now: Instant) {
     this.id = id;
@@ -114,16 +114,16 @@ export class Reader {
   }
 
   /** Returns the reader's next lines and records them as sent. */
-  take(picture: Picture, now: Instant): readonly WatchLine[] {
-    const lines = [...this.#listed(picture), ...this.fetched.splice(0), ...this.#states(picture, now)];
-    const { usage } = picture;
+  take(state: WatchState, now: Instant): readonly WatchLine[] {
+    const lines = [...this.#listed(state), ...this.fetched.splice(0), ...this.#states(state, now)];
+    const { usage } = state;
     if (this.wants("usage") && usage !== undefined && usage !== this.#told.usage)
       lines.push({ usage: this.#usageSeen(usage) });
-    this.#told = { nodes: picture.nodes, namespaces: picture.namespaces, usage };
+    this.#told = { nodes: state.nodes, namespaces: state.namespaces, usage };
     // Send a deployment's state before removing its name from the unsure list.
     if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isFirstTold()) {
       this.mayBeUnsureOtherwise = false;
-      const unsure = this.#unsureNames(picture, now);
+      const unsure = this.#unsureNames(state, now);
       if (this.#unsure?.symmetricDifference(unsure).size !== 0)
         lines.push({ synced: true, unsure: [...unsure].toSorted() });
       this.#unsure = unsure;
@@ -143,7 +143,7 @@ export class Reader {
     return this.isGathered;
   }
 
-  #states({ subjects }: Picture, now: Instant): readonly WatchLine[] {
+  #states({ subjects }: WatchState, now: Instant): readonly WatchLine[] {
     const lines: WatchLine[] = [];
     for (const name of this.states?.due ?? []) {
       if (lines.length >= statesMax) break;
@@ -155,7 +155,7 @@ export class Reader {
     return lines;
   }
 
-  #unsureNames({ subjects, open }: Picture, now: Instant): ReadonlySet<DeploymentName> {
+  #unsureNames({ subjects, open }: WatchState, now: Instant): ReadonlySet<DeploymentName> {
     const unsure = new Set([...(this.states?.heldBack ?? []), ...(this.events?.failed ?? [])]);
     for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
@@ -168,7 +168,7 @@ export class Reader {
     return unsure;
   }
 
-  #listed({ nodes, namespaces, subjects }: Picture): readonly WatchLine[] {
+  #listed({ nodes, namespaces, subjects }: WatchState): readonly WatchLine[] {
     const lines: WatchLine[] = [];
     if (this.wants("node") && nodes !== undefined && nodes !== this.#told.nodes)
       for (const [node, news] of differences(this.#nodes, nodes, () => true)) lines.push({ node, ...news });

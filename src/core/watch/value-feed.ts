@@ -3,7 +3,7 @@ import type { ValueView } from "../../model/store.ts";
 import type { ValueLine, Versions } from "../../model/watch.ts";
 
 /** A snapshot of one store. A store that does not exist has `isSure` set and no values. */
-export interface StorePicture {
+export interface StoreState {
   /** True if a majority has confirmed the snapshot. */
   readonly isSure: boolean;
   /** The last version that the store assigned, or 0 if no member responded. */
@@ -31,7 +31,7 @@ export class ValueFeed {
    * Returns the changes in a store for the reader. An unconfirmed snapshot only moves the reader forward,
    * because its member may be behind the one that served the reader before.
    */
-  take(store: string, { isSure, version, values }: StorePicture): readonly ValueLine[] {
+  take(store: string, { isSure, version, values }: StoreState): readonly ValueLine[] {
     const has = this.#of(store);
     const lines: ValueLine[] = [];
     const isNews = (had: number | undefined, now: number): boolean =>

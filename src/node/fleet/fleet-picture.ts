@@ -25,7 +25,7 @@ export function judged<Found extends MemberRecord | undefined>(member: Found, se
   return condition === "stalled" ? { ...member, status: "suspect" } : member;
 }
 
-export interface OwnPicture {
+export interface OwnState {
   readonly self: NodeId;
   readonly condition: MemberCondition | undefined;
   readonly marks: NodeMarks;
@@ -38,7 +38,7 @@ export interface OwnPicture {
  * Builds the fleet state for cohorts. Members that left count as dead, so that their replicas are
  * rescheduled. This node's condition comes from `own`, because it may be unable to gossip it.
  */
-export function fleetSnapshot(members: readonly MemberRecord[], own: OwnPicture): Members {
+export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): Members {
   const alive: Candidate[] = [];
   const suspect: NamedNode[] = [];
   const dead: NamedNode[] = [];

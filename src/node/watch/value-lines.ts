@@ -2,7 +2,7 @@
  * The watch kind `value`. The node polls the stores that its readers can see once a second, and merges the
  * changes into their streams. Stores are few and small, so their leaders do not track watchers.
  */
-import { ValueFeed, type StorePicture } from "../../core/watch/value-feed.ts";
+import { ValueFeed, type StoreState } from "../../core/watch/value-feed.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { ok } from "../../model/outcome.ts";
@@ -27,12 +27,12 @@ interface Seat {
   /**
    * Result of the latest poll, or undefined before the first. A slow reader costs no more memory than this.
    */
-  pictures: ReadonlyMap<string, StorePicture> | undefined;
+  states: ReadonlyMap<string, StoreState> | undefined;
   wake: () => void;
 }
 
 /** `group` is the cohort whose leader confirmed this state. */
-type Seen = StorePicture & { readonly group?: GroupId };
+type Seen = StoreState & { readonly group?: GroupId };
 
 const lookMs = 1_000;
 const restMs = 50;
@@ -62,7 +62,7 @@ export class ValueLines {
     }: Pick<Seat, "namespaces"> & { readonly have: Versions; readonly signal: AbortSignal },
   ): AsyncGenerator<readonly WatchLine[]> {
     const feed = new ValueFeed(have, (namespace) => namespaces?.includes(namespace) ?? true);
-    const seat: Seat = { namespaces, feed, pictures: undefined, wake: () => {} };
+    const seat: Seat = { namespaces, feed, states: undefined, wake: () => {} };
     const leave = (): void => {
       this.#seats.delete(seat);
       this.#round.wanted(this.#seats.size > 0);
@@ -92,19 +92,19 @@ export class ValueLines {
     // reader has by name.
     const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
     const names = new Set([...charters.keys(), ...seats.flatMap(({ feed }) => feed.stores)]);
-    const pictures = await Promise.all(
-      [...names].map(async (name) => [name, await this.#pictureOf(name, charters.get(name))] as const),
+    const states = await Promise.all(
+      [...names].map(async (name) => [name, await this.#stateOf(name, charters.get(name))] as const),
     );
-    this.#seen = new Map(pictures);
+    this.#seen = new Map(states);
     for (const seat of seats) {
       const sees = (name: string): boolean =>
         seat.namespaces?.some((one) => name.startsWith(`${one}/`)) ?? true;
-      seat.pictures = new Map(pictures.filter(([name]) => sees(name)));
+      seat.states = new Map(states.filter(([name]) => sees(name)));
       seat.wake();
     }
   }
 
-  async #pictureOf(store: string, listed: Charter | undefined): Promise<Seen> {
+  async #stateOf(store: string, listed: Charter | undefined): Promise<Seen> {
     const { stores } = this.#ports;
     const [namespace = "", name = ""] = store.split("/");
     const seen = this.#seen.get(store);
@@ -123,7 +123,7 @@ export class ValueLines {
   }
 }
 
-function unread({ code }: Problem): StorePicture {
+function unread({ code }: Problem): StoreState {
   return { isSure: code === "not-found", version: 0, values: [] };
 }
 
@@ -132,13 +132,13 @@ async function* mixed(
   seat: Seat,
 ): AsyncGenerator<readonly WatchLine[]> {
   let next = others.next();
-  let taken: Seat["pictures"];
+  let taken: Seat["states"];
   let synced: SyncedLine | undefined;
   let told = "";
   for (;;) {
     const looked = new Promise<undefined>((resolve) => {
       seat.wake = () => resolve(undefined);
-      if (seat.pictures !== taken) seat.wake();
+      if (seat.states !== taken) seat.wake();
     });
     const batch = await Promise.race([next, looked]);
     if (batch?.done === true) return;
@@ -146,10 +146,10 @@ async function* mixed(
     for (const line of batch?.value ?? [])
       if ("synced" in line) synced = line;
       else lines.push(line);
-    if (seat.pictures !== taken)
-      for (const [store, picture] of seat.pictures ?? [])
-        if (picture !== taken?.get(store)) lines.push(...seat.feed.take(store, picture));
-    taken = seat.pictures;
+    if (seat.states !== taken)
+      for (const [store, state] of seat.states ?? [])
+        if (state !== taken?.get(store)) lines.push(...seat.feed.take(store, state));
+    taken = seat.states;
     const unsureStores = [...(taken ?? [])].flatMap(([store, { isSure }]) => (isSure ? [] : [store])).sort();
     const line = synced && taken && { ...synced, unsureStores };
     if (line !== undefined && JSON.stringify(line) !== told) {

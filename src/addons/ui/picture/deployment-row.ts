@@ -22,7 +22,7 @@ import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import { publishedWords } from "../../../format/published-words.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
-import type { Picture } from "./picture.ts";
+import type { DashboardState } from "./picture.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 
 /** Resource usage. Undefined means unknown. */
@@ -122,19 +122,19 @@ export interface Cell {
 }
 
 export interface Surroundings extends Circumstances {
-  readonly picture: Picture;
+  readonly state: DashboardState;
   readonly machines: readonly NodeView[];
   /** The usage rates of this deployment's containers. */
   readonly rates: readonly ContainerRate[];
 }
 
 export function deploymentRow(name: DeploymentName, around: Surroundings): DeploymentRow {
-  const { picture } = around;
-  const is = picture.deployments.get(name);
+  const { state } = around;
+  const is = state.deployments.get(name);
   const [namespace = "", own = ""] = name.split("/");
   const key = { namespace, name: own };
   const label = harmless(namespace === "default" ? own : name);
-  const isUnsure = picture.unsure.has(name);
+  const isUnsure = state.unsure.has(name);
   const troubles: readonly Trouble[] =
     is === undefined
       ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
@@ -144,7 +144,7 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
     replicaRow(one, { deployment: name, label }, troubles, around),
   );
   const steward = isUnsure ? undefined : is?.steward;
-  const nameOf = (node: NodeId): string => harmless(picture.nodeName(node));
+  const nameOf = (node: NodeId): string => harmless(state.nodeName(node));
   const leader = steward === undefined ? undefined : nameOf(steward);
   const voters = (is?.voters ?? []).map(nameOf).toSorted(byName);
   const away = around.machines.filter(({ id, status }) => status === "dead" && is?.voters?.includes(id));
@@ -188,7 +188,7 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
     dataWords: is === undefined ? undefined : formatData(is),
     replicas,
     cells: around.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
-    ...useOf(around.rates, picture),
+    ...useOf(around.rates, state),
   };
 }
 
@@ -242,11 +242,11 @@ function replicaRow(
   view: ReplicaView,
   of: Pick<ReplicaRow, "deployment" | "label">,
   troubles: readonly Trouble[],
-  { picture, rates, nowMs }: Surroundings,
+  { state, rates, nowMs }: Surroundings,
 ): ReplicaRow {
   const { replica, promise, node, nodeName, ready, restarts } = view;
   // Also check the node's status, because a deployment without a leader cannot mark its replicas as lost.
-  const isLost = view.phase === "broken" || picture.nodes.get(nodeName)?.status === "dead";
+  const isLost = view.phase === "broken" || state.nodes.get(nodeName)?.status === "dead";
   const isEnding = ["releasing", "stopping", "stopped", "completed"].includes(view.phase);
   const hasFailed = troubles.some(
     (one) =>
@@ -267,7 +267,7 @@ function replicaRow(
     containers: view.containers.map(({ name }) => harmless(name)),
     ...useOf(
       rates.filter((one) => one.replica === replica && one.node === nodeName),
-      picture,
+      state,
     ),
   };
 }
@@ -301,7 +301,7 @@ function cellOf(
   return { ...cell, words: words.join(", ") };
 }
 
-function useOf(rates: readonly ContainerRate[], { measured }: Picture): Use {
+function useOf(rates: readonly ContainerRate[], { measured }: DashboardState): Use {
   if (rates.length === 0) return { cpuMillis: undefined, memoryBytes: undefined };
   const isMeasured = rates.every(({ node }) => measured.has(node));
   return {

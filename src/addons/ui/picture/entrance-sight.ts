@@ -13,7 +13,7 @@ import { ingressProblems, type IngressProblem } from "../../../client/entrance/t
 import { ingressName } from "../../../model/entrance/status.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import type { DeploymentRow, TroubleRow } from "./deployment-row.ts";
-import type { Picture } from "./picture.ts";
+import type { DashboardState } from "./picture.ts";
 
 export interface IngressViewModel {
   readonly names: readonly NameRow[];
@@ -28,7 +28,7 @@ const read = new WeakMap<WatchedDeployment, Declarer | undefined>();
  * Returns the ingress view model, or undefined if neither the ingress nor a deployment with hosts is visible.
  */
 export function ingressViewModel(
-  { deployments, entrance: ingress }: Picture,
+  { deployments, entrance: ingress }: DashboardState,
   nowMs: number,
 ): IngressViewModel | undefined {
   const declarers: Declarer[] = [];

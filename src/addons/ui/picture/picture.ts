@@ -43,7 +43,7 @@ interface History {
   story: readonly Episode[] | undefined;
 }
 
-export class Picture {
+export class DashboardState {
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
   readonly #names = new Map<NodeId, string>();

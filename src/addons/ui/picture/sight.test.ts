@@ -7,16 +7,16 @@ import { MusterClient } from "../../../client/muster-client.ts";
 import { statusWords } from "../../../format/trouble-words.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import { troublesOf } from "../../../model/trouble.ts";
-import { eventsKeptMax, Picture } from "./picture.ts";
+import { eventsKeptMax, DashboardState } from "./picture.ts";
 import { sightOf, type Sight } from "./sight.ts";
 
 test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
-  const picture = new Picture();
-  expect(sightOf(picture, 0).headline).toBe("Connecting to the fleet…");
-  picture.take({ synced: true, unsure: [] });
-  expect(sightOf(picture, 0).headline).toBe("Nothing is deployed yet.");
-  picture.take({ synced: true, unsure: ["shop/db"] });
-  expect(sightOf(picture, 0)).toMatchObject({
+  const state = new DashboardState();
+  expect(sightOf(state, 0).headline).toBe("Connecting to the fleet…");
+  state.take({ synced: true, unsure: [] });
+  expect(sightOf(state, 0).headline).toBe("Nothing is deployed yet.");
+  state.take({ synced: true, unsure: ["shop/db"] });
+  expect(sightOf(state, 0)).toMatchObject({
     headline: "One deployment needs attention.",
     rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort responds" }],
   });
@@ -36,7 +36,7 @@ test("memory and CPU usage are formatted, and unknown values are empty", () => {
 test("after a node is lost, the view model agrees with ps and contains no secrets", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const client = new MusterClient(node.socketPath);
-  const picture = new Picture();
+  const state = new DashboardState();
   const end = new AbortController();
   const reading = (async () => {
     for await (const line of watchFleet(
@@ -44,12 +44,12 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       { kinds: ["deployment", "node", "event"] },
       { signal: end.signal },
     ))
-      picture.take(line);
+      state.take(line);
   })().catch((error: unknown) => {
     if (!end.signal.aborted) throw error;
   });
   const seen = (what: string, isSo: (sight: Sight) => boolean): Promise<Sight> =>
-    waitFor(what, async () => [sightOf(picture, 0)].find(isSo));
+    waitFor(what, async () => [sightOf(state, 0)].find(isSo));
   try {
     await node.muster("run web --name web --replicas 3 --env WORD=hunter2 --wait -- /web hunter2");
     await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");
@@ -63,7 +63,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       "its replicas keep their data on n1, n2 and n3, so each replica is down while its node is down",
       undefined,
     ]);
-    expect(JSON.stringify([...picture.deployments])).not.toContain("hunter2");
+    expect(JSON.stringify([...state.deployments])).not.toContain("hunter2");
 
     node.world.powerOff(node.world.node(3));
     const hurt = await seen(
@@ -89,11 +89,11 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
     await seen(
       "its story",
-      () => picture.story("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
+      () => state.story("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
     );
 
-    picture.take({ synced: true, unsure: ["default/web"] });
-    expect(sightOf(picture, 0).rows[1]).toMatchObject({
+    state.take({ synced: true, unsure: ["default/web"] });
+    expect(sightOf(state, 0).rows[1]).toMatchObject({
       needsYou: true,
       leader: undefined,
       status: "no leader responds; last known: healthy",
@@ -106,7 +106,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
 });
 
 test("a history is bounded, and is removed with its deployment", () => {
-  const picture = new Picture();
+  const state = new DashboardState();
   const event = "default/web";
   for (let index = 0; index < eventsKeptMax + 9; index++) {
     const is = {
@@ -118,24 +118,26 @@ test("a history is bounded, and is removed with its deployment", () => {
       actor: "user",
       cause: `${index}`,
     };
-    picture.take({ event, version: "", is });
+    state.take({ event, version: "", is });
   }
-  picture.take({ event, missed: true });
-  expect([picture.story(event).length, picture.story(event).at(-1)?.headline, picture.hasGap(event)]).toEqual(
-    [eventsKeptMax, "scaled: 9", true],
-  );
-  picture.take({ event, gone: true });
-  expect(picture.story(event)).toEqual([]);
+  state.take({ event, missed: true });
+  expect([state.story(event).length, state.story(event).at(-1)?.headline, state.hasGap(event)]).toEqual([
+    eventsKeptMax,
+    "scaled: 9",
+    true,
+  ]);
+  state.take({ event, gone: true });
+  expect(state.story(event)).toEqual([]);
 });
 
 test("CPU usage is unknown until a node has two readings, and again after it reboots", () => {
-  const picture = new Picture();
+  const state = new DashboardState();
   const measured = [1_000, 3_000, 500].map((atMs) => {
     const machine = { cpuMicros: atMs * 250, cpuCount: 1, memoryBytes: 1, memoryTotalBytes: 2 };
-    picture.take({
+    state.take({
       usage: { nodes: [{ node: "a", nodeName: "n1", atMs, machine, containers: [] }], unreachable: [] },
     });
-    return picture.measured.has("n1") ? picture.rates?.nodes[0]?.cpuMillis : undefined;
+    return state.measured.has("n1") ? state.rates?.nodes[0]?.cpuMillis : undefined;
   });
   expect(measured).toEqual([undefined, 250, undefined]);
 });

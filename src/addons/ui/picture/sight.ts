@@ -10,7 +10,7 @@ import { harmless } from "../../../model/unseen.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { byName, deploymentRow, type DeploymentRow, type ReplicaRow, type Use } from "./deployment-row.ts";
 import { ingressViewModel, withIngress, type IngressViewModel } from "./entrance-sight.ts";
-import type { Picture } from "./picture.ts";
+import type { DashboardState } from "./picture.ts";
 
 export interface Sight {
   readonly isSynced: boolean;
@@ -72,25 +72,25 @@ export interface Share {
  * Returns the view model. `ownNowMs` is the local clock, which is used only until the first heartbeat because
  * it may be wrong.
  */
-export function sightOf(picture: Picture, ownNowMs: number): Sight {
-  const { isSynced, answering } = picture;
-  const network = picture.needsNetwork ? picture.network : undefined;
-  const nowMs = picture.beatMs ?? ownNowMs;
-  const nodes = [...picture.nodes.values()]
+export function sightOf(state: DashboardState, ownNowMs: number): Sight {
+  const { isSynced, answering } = state;
+  const network = state.needsNetwork ? state.network : undefined;
+  const nowMs = state.beatMs ?? ownNowMs;
+  const nodes = [...state.nodes.values()]
     .filter(({ status }) => status !== "left")
     .toSorted((a, b) => byName(a.name, b.name));
-  const others = [...picture.deployments.values()].filter(({ awaits }) => awaits !== undefined);
-  const rates = Map.groupBy(picture.rates?.containers ?? [], (one) => deploymentName(one));
-  const plain = [...new Set([...picture.deployments.keys(), ...picture.unsure])]
-    .filter((name) => picture.deployments.get(name)?.status !== "deleted")
+  const others = [...state.deployments.values()].filter(({ awaits }) => awaits !== undefined);
+  const rates = Map.groupBy(state.rates?.containers ?? [], (one) => deploymentName(one));
+  const plain = [...new Set([...state.deployments.keys(), ...state.unsure])]
+    .filter((name) => state.deployments.get(name)?.status !== "deleted")
     .map((name) =>
-      deploymentRow(name, { picture, machines: nodes, nowMs, network, others, rates: rates.get(name) ?? [] }),
+      deploymentRow(name, { state, machines: nodes, nowMs, network, others, rates: rates.get(name) ?? [] }),
     );
-  const ingress = ingressViewModel(picture, nowMs);
+  const ingress = ingressViewModel(state, nowMs);
   const rows = withIngress(plain, ingress).toSorted(
     (a, b) => Number(b.needsYou) - Number(a.needsYou) || byName(a.label, b.label),
   );
-  const machines = nodes.map((node, at) => machineRow(node, at, rows, picture, nowMs));
+  const machines = nodes.map((node, at) => machineRow(node, at, rows, state, nowMs));
   const promises = rows.flatMap(({ replicas }) => replicas);
   const running = promises.filter(({ mark }) => mark === "runs");
   const hosts = new Set(running.map(({ node }) => node)).size;
@@ -140,13 +140,13 @@ function machineRow(
   is: NodeView,
   at: number,
   rows: readonly DeploymentRow[],
-  picture: Picture,
+  state: DashboardState,
   nowMs: number,
 ): MachineRow {
   const { id, name, status, capacity, free, heardMs } = is;
   const isAway = status !== "alive";
-  const rate = status === "dead" ? undefined : picture.rates?.nodes.find(({ node }) => node === name);
-  const cpuMillis = picture.measured.has(name) ? rate?.cpuMillis : undefined;
+  const rate = status === "dead" ? undefined : state.rates?.nodes.find(({ node }) => node === name);
+  const cpuMillis = state.measured.has(name) ? rate?.cpuMillis : undefined;
   const promised = {
     cpuMillis: Math.max(0, capacity.cpuMillis - free.cpuMillis),
     memoryBytes: Math.max(0, capacity.memoryBytes - free.memoryBytes),

@@ -5,7 +5,7 @@
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { WatchLine } from "../../../model/watch.ts";
-import { networkEveryMs, Picture, type NetworkLine } from "../picture/picture.ts";
+import { networkEveryMs, DashboardState, type NetworkLine } from "../picture/picture.ts";
 
 /** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
 const unknown: NetworkView = { nodes: [], unreachable: [] };
@@ -13,7 +13,7 @@ const unknown: NetworkView = { nodes: [], unreachable: [] };
 export class NetworkReadings {
   readonly #client: MusterClient;
   readonly #tell: (line: NetworkLine) => void;
-  readonly #picture = new Picture();
+  readonly #state = new DashboardState();
   #dueMs = 0;
   #wasNeeded = false;
 
@@ -24,13 +24,13 @@ export class NetworkReadings {
 
   /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
   take(line: WatchLine): void {
-    if ("deployment" in line || "node" in line || "synced" in line) this.#picture.take(line);
+    if ("deployment" in line || "node" in line || "synced" in line) this.#state.take(line);
     const isTick = "beat" in line || "synced" in line;
-    if (isTick && this.#picture.isSynced && performance.now() >= this.#dueMs) void this.#read();
+    if (isTick && this.#state.isSynced && performance.now() >= this.#dueMs) void this.#read();
   }
 
   async #read(): Promise<void> {
-    const { needsNetwork } = this.#picture;
+    const { needsNetwork } = this.#state;
     if (!needsNetwork && this.#wasNeeded) this.#tell({ network: unknown });
     this.#wasNeeded = needsNetwork;
     if (!needsNetwork) return;

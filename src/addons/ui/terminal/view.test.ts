@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../../model/watch.ts";
-import { Picture } from "../picture/picture.ts";
+import { DashboardState } from "../picture/picture.ts";
 import { sightOf } from "../picture/sight.ts";
 import { cut, textOf, widthOf } from "./line.ts";
 import { Teller } from "./lines.ts";
@@ -64,7 +64,7 @@ const usual = [
 ];
 
 class Bench {
-  readonly #picture = new Picture();
+  readonly #state = new DashboardState();
   readonly effects: Effect[] = [];
   size: Size = { columns: 80, rows: 24 };
   state;
@@ -74,11 +74,11 @@ class Bench {
   }
 
   #fleet(lines: readonly WatchLine[]): Fleet {
-    for (const line of lines) this.#picture.take(line);
+    for (const line of lines) this.#state.take(line);
     const self = { caller: "root", role: "operator", node: "n1" } as const;
     return {
-      sight: sightOf(this.#picture, nowMs),
-      stories: this.#picture,
+      sight: sightOf(this.#state, nowMs),
+      stories: this.#state,
       self,
       namespace: undefined,
       silence: undefined,

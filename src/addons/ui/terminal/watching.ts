@@ -5,7 +5,7 @@ import type { SelfView } from "../../../model/rights/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
 import type { Asking } from "../asking.ts";
 import { IngressPoller } from "../entrance-readings.ts";
-import { eventsKeptMax, networkEveryMs, Picture } from "../picture/picture.ts";
+import { eventsKeptMax, networkEveryMs, DashboardState } from "../picture/picture.ts";
 import { sightOf } from "../picture/sight.ts";
 import type { Fleet } from "./state.ts";
 
@@ -19,7 +19,7 @@ const restFactor = 20;
 
 export class Watching {
   readonly #subject: Subject;
-  readonly #picture = new Picture();
+  readonly #state = new DashboardState();
   #self: SelfView;
   #silence: { readonly sinceMs: number; readonly reason: string } | undefined;
   #heardMs = Date.now();
@@ -37,8 +37,8 @@ export class Watching {
       reason: aimed(this.#silence.reason),
     };
     return {
-      sight: sightOf(this.#picture, nowMs),
-      stories: this.#picture,
+      sight: sightOf(this.#state, nowMs),
+      stories: this.#state,
       self: this.#self,
       namespace,
       silence,
@@ -90,10 +90,10 @@ export class Watching {
       },
     );
     void this.#readNetwork(signal);
-    using ingress = new IngressPoller(this.#subject, (line) => this.#picture.take(line));
+    using ingress = new IngressPoller(this.#subject, (line) => this.#state.take(line));
     try {
       for await (const line of lines) {
-        this.#picture.take(line);
+        this.#state.take(line);
         ingress.take(line);
         this.#heardMs = Date.now();
         changed();
@@ -109,7 +109,7 @@ export class Watching {
   async #readNetwork(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       if (this.#silence === undefined)
-        this.#picture.take({ network: await this.#subject.client.network("fleet").catch(() => undefined) });
+        this.#state.take({ network: await this.#subject.client.network("fleet").catch(() => undefined) });
       await sleep(networkEveryMs, signal);
     }
   }

@@ -2,12 +2,12 @@
 import { useEffect, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import type { Onlooker } from "../page-messages.ts";
-import { Picture } from "../picture/picture.ts";
+import { DashboardState } from "../picture/picture.ts";
 import { sightOf, type Sight } from "../picture/sight.ts";
 import { watch } from "./connection.ts";
 
 export interface Live {
-  readonly picture: Picture;
+  readonly state: DashboardState;
   readonly sight: Sight;
   readonly onlooker: Onlooker;
 }
@@ -32,25 +32,25 @@ export function useLive(): { readonly live: Live | undefined; readonly loss: Los
   const [live, setLive] = useState<Live>();
   const [loss, setLoss] = useState<Loss>();
   useEffect(() => {
-    let picture = new Picture();
+    let state = new DashboardState();
     let timer: ReturnType<typeof setTimeout> | undefined;
     let workMs = 0;
     function draw(): void {
       timer = undefined;
       const startMs = performance.now();
-      const sight = sightOf(picture, Date.now());
+      const sight = sightOf(state, Date.now());
       workMs = performance.now() - startMs;
       setLive((before) => before && { ...before, sight });
     }
     const stop = watch({
       onWhole(lines, onlooker) {
-        picture = new Picture();
-        for (const line of lines) picture.take(line);
-        setLive({ picture, sight: sightOf(picture, Date.now()), onlooker });
+        state = new DashboardState();
+        for (const line of lines) state.take(line);
+        setLive({ state, sight: sightOf(state, Date.now()), onlooker });
         setLoss(undefined);
       },
       onLines(lines) {
-        for (const line of lines) picture.take(line);
+        for (const line of lines) state.take(line);
         timer ??= setTimeout(draw, Math.min(2_000, Math.max(drawEveryMs, workMs * restPerWork)));
       },
       onLost: (problem) => setLoss((before) => ({ problem, sinceMs: before?.sinceMs ?? Date.now() })),

@@ -99,7 +99,7 @@ export function DeploymentPage({ live, row, route }: Props) {
             <Replicas row={row} />
           </div>
           <Charts row={row} nowMs={live.sight.nowMs} />
-          <Story row={row} picture={live.picture} nowMs={live.sight.nowMs} />
+          <Story row={row} state={live.state} nowMs={live.sight.nowMs} />
         </>
       )}
     </>

@@ -5,21 +5,21 @@ import type { Problem } from "../../../../model/problem.ts";
 import type { Episode, Lane } from "../../../../format/story/episode.ts";
 import { episodesOf } from "../../../../format/story/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import type { Picture } from "../../picture/picture.ts";
+import type { DashboardState } from "../../picture/picture.ts";
 import { ask, problemOf } from "../connection.ts";
 import { problemWords } from "../sentences.ts";
 import { Moment } from "../words.tsx";
 
 interface Props {
   readonly row: DeploymentRow;
-  readonly picture: Picture;
+  readonly state: DashboardState;
   readonly nowMs: number;
 }
 
 const episodesFew = 12;
 
-export function Story({ row, picture, nowMs }: Props) {
-  const recent = picture.story(row.name);
+export function Story({ row, state, nowMs }: Props) {
+  const recent = state.story(row.name);
   const [isAll, setAll] = useState(false);
   const [whole, setWhole] = useState<readonly Episode[]>();
   const [problem, setProblem] = useState<Problem>();
@@ -29,7 +29,7 @@ export function Story({ row, picture, nowMs }: Props) {
     if (isAll)
       ask("history", row.key).then(
         (events) =>
-          isLate || (setWhole(episodesOf(events, picture.nodeName).toReversed()), setProblem(undefined)),
+          isLate || (setWhole(episodesOf(events, state.nodeName).toReversed()), setProblem(undefined)),
         (error: unknown) => isLate || setProblem(problemOf(error)),
       );
     return () => void (isLate = true);
@@ -50,7 +50,7 @@ export function Story({ row, picture, nowMs }: Props) {
           />
         ))}
       </ol>
-      {picture.hasGap(row.name) && !isAll && (
+      {state.hasGap(row.name) && !isAll && (
         <p>
           <small>Some events were missed during a disconnect.</small>
         </p>
