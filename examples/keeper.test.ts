@@ -2,14 +2,14 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { exampleHost, tellStory } from "./keeper.ts";
+import { exampleHost, runScenario } from "./keeper.ts";
 
 test("a replica runs again after a crash, survives an agent restart, and stops when its promise is released", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-keeper-"));
   const lines: string[] = [];
   const host = exampleHost(directory);
   try {
-    await tellStory(host, (line) => lines.push(line));
+    await runScenario(host, (line) => lines.push(line));
   } finally {
     rmSync(directory, { recursive: true });
   }

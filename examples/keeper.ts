@@ -172,7 +172,7 @@ export function exampleHost(directory: string): ExampleHost {
 }
 
 /** Runs the scenario that the file header describes, and passes one line per event to the callback. */
-export async function tellStory(host: ExampleHost, tell: (line: string) => void): Promise<void> {
+export async function runScenario(host: ExampleHost, tell: (line: string) => void): Promise<void> {
   let wake: (report: InstanceReport) => void = () => {};
   const listen = (report: InstanceReport): void => {
     tell(`${report.promise} is ${report.phase}, restarts ${report.restarts}`);
@@ -210,6 +210,6 @@ if (import.meta.main) {
     process.exit(2);
   }
   const directory = mkdtempSync(join(tmpdir(), "muster-keeper-"));
-  await tellStory(exampleHost(directory), (line) => console.log(line));
+  await runScenario(exampleHost(directory), (line) => console.log(line));
   rmSync(directory, { recursive: true });
 }

@@ -14,7 +14,7 @@ const rules = readFileSync(rulesPath, "utf8");
 const hasPromtool = Bun.which("promtool") !== null;
 if (!hasPromtool) console.log("skipped, not on this machine: promtool");
 
-interface Story {
+interface Timeline {
   /**
    * Input series in promtool's notation, with one sample every 15 s. `1x3` is four samples of 1, and `stale`
    * ends a series.
@@ -62,7 +62,7 @@ const calm = {
   [container("memory_limit_bytes")]: always(100),
 };
 
-const stories: Readonly<Record<string, Story>> = {
+const stories: Readonly<Record<string, Timeline>> = {
   "nothing happens": { series: {}, fires: {} },
   "a machine reboots, and its deployment fails over": {
     series: {
@@ -232,7 +232,7 @@ const stories: Readonly<Record<string, Story>> = {
   },
 };
 
-function testOf([name, { series, fires, lasts = minutes }]: readonly [string, Story]): object {
+function testOf([name, { series, fires, lasts = minutes }]: readonly [string, Timeline]): object {
   const at = (minute: number): object => ({
     expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
     eval_time: `${minute}m`,
@@ -248,7 +248,7 @@ function testOf([name, { series, fires, lasts = minutes }]: readonly [string, St
   };
 }
 
-function expectAlerts(expected: Readonly<Record<string, Story>>): void {
+function expectAlerts(expected: Readonly<Record<string, Timeline>>): void {
   const directory = mkdtempSync(join(tmpdir(), "muster-alerts-"));
   try {
     const file = join(directory, "stories.yml");

@@ -60,7 +60,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
       ?.pids[0];
   }
 
-  function story(): readonly string[] {
+  function loggedLines(): readonly string[] {
     const volumes = join(fleet.dataDirectory(machine), "volumes");
     const [deployment] = readdirSync(volumes);
     return readFileSync(join(volumes, deployment ?? "", "data", "story"), "utf8")
@@ -69,12 +69,12 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
   }
 
   /** Waits until exactly these lines follow the first `from` lines. */
-  async function untilStory(from: number, lines: readonly string[]): Promise<void> {
+  async function untilLogged(from: number, lines: readonly string[]): Promise<void> {
     await waitFor(
       "all lines are written",
-      async () => story().length >= from + lines.length || notYet(story().join(", ")),
+      async () => loggedLines().length >= from + lines.length || notYet(loggedLines().join(", ")),
     );
-    expect(story().slice(from)).toEqual([...lines]);
+    expect(loggedLines().slice(from)).toEqual([...lines]);
   }
 
   async function untilRunning(count: number): Promise<void> {
@@ -88,7 +88,7 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
 
   test("starts in order, and counts as running once it is ready", async () => {
     await waitFor("its containers run", async () => (await containers()).get("helper")?.phase === "running");
-    await untilStory(0, ["prepare", "app", "helper"]);
+    await untilLogged(0, ["prepare", "app", "helper"]);
     expect((await containers()).get("prepare")).toMatchObject({ phase: "completed", exitCode: 0 });
     expect((await fleet.inspect(machine, name)).running).toBe(0);
     expect(await fleet.text(machine, "ps")).toContain("not ready");
@@ -159,21 +159,21 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await untilRunning(1);
     expect(fleet.containers(name).length).toBe(2);
     expect(pidOf(2)).not.toBe(helper);
-    await waitFor("the replacement has started", async () => story().at(-1) === "helper");
+    await waitFor("the replacement has started", async () => loggedLines().at(-1) === "helper");
   });
 
   test("restarts from the beginning after a power loss, and keeps its volume", async () => {
-    const before = story().length;
+    const before = loggedLines().length;
     await fleet.lab("kill", machine);
     await fleet.lab("start", machine);
-    await untilStory(before, ["prepare", "app", "helper"]);
-    expect(story()[0]).toBe("prepare");
+    await untilLogged(before, ["prepare", "app", "helper"]);
+    expect(loggedLines()[0]).toBe("prepare");
   });
 
   test("stops in reverse order, runs the hook first, and leaves nothing behind", async () => {
-    const before = story().length;
+    const before = loggedLines().length;
     await fleet.text(machine, "delete", name, "--wait");
-    await untilStory(before, ["helper ends", "hook", "app ends"]);
+    await untilLogged(before, ["helper ends", "hook", "app ends"]);
     await waitFor("nothing runs", async () => fleet.containers(name).length === 0);
     await waitFor("its containers are gone", async () => {
       const left = readdirSync(join(fleet.dataDirectory(machine), "containers")).filter((one) =>

@@ -6,7 +6,7 @@ import { episodesOf } from "../../format/story/episodes.ts";
 import { harmless } from "../../model/unseen.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */
-export function storyOf(events: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
+export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
   const histories = [...Map.groupBy(events, ({ deployment }) => deployment).values()];
   const episodes = histories.flatMap((history) => episodesOf(history, names));
   return histories.length === 1 ? episodes : episodes.toSorted((a, b) => a.atMs - b.atMs);

@@ -18,7 +18,7 @@ import type { NodeEvent } from "../../client/streams/node-news.ts";
 import type { Resuming } from "../../client/streams/resumed.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
-import { formatEpisode, storyOf } from "./events-story.ts";
+import { formatEpisode, timelineOf } from "./events-story.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
@@ -85,17 +85,18 @@ interface Asked {
 async function showOne(
   context: CliContext,
   key: DeploymentKey,
-  { client, isJson, follow, story, sinceIndex }: Asked & { readonly sinceIndex: number },
+  { client, isJson, follow, story: timeline, sinceIndex }: Asked & { readonly sinceIndex: number },
 ): Promise<void> {
   const { console } = context;
-  const names = isJson && story === undefined ? String : await nodeNames(client);
+  const names = isJson && timeline === undefined ? String : await nodeNames(client);
   const events = follow
     ? followEventsOfOne(client, key, { sinceIndex, ...patience(console) })
     : client.events(key, { follow, sinceIndex, signal: console.interrupted });
   for await (const event of events)
-    if (story === undefined) await console.write(isJson ? jsonLine(event) : formatEvent(event, names, false));
-    else story.push(event);
-  for (const episode of storyOf(story ?? [], names))
+    if (timeline === undefined)
+      await console.write(isJson ? jsonLine(event) : formatEvent(event, names, false));
+    else timeline.push(event);
+  for (const episode of timelineOf(timeline ?? [], names))
     await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, false));
   if (!follow && !isJson) await tellTroubles(context, client, key);
 }
@@ -104,18 +105,19 @@ async function showAll(
   { console }: CliContext,
   asked: Asked & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
 ): Promise<void> {
-  const { client, isJson, follow, story, namespace, wantsNodes } = asked;
+  const { client, isJson, follow, story: timeline, namespace, wantsNodes } = asked;
   const all = new EventsOfAll(client);
   let names: NodeNames = all.nodeName;
   const tell = async (event: HistoryEvent): Promise<void> => {
-    if (story === undefined) await console.write(isJson ? jsonLine(event) : formatEvent(event, names, true));
-    else story.push(event);
+    if (timeline === undefined)
+      await console.write(isJson ? jsonLine(event) : formatEvent(event, names, true));
+    else timeline.push(event);
   };
   try {
     for await (const one of all.read({ namespace, follow, ...patience(console) })) {
       if (one.kind === "event") await tell(one.event);
       else if (one.kind !== "node") await console.complain(withoutUnseen(`${gapWords(one)}\n`));
-      else if (story !== undefined) continue;
+      else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
       else if (wantsNodes) await console.write(jsonLine(one.event));
@@ -125,10 +127,10 @@ async function showAll(
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
     if (wantsNodes) await console.complain("machine events are omitted: the agent has too many watchers\n");
-    names = isJson && story === undefined ? String : await nodeNames(client);
+    names = isJson && timeline === undefined ? String : await nodeNames(client);
     for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
   }
-  for (const episode of storyOf(story ?? [], names))
+  for (const episode of timelineOf(timeline ?? [], names))
     await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, true));
 }
 

@@ -135,7 +135,7 @@ export class DashboardState {
   readonly nodeName = (node: NodeId): string => this.#names.get(node) ?? shortId(node);
 
   /** Returns a deployment's timeline, newest first. The same array is returned until the history changes. */
-  story(deployment: DeploymentName): readonly Episode[] {
+  timeline(deployment: DeploymentName): readonly Episode[] {
     const history = this.#histories.get(deployment);
     if (history === undefined) return [];
     return (history.story ??= episodesOf(history.events, this.nodeName).toReversed());

@@ -89,7 +89,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
     await seen(
       "its story",
-      () => state.story("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
+      () => state.timeline("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
     );
 
     state.take({ synced: true, unsure: ["default/web"] });
@@ -121,13 +121,11 @@ test("a history is bounded, and is removed with its deployment", () => {
     state.take({ event, version: "", is });
   }
   state.take({ event, missed: true });
-  expect([state.story(event).length, state.story(event).at(-1)?.headline, state.hasGap(event)]).toEqual([
-    eventsKeptMax,
-    "scaled: 9",
-    true,
-  ]);
+  expect([state.timeline(event).length, state.timeline(event).at(-1)?.headline, state.hasGap(event)]).toEqual(
+    [eventsKeptMax, "scaled: 9", true],
+  );
   state.take({ event, gone: true });
-  expect(state.story(event)).toEqual([]);
+  expect(state.timeline(event)).toEqual([]);
 });
 
 test("CPU usage is unknown until a node has two readings, and again after it reboots", () => {

@@ -94,7 +94,7 @@ function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
     });
   for (const row of sight.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
-    const [episode] = stories.story(row.name);
+    const [episode] = stories.timeline(row.name);
     if (episode === undefined) continue;
     const took = episode.tookMs === undefined ? "" : `, in ${formatElapsed(episode.tookMs)}`;
     const gist = `${episode.key} ${episode.times > 1 ? "again" : `${episode.headline}${took}`}`;

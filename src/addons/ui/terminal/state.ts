@@ -13,7 +13,7 @@ export interface Fleet {
   readonly sight: Sight;
   readonly stories: {
     /** Returns the deployment's timeline, newest first. */
-    story(deployment: DeploymentName): readonly Episode[];
+    timeline(deployment: DeploymentName): readonly Episode[];
     hasGap(deployment: DeploymentName): boolean;
   };
   readonly self: SelfView;

@@ -58,7 +58,7 @@ function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: He
     );
   if (help.kind === "read-events")
     return (
-      <a class="button offer" href={hrefOf(row.name)} onClick={showStory}>
+      <a class="button offer" href={hrefOf(row.name)} onClick={showTimeline}>
         See what happened{of}
       </a>
     );
@@ -74,7 +74,7 @@ function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: He
 }
 
 /** Focuses the timeline. If it is already on the page, the link alone would do nothing. */
-function showStory(): void {
+function showTimeline(): void {
   document.querySelector<HTMLElement>(".story summary")?.focus();
 }
 

@@ -24,11 +24,11 @@ export function deploymentBrief(state: State, row: DeploymentRow, { columns, row
   if (isWide)
     return beside(
       [...head, ...replicaLines(state, row, left)],
-      storyLines(state, row, { columns: columns - half, rows }),
+      timelineLines(state, row, { columns: columns - half, rows }),
       half,
     );
   const top = [...head, ...replicaLines(state, row, Math.max(Math.min(left, 3), Math.floor(left / 3)))];
-  return [...top, [], ...storyLines(state, row, { columns, rows: rows - top.length - 1 })];
+  return [...top, [], ...timelineLines(state, row, { columns, rows: rows - top.length - 1 })];
 }
 
 /** Returns all details of a deployment, for the scrolling page. */
@@ -54,7 +54,7 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
       paragraph([dim(`  replica ${replica}: `)], [span(message)], columns),
     ),
     [],
-    ...storyLines(state, row, { columns, rows: Infinity }),
+    ...timelineLines(state, row, { columns, rows: Infinity }),
   ];
 }
 
@@ -142,8 +142,8 @@ function replicaLines(state: State, row: DeploymentRow, room: number): readonly 
 }
 
 /** Returns the timeline: the steps of the newest incident, and as much of the older ones as fits. */
-function storyLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
-  const episodes = fleet.stories.story(row.name);
+function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
+  const episodes = fleet.stories.timeline(row.name);
   const isWhole = rows === Infinity;
   const told = (lead: Line, line: Line): readonly Line[] =>
     isWhole ? paragraph(lead, line, columns) : [[...lead, ...line]];

@@ -11,7 +11,7 @@ import { Cohort, Replicas } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
-import { Story } from "./story.tsx";
+import { Timeline } from "./story.tsx";
 
 interface Props {
   readonly live: Live;
@@ -99,7 +99,7 @@ export function DeploymentPage({ live, row, route }: Props) {
             <Replicas row={row} />
           </div>
           <Charts row={row} nowMs={live.sight.nowMs} />
-          <Story row={row} state={live.state} nowMs={live.sight.nowMs} />
+          <Timeline row={row} state={live.state} nowMs={live.sight.nowMs} />
         </>
       )}
     </>

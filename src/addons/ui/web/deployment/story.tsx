@@ -18,8 +18,8 @@ interface Props {
 
 const episodesFew = 12;
 
-export function Story({ row, state, nowMs }: Props) {
-  const recent = state.story(row.name);
+export function Timeline({ row, state, nowMs }: Props) {
+  const recent = state.timeline(row.name);
   const [isAll, setAll] = useState(false);
   const [whole, setWhole] = useState<readonly Episode[]>();
   const [problem, setProblem] = useState<Problem>();
