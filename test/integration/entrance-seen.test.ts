@@ -138,7 +138,7 @@ describe("a fleet of two", () => {
     expect(await out("entrance")).toContain(
       "the ingress is not installed\nnext: an operator can add one: muster add ingress",
     );
-    expect((await watched(({ sight }) => sight.isSynced)).sight.entrance).toBeUndefined();
+    expect((await watched(({ viewModel }) => viewModel.isSynced)).viewModel.entrance).toBeUndefined();
     const hosts = ["shop.example.org", "new.example.org", "*.old.example.org"].map((host) => ({
       host,
       port: 80,
@@ -210,10 +210,10 @@ describe("a fleet of two", () => {
   });
 
   test("the terminal dashboard and its line output show the names and their problems", async () => {
-    const isRead = ({ sight }: ReturnType<Watching["fleet"]>): boolean =>
-      (sight.entrance?.notes.length ?? 0) > 0;
+    const isRead = ({ viewModel }: ReturnType<Watching["fleet"]>): boolean =>
+      (viewModel.entrance?.notes.length ?? 0) > 0;
     const fleet = await watched(isRead);
-    expect(fleet.sight.headline).toBe("Three of three deployments need attention.");
+    expect(fleet.viewModel.headline).toBe("Three of three deployments need attention.");
     const size = { columns: 140, rows: 40 };
     const { state } = step(firstState(fleet), { kind: "key", key: "e" }, size);
     const screen = frameOf(state, size).lines.map(textOf).join("\n");

@@ -1,6 +1,6 @@
 /**
  * The dashboards' copy of the fleet's state, reduced from watch events. It uses no I/O and no clock.
- * `sightOf` turns it into a view model.
+ * `viewModelOf` turns it into a view model.
  */
 import type { IngressReading } from "../../../client/entrance/overview.ts";
 import type { HistoryEvent } from "../../../model/event.ts";

@@ -8,15 +8,15 @@ import { statusWords } from "../../../format/trouble-words.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import { troublesOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, DashboardState } from "./picture.ts";
-import { sightOf, type Sight } from "./sight.ts";
+import { viewModelOf, type FleetViewModel } from "./sight.ts";
 
 test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
   const state = new DashboardState();
-  expect(sightOf(state, 0).headline).toBe("Connecting to the fleet…");
+  expect(viewModelOf(state, 0).headline).toBe("Connecting to the fleet…");
   state.take({ synced: true, unsure: [] });
-  expect(sightOf(state, 0).headline).toBe("Nothing is deployed yet.");
+  expect(viewModelOf(state, 0).headline).toBe("Nothing is deployed yet.");
   state.take({ synced: true, unsure: ["shop/db"] });
-  expect(sightOf(state, 0)).toMatchObject({
+  expect(viewModelOf(state, 0)).toMatchObject({
     headline: "One deployment needs attention.",
     rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort responds" }],
   });
@@ -48,8 +48,8 @@ test("after a node is lost, the view model agrees with ps and contains no secret
   })().catch((error: unknown) => {
     if (!end.signal.aborted) throw error;
   });
-  const seen = (what: string, isSo: (sight: Sight) => boolean): Promise<Sight> =>
-    waitFor(what, async () => [sightOf(state, 0)].find(isSo));
+  const seen = (what: string, isSo: (viewModel: FleetViewModel) => boolean): Promise<FleetViewModel> =>
+    waitFor(what, async () => [viewModelOf(state, 0)].find(isSo));
   try {
     await node.muster("run web --name web --replicas 3 --env WORD=hunter2 --wait -- /web hunter2");
     await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");
@@ -93,7 +93,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     );
 
     state.take({ synced: true, unsure: ["default/web"] });
-    expect(sightOf(state, 0).rows[1]).toMatchObject({
+    expect(viewModelOf(state, 0).rows[1]).toMatchObject({
       needsYou: true,
       leader: undefined,
       status: "no leader responds; last known: healthy",

@@ -12,7 +12,7 @@ import { byName, deploymentRow, type DeploymentRow, type ReplicaRow, type Use } 
 import { ingressViewModel, withIngress, type IngressViewModel } from "./entrance-sight.ts";
 import type { DashboardState } from "./picture.ts";
 
-export interface Sight {
+export interface FleetViewModel {
   readonly isSynced: boolean;
   /** The name of the node that the dashboard is connected to. */
   readonly answering: string | undefined;
@@ -72,7 +72,7 @@ export interface Share {
  * Returns the view model. `ownNowMs` is the local clock, which is used only until the first heartbeat because
  * it may be wrong.
  */
-export function sightOf(state: DashboardState, ownNowMs: number): Sight {
+export function viewModelOf(state: DashboardState, ownNowMs: number): FleetViewModel {
   const { isSynced, answering } = state;
   const network = state.needsNetwork ? state.network : undefined;
   const nowMs = state.beatMs ?? ownNowMs;

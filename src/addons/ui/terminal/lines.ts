@@ -66,7 +66,7 @@ export class Teller {
     this.#isSilent = fleet.silence !== undefined;
     if (fleet.silence !== undefined)
       return wasSilent ? [] : [harmless(`No node responds: ${fleet.silence.reason}. Retrying.`)];
-    if (!fleet.sight.isSynced) return [];
+    if (!fleet.viewModel.isSynced) return [];
     const told = this.#told;
     const facts = factsOf(fleet);
     this.#told = facts;
@@ -81,18 +81,18 @@ export class Teller {
   }
 }
 
-function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
+function factsOf({ viewModel, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
   const plain = (words: string): Fact => ({ gist: words, words });
   const facts = new Map([
-    ["headline", plain(sight.headline)],
-    ["answering", plain(`Connected to ${sight.answering}.`)],
+    ["headline", plain(viewModel.headline)],
+    ["answering", plain(`Connected to ${viewModel.answering}.`)],
   ]);
-  for (const { id, name, status } of sight.machines)
+  for (const { id, name, status } of viewModel.machines)
     facts.set(`machine ${id}`, {
       ...plain(`Node ${name} is ${status}.`),
       goodbye: `Node ${name} has left.`,
     });
-  for (const row of sight.rows) {
+  for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
     const [episode] = stories.timeline(row.name);
     if (episode === undefined) continue;
@@ -100,10 +100,10 @@ function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
     const gist = `${episode.key} ${episode.times > 1 ? "again" : `${episode.headline}${took}`}`;
     facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${episode.headline}${took}.` });
   }
-  for (const row of sight.entrance?.names ?? [])
+  for (const row of viewModel.entrance?.names ?? [])
     facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));
-  const untold = sight.entrance?.troubles.filter(
-    (one) => !sight.rows.some(({ name }) => name === one.deployment),
+  const untold = viewModel.entrance?.troubles.filter(
+    (one) => !viewModel.rows.some(({ name }) => name === one.deployment),
   );
   for (const { kind, what, next } of untold ?? [])
     facts.set(`entrance ${kind}`, {

@@ -3,14 +3,14 @@ import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import type { Episode } from "../../../format/story/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../picture/deployment-row.ts";
-import type { Sight } from "../picture/sight.ts";
+import type { FleetViewModel } from "../picture/sight.ts";
 import { patternOf } from "./logs/log.ts";
 import type { Reading } from "./logs/pager.ts";
 
 type Key = DeploymentRow["key"];
 
 export interface Fleet {
-  readonly sight: Sight;
+  readonly viewModel: FleetViewModel;
   readonly stories: {
     /** Returns the deployment's timeline, newest first. */
     timeline(deployment: DeploymentName): readonly Episode[];
@@ -19,7 +19,7 @@ export interface Fleet {
   readonly self: SelfView;
   /** The value of `-n`. */
   readonly namespace: string | undefined;
-  /** Set while no node responds. `sight` then shows the last known state. */
+  /** Set while no node responds. `viewModel` then shows the last known state. */
   readonly silence: { readonly forMs: number; readonly reason: string } | undefined;
   /** Adds `--host` or `--context` to the commands that a hint suggests. */
   readonly aimed: (advice: string) => string;
@@ -109,7 +109,7 @@ export function firstState(fleet: Fleet): State {
  */
 export function withFleet(state: State, fleet: Fleet): State {
   const next = { ...state, fleet };
-  if (!fleet.sight.isSynced) return next;
+  if (!fleet.viewModel.isSynced) return next;
   const chosen = chosenRow(next)?.name ?? state.chosen;
   if (chosen === state.chosen) return next;
   return { ...next, chosen, replica: undefined, page: state.page === "deployment" ? "fleet" : state.page };
@@ -118,9 +118,9 @@ export function withFleet(state: State, fleet: Fleet): State {
 /** Returns the deployments that match `find` by name, image, label, node or host. */
 export function listedRows({ fleet, find }: State): readonly DeploymentRow[] {
   const pattern = patternOf(find);
-  if (pattern === undefined) return fleet.sight.rows;
-  const named = fleet.sight.rows.filter(({ label }) => pattern.test(label));
-  const others = fleet.sight.rows.filter(
+  if (pattern === undefined) return fleet.viewModel.rows;
+  const named = fleet.viewModel.rows.filter(({ label }) => pattern.test(label));
+  const others = fleet.viewModel.rows.filter(
     (row) =>
       !pattern.test(row.label) &&
       [...row.images, ...row.labels, ...row.on, ...row.names.map(({ name }) => name)].some((text) =>

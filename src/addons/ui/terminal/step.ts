@@ -59,7 +59,7 @@ export function step(before: State, input: Exclude<Input, { kind: "receipt" }>, 
     return acted(
       state,
       key,
-      state.fleet.sight.rows.find(({ label }) => label === logs.source.label),
+      state.fleet.viewModel.rows.find(({ label }) => label === logs.source.label),
     );
   }
   return onPage(state, key, body);

@@ -5,7 +5,7 @@ import { rounds } from "../../../../test/rounds.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../../model/watch.ts";
 import { DashboardState } from "../picture/picture.ts";
-import { sightOf } from "../picture/sight.ts";
+import { viewModelOf } from "../picture/sight.ts";
 import { cut, textOf, widthOf } from "./line.ts";
 import { Teller } from "./lines.ts";
 import { withNews } from "./logs/log-keys.ts";
@@ -77,7 +77,7 @@ class Bench {
     for (const line of lines) this.#state.take(line);
     const self = { caller: "root", role: "operator", node: "n1" } as const;
     return {
-      sight: sightOf(this.#state, nowMs),
+      viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
       self,
       namespace: undefined,

@@ -6,7 +6,7 @@ import type { WatchKind } from "../../../model/watch.ts";
 import type { Asking } from "../asking.ts";
 import { IngressPoller } from "../entrance-readings.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../picture/picture.ts";
-import { sightOf } from "../picture/sight.ts";
+import { viewModelOf } from "../picture/sight.ts";
 import type { Fleet } from "./state.ts";
 
 export interface Subject extends Asking {
@@ -37,7 +37,7 @@ export class Watching {
       reason: aimed(this.#silence.reason),
     };
     return {
-      sight: sightOf(this.#state, nowMs),
+      viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
       self: this.#self,
       namespace,

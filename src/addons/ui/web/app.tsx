@@ -19,10 +19,10 @@ export function App() {
   const route = useRoute();
   // The filter is kept here, so that it survives a visit to a deployment's page.
   const [find, setFind] = useState("");
-  const row = live?.sight.rows.find(({ name }) => name === route?.deployment);
+  const row = live?.viewModel.rows.find(({ name }) => name === route?.deployment);
   const place = route === undefined ? undefined : (row?.label ?? route.deployment);
   useFocus(route?.deployment);
-  useTitle(place, loss === undefined ? (live?.sight.needing ?? 0) : 0);
+  useTitle(place, loss === undefined ? (live?.viewModel.needing ?? 0) : 0);
   if (loss?.problem.code === "unauthorized") return <KeptOut problem={loss.problem} />;
 
   const news =
@@ -30,7 +30,7 @@ export function App() {
       ? fleetNews(live)
       : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? `${row.runs} running`}${row.needsYou ? ", needs attention" : ""}`}`;
   return (
-    <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.sight.rows ?? []}>
+    <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
       <header>
         <a class="brand" href={fleetHref}>
           Muster
@@ -55,7 +55,7 @@ export function App() {
               Connecting to the fleet…
             </h1>
           ) : route === undefined ? (
-            <FleetPage sight={live.sight} find={find} onFind={setFind} />
+            <FleetPage viewModel={live.viewModel} find={find} onFind={setFind} />
           ) : row === undefined ? (
             <NoDeployment name={route.deployment} />
           ) : (
@@ -71,7 +71,7 @@ export function App() {
  * Returns the summary for screen readers. It omits counts and ages, which would interrupt them constantly.
  */
 function fleetNews(live: Live | undefined): string {
-  const { headline = "", awayWords = "" } = live?.sight ?? {};
+  const { headline = "", awayWords = "" } = live?.viewModel ?? {};
   return headline.includes(awayWords) ? headline : `${headline} ${awayWords}.`;
 }
 
@@ -81,7 +81,9 @@ function Answers({ live, loss }: { readonly live: Live | undefined; readonly los
   const { node, namespaces, mayChange } = live.onlooker;
   const only = namespaces === undefined ? "" : ` for ${namespaces.join(", ")}`;
   return (
-    <>{harmless(`connected to ${live.sight.answering ?? node}${only}${mayChange ? "" : "; read-only"}`)}</>
+    <>
+      {harmless(`connected to ${live.viewModel.answering ?? node}${only}${mayChange ? "" : "; read-only"}`)}
+    </>
   );
 }
 

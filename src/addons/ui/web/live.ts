@@ -3,12 +3,12 @@ import { useEffect, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import type { Onlooker } from "../page-messages.ts";
 import { DashboardState } from "../picture/picture.ts";
-import { sightOf, type Sight } from "../picture/sight.ts";
+import { viewModelOf, type FleetViewModel } from "../picture/sight.ts";
 import { watch } from "./connection.ts";
 
 export interface Live {
   readonly state: DashboardState;
-  readonly sight: Sight;
+  readonly viewModel: FleetViewModel;
   readonly onlooker: Onlooker;
 }
 
@@ -38,15 +38,15 @@ export function useLive(): { readonly live: Live | undefined; readonly loss: Los
     function draw(): void {
       timer = undefined;
       const startMs = performance.now();
-      const sight = sightOf(state, Date.now());
+      const viewModel = viewModelOf(state, Date.now());
       workMs = performance.now() - startMs;
-      setLive((before) => before && { ...before, sight });
+      setLive((before) => before && { ...before, viewModel });
     }
     const stop = watch({
       onWhole(lines, onlooker) {
         state = new DashboardState();
         for (const line of lines) state.take(line);
-        setLive({ state, sight: sightOf(state, Date.now()), onlooker });
+        setLive({ state, viewModel: viewModelOf(state, Date.now()), onlooker });
         setLoss(undefined);
       },
       onLines(lines) {

@@ -152,7 +152,10 @@ function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: 
     if (lines.length >= rows) break;
     const isWrongNow = at === 0 && episode.isBad && row.needsYou;
     lines.push(
-      ...told([span(`${momentWords(episode.atMs, fleet.sight.nowMs)}  `)], headlineOf(episode, isWrongNow)),
+      ...told(
+        [span(`${momentWords(episode.atMs, fleet.viewModel.nowMs)}  `)],
+        headlineOf(episode, isWrongNow),
+      ),
     );
     const steps = episode.steps.map(({ afterMs, words }) =>
       told([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),

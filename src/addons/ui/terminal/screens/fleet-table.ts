@@ -49,9 +49,9 @@ interface Layout {
   readonly widths: readonly number[];
 }
 
-function layoutOf({ fleet: { sight }, page }: State, { columns }: Size): Layout {
+function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Layout {
   const most = (measure: (row: DeploymentRow) => number, least: number): number =>
-    sight.rows.reduce((widest, row) => Math.max(widest, measure(row)), least);
+    viewModel.rows.reduce((widest, row) => Math.max(widest, measure(row)), least);
   const hasFigures = page === "fleet" && columns >= 64;
   const lead = [
     {
@@ -80,7 +80,7 @@ function layoutOf({ fleet: { sight }, page }: State, { columns }: Size): Layout 
     lead,
     leadWidth: lead.reduce((sum, { width }) => sum + width + 2, 3),
     dots,
-    widths: sight.machines.map(
+    widths: viewModel.machines.map(
       ({ name }) => Math.max(dots + 3, Math.min(machineNameMax, name.length + 1)) + 1,
     ),
   };
@@ -98,7 +98,7 @@ export function lastFirstMachine(state: State, size: Size): number {
 }
 
 export function fleetTable(state: State, size: Size): Frame {
-  const { machines } = state.fleet.sight;
+  const { machines } = state.fleet.viewModel;
   const { lead, leadWidth, dots, widths } = layoutOf(state, size);
   const isMatrixPage = state.page === "matrix";
   const first = isMatrixPage ? Math.max(0, Math.min(state.firstMachine, lastFirstMachine(state, size))) : 0;

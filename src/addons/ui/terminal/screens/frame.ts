@@ -42,7 +42,7 @@ function faded(line: Line): Line {
   return styled(line, "dim");
 }
 
-function headOf({ fleet: { sight, silence, self, namespace } }: State, columns: number): Line {
+function headOf({ fleet: { viewModel, silence, self, namespace } }: State, columns: number): Line {
   if (silence !== undefined)
     return apart(
       [
@@ -52,11 +52,11 @@ function headOf({ fleet: { sight, silence, self, namespace } }: State, columns: 
       [dim("retrying")],
       columns,
     );
-  const { headline, awayWords, runWords, needing } = sight;
+  const { headline, awayWords, runWords, needing } = viewModel;
   const who = [
     ...(namespace === undefined ? [] : [`-n ${namespace}`]),
     ...(self.role === "operator" ? [] : [self.role]),
-    `via ${sight.answering ?? self.node}`,
+    `via ${viewModel.answering ?? self.node}`,
   ];
   const right = [dim(who.join(", "))];
   const isAwayTold = awayWords === "" || headline.includes(awayWords);
@@ -66,7 +66,7 @@ function headOf({ fleet: { sight, silence, self, namespace } }: State, columns: 
   ];
   const more = [...left, dim(`  ${runWords}`)];
   const fits = (line: Line): boolean => widthOf(line) + widthOf(right) + 2 <= columns;
-  if (sight.rows.length > 0 && sight.isSynced && fits(more)) return apart(more, right, columns);
+  if (viewModel.rows.length > 0 && viewModel.isSynced && fits(more)) return apart(more, right, columns);
   return fits(left) || columns >= 60 ? apart(left, right, columns) : left;
 }
 
@@ -94,7 +94,7 @@ function bodyOf(state: State, size: Size): Frame & { readonly hasMore?: boolean 
       hasMore: from + room < lines.length,
     };
   }
-  if (!state.fleet.sight.isSynced) return { lines: [], cursor };
+  if (!state.fleet.viewModel.isSynced) return { lines: [], cursor };
   const row = chosenRow(state);
   if (row === undefined) return { lines: emptyLines(state, size.columns), cursor };
   const table = fleetTable(state, size);
@@ -118,7 +118,7 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
   return [
     [
       span(
-        `The fleet has ${counted(fleet.sight.machines.length, "node")}; press n to list them. To create a deployment:`,
+        `The fleet has ${counted(fleet.viewModel.machines.length, "node")}; press n to list them. To create a deployment:`,
       ),
     ],
     [],
@@ -185,9 +185,9 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
   if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...deeds];
   if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter timeline", "l logs", "/ find"];
-  if (fleet.sight.rows.length === 0) return ["n nodes"];
+  if (fleet.viewModel.rows.length === 0) return ["n nodes"];
   const first = find === "" ? ["↑↓ select"] : [...finding, "esc all"];
-  const ingress = fleet.sight.entrance === undefined ? [] : ["e ingress"];
+  const ingress = fleet.viewModel.entrance === undefined ? [] : ["e ingress"];
   return [
     ...first,
     "l logs",

@@ -21,7 +21,7 @@ function named(name: string, isWrong: boolean): Line {
   return [isWrong ? bad("! ") : span("  "), span(name)];
 }
 
-export function machinesSheet({ fleet: { sight } }: State, columns: number): Sheet {
+export function machinesSheet({ fleet: { viewModel } }: State, columns: number): Sheet {
   const barWidth = columns < 100 ? 5 : 10;
   const bar = ({ used }: Share): Line => {
     if (used === undefined) return [];
@@ -45,7 +45,7 @@ export function machinesSheet({ fleet: { sight } }: State, columns: number): She
       ...(isWide ? ["MEMORY PROMISED", "VERSION"] : []),
       "",
     ],
-    sight.machines.map((one) => [
+    viewModel.machines.map((one) => [
       named(one.name, one.isAway),
       [span(one.status, one.isAway ? "bad" : undefined)],
       one.note === "" ? bar(one.cpuShare) : [dim(one.note)],
@@ -64,7 +64,7 @@ export function machinesSheet({ fleet: { sight } }: State, columns: number): She
 
 export function promisesSheet(state: State): Sheet {
   const listed = new Set(listedRows(state).map(({ name }) => name));
-  const promises = state.fleet.sight.promises.filter(({ deployment }) => listed.has(deployment));
+  const promises = state.fleet.viewModel.promises.filter(({ deployment }) => listed.has(deployment));
   if (promises.length === 0) return { head: [], lines: [[span("No node has promised to run a replica.")]] };
   return tableSheet(
     ["  NODE", "PROMISED", "PROMISE", "PHASE", "FOR", "RESTARTS", ""],
@@ -80,8 +80,8 @@ export function promisesSheet(state: State): Sheet {
   );
 }
 
-export function ingressSheet({ fleet: { sight, aimed } }: State, columns: number): Sheet {
-  const { entrance: ingress, nowMs } = sight;
+export function ingressSheet({ fleet: { viewModel, aimed } }: State, columns: number): Sheet {
+  const { entrance: ingress, nowMs } = viewModel;
   const how = "No deployment has a host. Add one to a manifest with hosts: [shop.example.org]";
   if (ingress === undefined)
     return {

@@ -95,11 +95,11 @@ export function DeploymentPage({ live, row, route }: Props) {
         <>
           {row.job !== undefined && <Runs job={row.job} />}
           <div class="two">
-            <Cohort row={row} machines={live.sight.machines} />
+            <Cohort row={row} machines={live.viewModel.machines} />
             <Replicas row={row} />
           </div>
-          <Charts row={row} nowMs={live.sight.nowMs} />
-          <Timeline row={row} state={live.state} nowMs={live.sight.nowMs} />
+          <Charts row={row} nowMs={live.viewModel.nowMs} />
+          <Timeline row={row} state={live.state} nowMs={live.viewModel.nowMs} />
         </>
       )}
     </>

@@ -1,7 +1,7 @@
 /** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import type { Sight } from "../../picture/sight.ts";
+import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { Trouble } from "../trouble.tsx";
 import { Command, More, useAimed } from "../words.tsx";
@@ -11,13 +11,13 @@ import { Matrix } from "./matrix.tsx";
 import { Names } from "./names.tsx";
 
 interface Props {
-  readonly sight: Sight;
+  readonly viewModel: FleetViewModel;
   readonly find: string;
   readonly onFind: (find: string) => void;
 }
 
-export function FleetPage({ sight, find, onFind }: Props) {
-  const { headline, runWords, awayWords, rows, machines } = sight;
+export function FleetPage({ viewModel, find, onFind }: Props) {
+  const { headline, runWords, awayWords, rows, machines } = viewModel;
   const layout = layoutOf(machines, useIsNarrow());
   const aimed = useAimed();
   return (
@@ -32,7 +32,7 @@ export function FleetPage({ sight, find, onFind }: Props) {
         )}
         .
       </p>
-      {sight.needing > 0 && <Needs rows={rows.slice(0, sight.needing)} />}
+      {viewModel.needing > 0 && <Needs rows={rows.slice(0, viewModel.needing)} />}
       {rows.length === 0 ? (
         <p class="muted">
           Deployments appear here as soon as you create one:{" "}
@@ -41,7 +41,7 @@ export function FleetPage({ sight, find, onFind }: Props) {
       ) : (
         <Matrix rows={rows} layout={layout} find={find} onFind={onFind} />
       )}
-      <Names sight={sight} />
+      <Names viewModel={viewModel} />
       {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} />}
     </>
   );

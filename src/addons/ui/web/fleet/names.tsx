@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { leadsToWords, namesTable } from "../../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../../client/entrance/overview.ts";
-import type { Sight } from "../../picture/sight.ts";
+import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
 import { Next } from "../trouble.tsx";
@@ -20,7 +20,11 @@ export function Name({ row: { url, name, kind, takenBy } }: { readonly row: Name
 
 const namesFew = 20;
 
-export function Names({ sight: { entrance: ingress, rows: deployments, nowMs } }: { readonly sight: Sight }) {
+export function Names({
+  viewModel: { entrance: ingress, rows: deployments, nowMs },
+}: {
+  readonly viewModel: FleetViewModel;
+}) {
   const [isAll, setAll] = useState(false);
   if (ingress === undefined) return null;
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
