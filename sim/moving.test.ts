@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import { isOver, type MoveRequest, type MoveView } from "../src/model/move.ts";
 import { deploymentName, type DeploymentSpec, type Mount } from "../src/model/spec.ts";
-import { episodesOf } from "../src/format/story/episodes.ts";
+import { incidentsOf } from "../src/format/story/episodes.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { jobDefaults } from "../src/model/jobs/job.ts";
 import { methods } from "../src/wire/calls.ts";
@@ -186,7 +186,7 @@ test("data moves to another node and back, the history records it, and a new dep
     return all.ok ? Array.fromAsync(all.value) : [];
   });
   const names = (id: string): string => fleet.world.nodes.find((node) => node.id === id)?.name ?? "";
-  expect(episodesOf(events, names).at(-1)).toMatchObject({
+  expect(incidentsOf(events, names).at(-1)).toMatchObject({
     kind: "move",
     isBad: false,
     headline: `the data of replica 0 moved from ${from.name} to ${to.name}`,

@@ -3,7 +3,7 @@ import { details, plainSymptomWords, troubleWords } from "../../format/trouble-w
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/story/causes.ts";
-import { episodesOf } from "../../format/story/episodes.ts";
+import { incidentsOf } from "../../format/story/episodes.ts";
 import { troublesOfWatched, type Trouble } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./picture.ts";
@@ -128,10 +128,10 @@ function ofMachine({ name, status, condition }: NodeView, hit: readonly Deployme
 export function fatesOf(state: FleetState, node: NodeId, hit: readonly DeploymentName[]): readonly string[] {
   const names = (id: NodeId): string => state.machines.get(id)?.name ?? shortId(id);
   const fates = hit.toSorted().flatMap((deployment) => {
-    const episode = episodesOf(state.histories.get(deployment) ?? [], names).findLast(
+    const incident = incidentsOf(state.histories.get(deployment) ?? [], names).findLast(
       ({ kind, headline }) => kind === "death" && headline.split(/[ ,]/).includes(names(node)),
     );
-    return episode === undefined ? [] : { deployment, fate: episode.headline.replace(/^.*? died: /, "") };
+    return incident === undefined ? [] : { deployment, fate: incident.headline.replace(/^.*? died: /, "") };
   });
   return [...Map.groupBy(fates, ({ fate }) => fate)].map(([fate, alike]) => {
     const named = alike.slice(0, 8).map(({ deployment }) => deployment);

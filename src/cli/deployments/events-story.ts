@@ -1,20 +1,20 @@
 /** `muster events --timeline`: groups the events of deployments into incidents. */
 import { formatOffset, formatElapsed } from "../../format/duration.ts";
 import type { HistoryEvent } from "../../model/event.ts";
-import type { Episode, NodeNames } from "../../format/story/episode.ts";
-import { episodesOf } from "../../format/story/episodes.ts";
+import type { Incident, NodeNames } from "../../format/story/episode.ts";
+import { incidentsOf } from "../../format/story/episodes.ts";
 import { harmless } from "../../model/unseen.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */
-export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
+export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
   const histories = [...Map.groupBy(events, ({ deployment }) => deployment).values()];
-  const episodes = histories.flatMap((history) => episodesOf(history, names));
-  return histories.length === 1 ? episodes : episodes.toSorted((a, b) => a.atMs - b.atMs);
+  const incidents = histories.flatMap((history) => incidentsOf(history, names));
+  return histories.length === 1 ? incidents : incidents.toSorted((a, b) => a.atMs - b.atMs);
 }
 
 /** Formats one incident. A single step is omitted, because it would repeat the headline. */
-export function formatEpisode(
-  { atMs, deployment, isBad, headline, tookMs, steps }: Episode,
+export function formatIncident(
+  { atMs, deployment, isBad, headline, tookMs, steps }: Incident,
   isNamed: boolean,
 ): string {
   const columns = [

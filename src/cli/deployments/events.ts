@@ -2,7 +2,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
-import type { Episode } from "../../format/story/episode.ts";
+import type { Incident } from "../../format/story/episode.ts";
 import { troublesOf } from "../../model/trouble.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { troubleFacts } from "../../format/trouble-words.ts";
@@ -18,7 +18,7 @@ import type { NodeEvent } from "../../client/streams/node-news.ts";
 import type { Resuming } from "../../client/streams/resumed.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
-import { formatEpisode, timelineOf } from "./events-story.ts";
+import { formatIncident, timelineOf } from "./events-story.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
@@ -96,8 +96,8 @@ async function showOne(
     if (timeline === undefined)
       await console.write(isJson ? jsonLine(event) : formatEvent(event, names, false));
     else timeline.push(event);
-  for (const episode of timelineOf(timeline ?? [], names))
-    await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, false));
+  for (const incident of timelineOf(timeline ?? [], names))
+    await console.write(isJson ? jsonLine(incident) : formatIncident(incident, false));
   if (!follow && !isJson) await tellTroubles(context, client, key);
 }
 
@@ -130,8 +130,8 @@ async function showAll(
     names = isJson && timeline === undefined ? String : await nodeNames(client);
     for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
   }
-  for (const episode of timelineOf(timeline ?? [], names))
-    await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, true));
+  for (const incident of timelineOf(timeline ?? [], names))
+    await console.write(isJson ? jsonLine(incident) : formatIncident(incident, true));
 }
 
 /**
@@ -170,7 +170,7 @@ function gapWords(gap: Extract<Happening, { readonly kind: "missed" | "unsure" }
   return `no leader responds for ${who}: the events will follow when a leader is available`;
 }
 
-function jsonLine(event: HistoryEvent | NodeEvent | Episode): string {
+function jsonLine(event: HistoryEvent | NodeEvent | Incident): string {
   return `${withEscapes(JSON.stringify(event))}\n`;
 }
 

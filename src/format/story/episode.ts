@@ -7,7 +7,7 @@ import type { DeploymentName, NodeId } from "../../model/ids.ts";
 
 export type NodeNames = (node: NodeId) => string;
 
-export interface Episode {
+export interface Incident {
   /** Unique within the history, and stable while the incident grows or repeats. */
   readonly key: string;
   readonly deployment: DeploymentName;

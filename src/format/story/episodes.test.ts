@@ -5,8 +5,8 @@ import { formatOffset, formatElapsed } from "../duration.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { historyKinds, type HistoryEvent } from "../../model/event.ts";
-import type { Episode } from "./episode.ts";
-import { episodesOf } from "./episodes.ts";
+import type { Incident } from "./episode.ts";
+import { incidentsOf } from "./episodes.ts";
 
 function transcript(name: string): readonly HistoryEvent[] {
   const text = readFileSync(new URL(`testdata/${name}.jsonl`, import.meta.url), "utf8");
@@ -16,8 +16,8 @@ function transcript(name: string): readonly HistoryEvent[] {
     .map((line): HistoryEvent => JSON.parse(line));
 }
 
-const told = (history: readonly HistoryEvent[]): readonly Episode[] => episodesOf(history, String);
-const lineOf = ({ isBad, headline, tookMs }: Episode): string =>
+const told = (history: readonly HistoryEvent[]): readonly Incident[] => incidentsOf(history, String);
+const lineOf = ({ isBad, headline, tookMs }: Incident): string =>
   `${isBad ? "! " : ""}${headline}${tookMs === undefined ? "" : ` (${formatElapsed(tookMs)})`}`;
 
 test.each([
@@ -162,13 +162,13 @@ function anyHistory(seed: number, length: number, gaps: readonly number[]): read
 test.each(seeds(20, 2_000))(
   "seed %d: random events with jumping clocks give ordered steps without control characters",
   (seed) => {
-    const episodes = told(
+    const incidents = told(
       anyHistory(seed, 200, [0, 0, 5, 40, 900, 1_500, 9_000, -700, -3_600_000, 3_600_000]),
     );
-    expect(new Set(episodes.map(({ key }) => key)).size).toBe(episodes.length);
+    expect(new Set(incidents.map(({ key }) => key)).size).toBe(incidents.length);
     const isRising = (times: readonly number[]): boolean =>
       times.every((ms, at) => ms >= (times[at - 1] ?? 0));
-    const wrong = episodes.filter(({ headline, steps, lanes, spanMs, tookMs = 0 }) => {
+    const wrong = incidents.filter(({ headline, steps, lanes, spanMs, tookMs = 0 }) => {
       const words = [
         headline,
         ...[...steps, ...lanes.flatMap(({ stretches }) => stretches)].map((one) => one.words),

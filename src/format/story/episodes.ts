@@ -2,7 +2,7 @@
 import type { HistoryEvent } from "../../model/event.ts";
 import { harmless } from "../../model/unseen.ts";
 import { isDeath } from "./causes.ts";
-import type { Episode, NodeNames } from "./episode.ts";
+import type { Incident, NodeNames } from "./episode.ts";
 import { headlineOf } from "./headline.ts";
 import { lanesOf, tookMsOf } from "./lanes.ts";
 import { scenesOf } from "./scenes.ts";
@@ -12,22 +12,22 @@ import { stepsOf, withTimes } from "./steps.ts";
  * Returns the incidents, oldest first. `history` is one deployment's events in log order, and may lack its
  * beginning.
  */
-export function episodesOf(history: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
+export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));
-  const episodes: Episode[] = [];
+  const incidents: Incident[] = [];
   const keys = new Set<string>();
   for (const scene of scenesOf(history)) {
     const { atMs, first, moments } = scene;
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });
     const headline = harmless(words);
-    const repeated = episodes.at(-1)?.headline === headline ? episodes.pop() : undefined;
+    const repeated = incidents.at(-1)?.headline === headline ? incidents.pop() : undefined;
     // The key uses the time, because events that a lineage inherited share one index.
     const own = `${first.epoch}.${first.atMs}`;
-    const key = repeated?.key ?? (keys.has(own) ? `${own}.${episodes.length}` : own);
+    const key = repeated?.key ?? (keys.has(own) ? `${own}.${incidents.length}` : own);
     keys.add(key);
     const tookMs = kind === "exit" || kind === "failure" ? undefined : tookMsOf(lanes);
-    episodes.push({
+    incidents.push({
       key,
       deployment: first.deployment,
       kind,
@@ -41,5 +41,5 @@ export function episodesOf(history: readonly HistoryEvent[], names: NodeNames): 
       lanes,
     });
   }
-  return episodes.map((one) => ({ ...one, headline: withTimes(one.headline, one.times) }));
+  return incidents.map((one) => ({ ...one, headline: withTimes(one.headline, one.times) }));
 }

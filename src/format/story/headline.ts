@@ -6,12 +6,12 @@ import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { endBefore, endWords, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
-import type { Episode, Lane, NodeNames } from "./episode.ts";
+import type { Incident, Lane, NodeNames } from "./episode.ts";
 import type { Scene } from "./scenes.ts";
 import { stepWords } from "./steps.ts";
 import { formatCause } from "../event-cause.ts";
 
-export interface Headline extends Pick<Episode, "kind" | "isBad"> {
+export interface Headline extends Pick<Incident, "kind" | "isBad"> {
   readonly words: string;
   /** Defaults to 1. */
   readonly times?: number;
@@ -37,7 +37,7 @@ export function headlineOf(
   const data = lastOf(events, "moving", "moved", "stayed");
   const told = (
     event: HistoryEvent | undefined,
-    kind: Episode["kind"],
+    kind: Incident["kind"],
     isBad: boolean,
   ): Headline | undefined => event && { kind, isBad, words: stepWords(event, names) };
   return (

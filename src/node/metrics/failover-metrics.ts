@@ -4,7 +4,7 @@
  */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { episodesOf } from "../../format/story/episodes.ts";
+import { incidentsOf } from "../../format/story/episodes.ts";
 
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };
@@ -44,7 +44,7 @@ export class FailoverMetrics {
 
   #lastOf(history: readonly HistoryEvent[]): Failover | undefined {
     if (!this.#last.has(history)) {
-      const failovers = episodesOf(history, (node) => node).flatMap(({ kind, atMs, tookMs }) =>
+      const failovers = incidentsOf(history, (node) => node).flatMap(({ kind, atMs, tookMs }) =>
         kind === "death" && tookMs !== undefined ? { atMs, tookMs } : [],
       );
       this.#last.set(history, failovers.at(-1));

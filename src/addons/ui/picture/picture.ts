@@ -6,8 +6,8 @@ import type { IngressReading } from "../../../client/entrance/overview.ts";
 import type { HistoryEvent } from "../../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
-import type { Episode } from "../../../format/story/episode.ts";
-import { episodesOf } from "../../../format/story/episodes.ts";
+import type { Incident } from "../../../format/story/episode.ts";
+import { incidentsOf } from "../../../format/story/episodes.ts";
 import { ratesBetween, type Rates } from "../../../model/usage/usage-rates.ts";
 import type { UsageView } from "../../../model/usage/usage.ts";
 import type { NodeView } from "../../../model/views.ts";
@@ -40,7 +40,7 @@ export const eventsKeptMax = 500;
 interface History {
   readonly events: HistoryEvent[];
   hasGap: boolean;
-  story: readonly Episode[] | undefined;
+  story: readonly Incident[] | undefined;
 }
 
 export class DashboardState {
@@ -135,10 +135,10 @@ export class DashboardState {
   readonly nodeName = (node: NodeId): string => this.#names.get(node) ?? shortId(node);
 
   /** Returns a deployment's timeline, newest first. The same array is returned until the history changes. */
-  timeline(deployment: DeploymentName): readonly Episode[] {
+  timeline(deployment: DeploymentName): readonly Incident[] {
     const history = this.#histories.get(deployment);
     if (history === undefined) return [];
-    return (history.story ??= episodesOf(history.events, this.nodeName).toReversed());
+    return (history.story ??= incidentsOf(history.events, this.nodeName).toReversed());
   }
 
   /** Returns whether the timeline lacks events that were missed during a disconnect. */

@@ -94,11 +94,11 @@ function factsOf({ viewModel, stories, aimed }: Fleet): ReadonlyMap<string, Fact
     });
   for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
-    const [episode] = stories.timeline(row.name);
-    if (episode === undefined) continue;
-    const took = episode.tookMs === undefined ? "" : `, in ${formatElapsed(episode.tookMs)}`;
-    const gist = `${episode.key} ${episode.times > 1 ? "again" : `${episode.headline}${took}`}`;
-    facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${episode.headline}${took}.` });
+    const [incident] = stories.timeline(row.name);
+    if (incident === undefined) continue;
+    const took = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
+    const gist = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${took}`}`;
+    facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${incident.headline}${took}.` });
   }
   for (const row of viewModel.entrance?.names ?? [])
     facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));

@@ -1,7 +1,7 @@
 /** The state of the terminal dashboard. `frameOf` renders it and `step` applies a key. Both are pure. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
-import type { Episode } from "../../../format/story/episode.ts";
+import type { Incident } from "../../../format/story/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../picture/deployment-row.ts";
 import type { FleetViewModel } from "../picture/sight.ts";
 import { patternOf } from "./logs/log.ts";
@@ -13,7 +13,7 @@ export interface Fleet {
   readonly viewModel: FleetViewModel;
   readonly stories: {
     /** Returns the deployment's timeline, newest first. */
-    timeline(deployment: DeploymentName): readonly Episode[];
+    timeline(deployment: DeploymentName): readonly Incident[];
     hasGap(deployment: DeploymentName): boolean;
   };
   readonly self: SelfView;

@@ -3,7 +3,7 @@ import { bytesWords } from "../../../../format/bytes.ts";
 import { counted, joined } from "../../../../format/counting.ts";
 import { cpuWords } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
-import type { Episode } from "../../../../format/story/episode.ts";
+import type { Incident } from "../../../../format/story/episode.ts";
 import type { Help } from "../../../../model/trouble.ts";
 import type { DeploymentRow, TroubleRow } from "../../picture/deployment-row.ts";
 import type { JobRow } from "../../picture/job-row.ts";
@@ -143,25 +143,25 @@ function replicaLines(state: State, row: DeploymentRow, room: number): readonly 
 
 /** Returns the timeline: the steps of the newest incident, and as much of the older ones as fits. */
 function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
-  const episodes = fleet.stories.timeline(row.name);
+  const incidents = fleet.stories.timeline(row.name);
   const isWhole = rows === Infinity;
   const told = (lead: Line, line: Line): readonly Line[] =>
     isWhole ? paragraph(lead, line, columns) : [[...lead, ...line]];
   const lines: Line[] = [];
-  for (const [at, episode] of episodes.entries()) {
+  for (const [at, incident] of incidents.entries()) {
     if (lines.length >= rows) break;
-    const isWrongNow = at === 0 && episode.isBad && row.needsYou;
+    const isWrongNow = at === 0 && incident.isBad && row.needsYou;
     lines.push(
       ...told(
-        [span(`${momentWords(episode.atMs, fleet.viewModel.nowMs)}  `)],
-        headlineOf(episode, isWrongNow),
+        [span(`${momentWords(incident.atMs, fleet.viewModel.nowMs)}  `)],
+        headlineOf(incident, isWrongNow),
       ),
     );
-    const steps = episode.steps.map(({ afterMs, words }) =>
+    const steps = incident.steps.map(({ afterMs, words }) =>
       told([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),
     );
     const room = rows - lines.length;
-    const later = episodes.length - at - 1;
+    const later = incidents.length - at - 1;
     if (steps.length <= (at === 0 ? room : room - later)) lines.push(...steps.flat());
     else if (at === 0 && room >= 3) {
       // Show the first and last steps, and omit the middle.
@@ -175,7 +175,7 @@ function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: 
     : lines;
 }
 
-function headlineOf({ headline, tookMs }: Episode, isWrongNow: boolean): Line {
+function headlineOf({ headline, tookMs }: Incident, isWrongNow: boolean): Line {
   return [
     span(headline, isWrongNow ? "bad" : undefined),
     ...(tookMs === undefined ? [] : [dim(`  ${formatElapsed(tookMs)}`)]),

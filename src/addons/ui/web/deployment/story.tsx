@@ -2,8 +2,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Problem } from "../../../../model/problem.ts";
-import type { Episode, Lane } from "../../../../format/story/episode.ts";
-import { episodesOf } from "../../../../format/story/episodes.ts";
+import type { Incident, Lane } from "../../../../format/story/episode.ts";
+import { incidentsOf } from "../../../../format/story/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { DashboardState } from "../../picture/picture.ts";
 import { ask, problemOf } from "../connection.ts";
@@ -16,12 +16,12 @@ interface Props {
   readonly nowMs: number;
 }
 
-const episodesFew = 12;
+const incidentsFew = 12;
 
 export function Timeline({ row, state, nowMs }: Props) {
   const recent = state.timeline(row.name);
   const [isAll, setAll] = useState(false);
-  const [whole, setWhole] = useState<readonly Episode[]>();
+  const [whole, setWhole] = useState<readonly Incident[]>();
   const [problem, setProblem] = useState<Problem>();
   // The watch has only the latest events, so the full history is requested separately.
   useEffect(() => {
@@ -29,23 +29,23 @@ export function Timeline({ row, state, nowMs }: Props) {
     if (isAll)
       ask("history", row.key).then(
         (events) =>
-          isLate || (setWhole(episodesOf(events, state.nodeName).toReversed()), setProblem(undefined)),
+          isLate || (setWhole(incidentsOf(events, state.nodeName).toReversed()), setProblem(undefined)),
         (error: unknown) => isLate || setProblem(problemOf(error)),
       );
     return () => void (isLate = true);
   }, [isAll, recent]);
-  const episodes = isAll ? (whole ?? recent) : recent.slice(0, episodesFew);
-  const isFromStart = episodes.at(-1)?.steps[0]?.kind === "declared";
+  const incidents = isAll ? (whole ?? recent) : recent.slice(0, incidentsFew);
+  const isFromStart = incidents.at(-1)?.steps[0]?.kind === "declared";
   return (
     <section>
       <h2>What happened</h2>
       <ol class="story">
-        {episodes.map((episode, at) => (
+        {incidents.map((incident, at) => (
           <Told
-            key={episode.key}
-            episode={episode}
+            key={incident.key}
+            incident={incident}
             isNewest={at === 0}
-            isWrong={at === 0 && episode.isBad && row.needsYou}
+            isWrong={at === 0 && incident.isBad && row.needsYou}
             nowMs={nowMs}
           />
         ))}
@@ -70,27 +70,27 @@ export function Timeline({ row, state, nowMs }: Props) {
 }
 
 interface ToldProps {
-  readonly episode: Episode;
+  readonly incident: Incident;
   readonly isNewest: boolean;
   readonly isWrong: boolean;
   readonly nowMs: number;
 }
 
-function Told({ episode, isNewest, isWrong, nowMs }: ToldProps) {
+function Told({ incident, isNewest, isWrong, nowMs }: ToldProps) {
   // The open state is kept here, so that a newer incident does not close the one being read.
   const [isOpen, setOpen] = useState(isNewest);
   return (
     <li>
       <details open={isOpen} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
         <summary data-row>
-          <Moment atMs={episode.atMs} nowMs={nowMs} />
-          <span class={isWrong ? "bad" : undefined}>{episode.headline}</span>
-          <small>{episode.tookMs !== undefined && formatElapsed(episode.tookMs)}</small>
+          <Moment atMs={incident.atMs} nowMs={nowMs} />
+          <span class={isWrong ? "bad" : undefined}>{incident.headline}</span>
+          <small>{incident.tookMs !== undefined && formatElapsed(incident.tookMs)}</small>
         </summary>
-        {isOpen && <Timeline episode={episode} />}
+        {isOpen && <Timeline incident={incident} />}
         {isOpen && (
           <ol class="steps">
-            {episode.steps.map(({ afterMs, words }, at) => (
+            {incident.steps.map(({ afterMs, words }, at) => (
               <li key={at}>
                 <small>{formatOffset(afterMs)} s</small>
                 <span>{words}</span>
@@ -110,7 +110,7 @@ const tickSeconds = [0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600];
  * A chart with one lane per replica and time running left to right. Screen readers get the same information
  * from the steps.
  */
-function Timeline({ episode: { lanes, spanMs } }: { readonly episode: Episode }) {
+function Timeline({ incident: { lanes, spanMs } }: { readonly incident: Incident }) {
   // Add space for the last state, which begins at the last step.
   const widthMs = spanMs * 1.18;
   const tick = tickSeconds.find((seconds) => widthMs / 1000 / seconds <= 6);
