@@ -29,14 +29,14 @@ test("after a pause, the claiming node reads the queued responses before it deci
   const claims = asked();
   expect(claims.take(1_500, nothing)).toEqual([]);
   expect(claims.deadline()).toBe(1_800);
-  for (const guardian of ["b", "c"]) claims.answered(1, guardian, other);
+  for (const directoryNode of ["b", "c"]) claims.answered(1, directoryNode, other);
   expect(claims.take(1_501, nothing)).toEqual([{ requestId: 7, record: other.record, isCertain: false }]);
 });
 
 test("the merge winner of two published records is chosen, even if it arrived during the claim", () => {
   const published = (record: DirectoryRecord) => ({ record, isPublished: true });
-  const guardian = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
-  expect(guardian.admit(own.record, own.record, 0)).toEqual(published(own.record));
+  const directoryNode = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
+  expect(directoryNode.admit(own.record, own.record, 0)).toEqual(published(own.record));
   const early = asked();
   for (const [from, record] of [
     ["b", other.record],

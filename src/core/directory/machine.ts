@@ -76,8 +76,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   /** Returns the live nodes responsible for `key`, nearest first. */
-  guardiansOf(key: string): readonly NodeId[] {
-    return this.#replicator.guardiansOf(key);
+  directoryNodesOf(key: string): readonly NodeId[] {
+    return this.#replicator.directoryNodesOf(key);
   }
 
   /** Returns the local copy of a record, which may be stale. */
@@ -131,7 +131,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "unclaim": {
         const { record } = input;
         this.#claims.release(record);
-        for (const to of this.#otherGuardians(record.key)) this.#outbox.send(to, { kind: "unclaim", record });
+        for (const to of this.#otherDirectoryNodes(record.key))
+          this.#outbox.send(to, { kind: "unclaim", record });
         return;
       }
       case "get":
@@ -152,7 +153,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const held = this.#replicator.merge({ record, gone: [] }, now);
     assert(held !== undefined, "a new record has no expired tombstone");
     const sequence = this.#replicator.nextSequence();
-    const waitingFor = this.#otherGuardians(record.key);
+    const waitingFor = this.#otherDirectoryNodes(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;
     this.#puts.set(sequence, { requestId, record: held.record, waitingFor, ackedBy: new Set(), endsAt });
     // Send only the entries that were put. Anti-entropy supplies any others that a directory node lacks.
@@ -164,16 +165,16 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   #claim(requestId: number, record: DirectoryRecord, now: Instant): void {
     assert(foundingOf(record) !== undefined, "the record's kind supports claims");
     const sequence = this.#replicator.nextSequence();
-    const waitingFor = this.#otherGuardians(record.key);
-    const isGuardian = this.guardiansOf(record.key).includes(this.#id);
-    const own = isGuardian ? this.#claims.admit(record, this.held(record), now) : undefined;
+    const waitingFor = this.#otherDirectoryNodes(record.key);
+    const isDirectoryNode = this.directoryNodesOf(record.key).includes(this.#id);
+    const own = isDirectoryNode ? this.#claims.admit(record, this.held(record), now) : undefined;
     this.#claims.ask(sequence, { requestId, record, waitingFor }, own, now);
     for (const to of waitingFor) this.#outbox.send(to, { kind: "claim", sequence, record });
   }
 
   #get(requestId: number, ref: RecordRef, now: Instant): void {
     const sequence = this.#replicator.nextSequence();
-    const waitingFor = this.#otherGuardians(ref.key);
+    const waitingFor = this.#otherDirectoryNodes(ref.key);
     const endsAt = now + this.#options.getTimeoutMs + this.#leewayMs;
     this.#gets.set(sequence, { requestId, ref, waitingFor, answers: new Map(), endsAt });
     for (const to of waitingFor) this.#outbox.send(to, { kind: "fetch", sequence, ref });
@@ -280,7 +281,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     for (const { record } of copies) newest = newest === undefined ? record : mergeRecords(newest, record);
     if (newest !== undefined) {
       // Merge each copy separately, so that the surviving tombstones keep their age.
-      if (this.guardiansOf(get.ref.key).includes(this.#id)) {
+      if (this.directoryNodesOf(get.ref.key).includes(this.#id)) {
         for (const copy of copies) this.#replicator.merge(copy, now);
       }
       this.#repair(get, newest, copies);
@@ -299,7 +300,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     }
   }
 
-  #otherGuardians(key: string): Set<NodeId> {
-    return new Set(this.guardiansOf(key).filter((id) => id !== this.#id));
+  #otherDirectoryNodes(key: string): Set<NodeId> {
+    return new Set(this.directoryNodesOf(key).filter((id) => id !== this.#id));
   }
 }

@@ -61,10 +61,10 @@ export class Replicator {
     this.#live = [parts.id];
     // Start at a random number, so that responses meant for an earlier agent run do not match.
     this.#sequence = parts.rng.int(0x8000_0000);
-    this.#store = new RecordStore(options.tombstoneMs, (key) => this.guardiansOf(key));
+    this.#store = new RecordStore(options.tombstoneMs, (key) => this.directoryNodesOf(key));
   }
 
-  guardiansOf(key: string): readonly NodeId[] {
+  directoryNodesOf(key: string): readonly NodeId[] {
     return nearestIds(key, this.#live, this.#options.guardians);
   }
 
@@ -99,7 +99,7 @@ export class Replicator {
     if (this.#live.join() !== before.join()) this.#stir(now);
     const present = new Set(this.#live);
     for (const held of this.#store.all()) {
-      held.guardians = this.guardiansOf(held.record.key);
+      held.guardians = this.directoryNodesOf(held.record.key);
       for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
       this.#review(held);
     }
@@ -258,7 +258,9 @@ export class Replicator {
     if (peer === undefined) return;
     const after = this.#compareAfter;
     const rest = Array.from(this.#store.all())
-      .filter(({ record, guardians }) => guardians.includes(peer) && refText(record) > after)
+      .filter(
+        ({ record, guardians: directoryNodes }) => directoryNodes.includes(peer) && refText(record) > after,
+      )
       .sort((a, b) => (refText(a.record) < refText(b.record) ? -1 : 1));
     const page = rest.slice(0, this.#options.batch);
     const last = page.at(-1);

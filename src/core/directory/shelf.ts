@@ -54,13 +54,13 @@ export function hashOf(held: Held): string {
 
 export class RecordStore {
   readonly #tombstoneMs: number;
-  readonly #guardiansOf: (key: string) => readonly NodeId[];
+  readonly #directoryNodesOf: (key: string) => readonly NodeId[];
   readonly #held = new Map<string, Held>();
   readonly #withTombstones = new Set<string>();
 
-  constructor(tombstoneMs: number, guardiansOf: (key: string) => readonly NodeId[]) {
+  constructor(tombstoneMs: number, directoryNodesOf: (key: string) => readonly NodeId[]) {
     this.#tombstoneMs = tombstoneMs;
-    this.#guardiansOf = guardiansOf;
+    this.#directoryNodesOf = directoryNodesOf;
   }
 
   get hasTombstones(): boolean {
@@ -95,7 +95,7 @@ export class RecordStore {
         hash: undefined,
         goneSince: new Map(),
         forgottenUntil: -Infinity,
-        guardians: this.#guardiansOf(incoming.key),
+        guardians: this.#directoryNodesOf(incoming.key),
         confirmed: new Set(),
       };
       noteAges(fresh, undefined, copy, now);

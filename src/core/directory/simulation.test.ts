@@ -223,18 +223,18 @@ describe("puts and gets", () => {
       world.run(10);
       const key = world.hex();
       const writer = defined(
-        world.nodes.find(({ id, machine }) => !machine.guardiansOf(key).includes(id)),
+        world.nodes.find(({ id, machine }) => !machine.directoryNodesOf(key).includes(id)),
         "a node that is no guardian",
       );
       expect(world.put(writer, charter(key, 1)).acks).toBe(6);
       world.run(3_000);
-      const guardians = writer.machine.guardiansOf(key).toSorted();
+      const directoryNodes = writer.machine.directoryNodesOf(key).toSorted();
       expect(
         world
           .holders({ kind: "charter", key })
           .map(({ id }) => id)
           .toSorted(),
-      ).toEqual(guardians);
+      ).toEqual(directoryNodes);
       expect(writer.disk.size).toBe(0);
       expect(world.get(world.anyUp(), { kind: "charter", key })).toEqual(charter(key, 1));
     }
@@ -389,14 +389,14 @@ describe("churn", () => {
       for (const [key, record] of written) {
         const ref = { kind: "charter", key } as const;
         expect({ seed, found: world.get(world.anyUp(), ref) }).toEqual({ seed, found: record });
-        const guardians = world.anyUp().machine.guardiansOf(key).toSorted();
+        const directoryNodes = world.anyUp().machine.directoryNodesOf(key).toSorted();
         expect({
           seed,
           held: world
             .holders(ref)
             .map(({ id }) => id)
             .toSorted(),
-        }).toEqual({ seed, held: guardians });
+        }).toEqual({ seed, held: directoryNodes });
         for (const { machine } of world.holders(ref)) {
           expect(recordHash(defined(machine.held(ref), "a record"))).toBe(recordHash(record));
         }

@@ -187,7 +187,7 @@ export class Directory {
     return this.#machine
       .records()
       .flatMap((record) => entriesIn("charter", record))
-      .filter(({ deployment }) => this.#machine.guardiansOf(deployment).includes(self));
+      .filter(({ deployment }) => this.#machine.directoryNodesOf(deployment).includes(self));
   }
 
   /** Returns true if the local copy of the namespace's index has no capacity for another deployment. */
@@ -285,8 +285,8 @@ export class Directory {
   }
 
   /** Returns the directory nodes of a key, nearest first. */
-  guardiansOf(key: string): readonly NodeId[] {
-    return this.#machine.guardiansOf(key);
+  directoryNodesOf(key: string): readonly NodeId[] {
+    return this.#machine.directoryNodesOf(key);
   }
 
   async #put(record: DirectoryRecord): Promise<DirectoryRecord | undefined> {

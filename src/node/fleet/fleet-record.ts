@@ -133,10 +133,11 @@ export class FleetRecord<K extends RecordKind> {
    */
   async read(): Promise<void> {
     const { isSettled } = this.#ports.membership;
-    const guardians = this.#guardians().filter((id) => id !== this.#ports.peers.self);
-    const answers = await Promise.all(guardians.map((guardian) => this.#compare(guardian)));
+    const directoryNodes = this.#directoryNodes().filter((id) => id !== this.#ports.peers.self);
+    const answers = await Promise.all(directoryNodes.map((directoryNode) => this.#compare(directoryNode)));
     if (this.hasCaughtUp || !isSettled) return;
-    this.#firstLooksLeft = answers.includes(true) || guardians.length === 0 ? 0 : this.#firstLooksLeft - 1;
+    this.#firstLooksLeft =
+      answers.includes(true) || directoryNodes.length === 0 ? 0 : this.#firstLooksLeft - 1;
     if (this.hasCaughtUp) this.#changed();
   }
 
@@ -166,7 +167,7 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /** Returns the directory nodes among the live nodes, the nearest first. */
-  #guardians(): readonly NodeId[] {
+  #directoryNodes(): readonly NodeId[] {
     const live = this.#ports.membership
       .everybody()
       .filter(({ status }) => status === "alive" || status === "suspect");
@@ -191,9 +192,9 @@ export class FleetRecord<K extends RecordKind> {
    * Synchronizes with one directory node, and returns whether it responded. Entries that it lacks are
    * broadcast, because other nodes may have missed them too.
    */
-  async #compare(guardian: NodeId): Promise<boolean> {
+  async #compare(directoryNode: NodeId): Promise<boolean> {
     try {
-      const theirs = await this.#ask(guardian, [], askTimeoutMs);
+      const theirs = await this.#ask(directoryNode, [], askTimeoutMs);
       const unheard = theirs === undefined ? [] : this.#known.unheardBy(theirs);
       if (unheard.length > 0) void this.enter(unheard);
       return true;
@@ -217,14 +218,16 @@ export class FleetRecord<K extends RecordKind> {
   async #look(): Promise<number> {
     const { membership, peers } = this.#ports;
     if (!membership.isSettled) return eagerLookMs;
-    const guardians = this.#guardians();
+    const directoryNodes = this.#directoryNodes();
     // All directory nodes query the first one, so that the nodes cannot split into two groups that never
     // synchronize.
-    const guardian = guardians.includes(peers.self)
-      ? guardians.find((id) => id !== peers.self)
-      : guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
-    if (!this.hasCaughtUp || guardian === undefined || !(await this.#compare(guardian))) await this.read();
-    const isCutOff = guardian === undefined && membership.everybody().some(({ status }) => status === "dead");
+    const directoryNode = directoryNodes.includes(peers.self)
+      ? directoryNodes.find((id) => id !== peers.self)
+      : directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
+    if (!this.hasCaughtUp || directoryNode === undefined || !(await this.#compare(directoryNode)))
+      await this.read();
+    const isCutOff =
+      directoryNode === undefined && membership.everybody().some(({ status }) => status === "dead");
     return this.hasCaughtUp && !isCutOff ? lookMs : eagerLookMs;
   }
 

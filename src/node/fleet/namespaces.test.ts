@@ -51,7 +51,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
       get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
-      guardiansOf: () => [self],
+      directoryNodesOf: () => [self],
       put: async (ref, entry) => {
         for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
           state.index?.set(

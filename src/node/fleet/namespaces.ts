@@ -49,7 +49,7 @@ const attemptsMax = 5;
 
 export interface NamespacesPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "guardiansOf">;
+  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "directoryNodesOf">;
   /** The cohorts that this node is a member of. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
@@ -295,13 +295,13 @@ export class Namespaces implements NamespacesApi {
       return firstLookMs;
     }
     const held = directory.heldEntries(namespacesRef);
-    const guardians = directory.guardiansOf(namespacesRef.key);
-    if (held.length > 0 && guardians.includes(peers.self)) {
+    const directoryNodes = directory.directoryNodesOf(namespacesRef.key);
+    if (held.length > 0 && directoryNodes.includes(peers.self)) {
       await this.#compare(held);
       return lookMs;
     }
-    const guardian = guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
-    const news = await this.#newsOf(guardian, this.#known);
+    const directoryNode = directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
+    const news = await this.#newsOf(directoryNode, this.#known);
     if (news === undefined) await this.#read();
     else if (news !== "none") await this.#compare(news);
     return lookMs;
@@ -321,13 +321,13 @@ export class Namespaces implements NamespacesApi {
    * Fetches a directory node's entries if they differ from `known`. Returns undefined if it does not respond.
    */
   async #newsOf(
-    guardian: NodeId | undefined,
+    directoryNode: NodeId | undefined,
     known: Known,
   ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
-    if (guardian === undefined) return undefined;
+    if (directoryNode === undefined) return undefined;
     const { peers } = this.#ports;
     const question = { digest: digestOfNamespaces(known.all) };
-    return peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
+    return peers.call(directoryNode, methods.namespaces, question, askTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
     );

@@ -239,10 +239,10 @@ function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly
     const heirs = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
     cohorts.set(group, { deployment, group, voterSets, heirs, isMember: true });
   }
-  for (const { charter, guardians } of guarded) {
+  for (const { charter, guardians: directoryNodes } of guarded) {
     const { deployment, group, voters, deleted } = charter;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
-    const heirs = guardians.filter((node) => !voters.includes(node));
+    const heirs = directoryNodes.filter((node) => !voters.includes(node));
     cohorts.set(group, { deployment, group, voterSets: [voters], heirs, isMember: false });
   }
   return [...cohorts.values()];

@@ -61,9 +61,9 @@ test("A4: the second member waits for its turn, and directory nodes wait for mem
   const second = watching();
   second.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, heirs: ["d", "c"] }] }, 0);
   expect(second.deadline()).toBe(6_000);
-  const guardian = watching();
-  guardian.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, isMember: false }] }, 0);
-  expect(guardian.deadline()).toBe(6_000);
+  const directoryNode = watching();
+  directoryNode.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, isMember: false }] }, 0);
+  expect(directoryNode.deadline()).toBe(6_000);
 });
 
 test("a failed attempt is retried while the quorum is still lost", () => {
