@@ -232,11 +232,11 @@ test.each(seeds(2, 10))(
         const nodes = world.nodes.map((node) => ({ node, rank: rng.next() }));
         const [one, other, third] = nodes.toSorted((a, b) => a.rank - b.rank).map(({ node }) => node);
         if (one === undefined || other === undefined || third === undefined) throw new Error("too few nodes");
-        const [dice, jump] = [rng.next(), rng.next()];
+        const [random, jump] = [rng.next(), rng.next()];
         if (jump < 0.5) third.skewMs += (jump < 0.25 ? -1 : 1) * 24 * 60 * minuteMs;
-        if (dice < 0.25) for (const node of [one, other]) world.powerOff(node);
-        else if (dice < 0.4) world.killAgent(one);
-        else if (dice < 0.9) cutOff(dice < 0.5 ? [one] : [one, other]);
+        if (random < 0.25) for (const node of [one, other]) world.powerOff(node);
+        else if (random < 0.4) world.killAgent(one);
+        else if (random < 0.9) cutOff(random < 0.5 ? [one] : [one, other]);
         await world.until(watch, 5_000 + rng.next() * 85_000, 250);
         await mend();
         await world.until(watch, 10_000, 250);

@@ -76,7 +76,7 @@ export function registerChaos(program: Program, context: CliContext): void {
           const made = await chaosRound(lab, {
             ...waiting,
             victim,
-            dice: () => Math.random(),
+            rng: () => Math.random(),
           });
           rounds.push(made);
           if (json !== true) await context.console.write(`${describe(made)}\n`);

@@ -50,7 +50,7 @@ export interface ChaosOptions {
   /** Timeout for recovery, and separately for the return to the original state. */
   readonly timeoutMs: number;
   /** Returns a random number in [0, 1), used to choose the victim. */
-  readonly dice: () => number;
+  readonly rng: () => number;
   /** Aborts the wait. The machine's power is still restored. */
   readonly signal: AbortSignal;
 }
@@ -95,7 +95,7 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   if (victim === "agent") {
     const holders = holdersOf(view);
     // Prefer the leader's agent, because losing it is the worst case.
-    return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.dice), options);
+    return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.rng), options);
   }
   const strike = chooseStrike(lab, view, { ...options, cohort, steward });
   const isMajorityLost = !hasMajority(cohort, (name) => !strike.darkened.includes(name));
@@ -231,10 +231,10 @@ interface Strike {
 function chooseStrike(
   lab: Lab,
   view: DeploymentView,
-  { victim, dice, cohort, steward }: ChaosOptions & { readonly cohort: CohortView; readonly steward: string },
+  { victim, rng, cohort, steward }: ChaosOptions & { readonly cohort: CohortView; readonly steward: string },
 ): Strike {
   if (victim === "replica") {
-    const replica = pick(view.replicas, dice);
+    const replica = pick(view.replicas, rng);
     const pids = new Witness(lab, view).processesOf(replica);
     const first = pids.find((pid) => innerPid(pid) === 1) ?? pids[0];
     if (first === undefined)
@@ -246,11 +246,11 @@ function chooseStrike(
   if (victim === "majority") {
     const voters = votersOf(cohort).map(({ name }) => name);
     // Kill just enough voters that the rest have no quorum.
-    return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), dice));
+    return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), rng));
   }
   if (victim === "all-but-one") {
     const heirs = membersWithLog(cohort).filter(({ name }) => name !== steward);
-    const left = heirs.length === 0 ? undefined : pick(heirs, dice).name;
+    const left = heirs.length === 0 ? undefined : pick(heirs, rng).name;
     return powerCut(
       lab,
       lab.machines.map(({ name }) => name).filter((name) => name !== left),
@@ -258,7 +258,7 @@ function chooseStrike(
   }
   const holders = holdersOf(view);
   const others = holders.filter((name) => name !== steward);
-  return powerCut(lab, [victim === "steward" ? steward : pick(others.length > 0 ? others : holders, dice)]);
+  return powerCut(lab, [victim === "steward" ? steward : pick(others.length > 0 ? others : holders, rng)]);
 }
 
 /** Cuts the power of all the named machines simultaneously. */
@@ -277,19 +277,19 @@ function powerCut(lab: Lab, names: readonly string[]): Strike {
   };
 }
 
-function sample(from: readonly string[], count: number, dice: () => number): readonly string[] {
+function sample(from: readonly string[], count: number, rng: () => number): readonly string[] {
   const left = [...from];
   const chosen: string[] = [];
   while (chosen.length < count) {
-    const one = pick(left, dice);
+    const one = pick(left, rng);
     left.splice(left.indexOf(one), 1);
     chosen.push(one);
   }
   return chosen.toSorted();
 }
 
-function pick<T>(from: readonly T[], dice: () => number): T {
-  const chosen = from[Math.floor(dice() * from.length)];
+function pick<T>(from: readonly T[], rng: () => number): T {
+  const chosen = from[Math.floor(rng() * from.length)];
   if (chosen !== undefined) return chosen;
   throw new LabError("there is nothing of that kind to kill", { code: "unsuitable", what: "victim" });
 }

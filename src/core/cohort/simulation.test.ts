@@ -30,19 +30,19 @@ function troubled(seed: number, hasPort = false) {
   const world = new World(seed, nodeCount, specOf(replicas, version, hasPort));
   for (let round = 0; round < 12; round++) {
     const node = defined(world.nodes[rng.int(nodeCount)], "a node");
-    const dice = rng.int(9);
-    if (dice <= 1) {
+    const random = rng.int(9);
+    if (random <= 1) {
       const live = world.nodes.filter((other) => other.isUp && world.voters.includes(other.id));
       // Keep a quorum, because recovery after quorum loss is outside this state machine.
       if (!world.voters.includes(node.id) || live.length > (world.voters.length + 1) / 2)
         world.powerOff(node);
-    } else if (dice === 2) world.powerOn(node);
-    else if (dice === 3) world.elect();
-    else if (dice === 6) world.misjudge(node);
-    else if (dice === 7) world.restartAgent(node);
-    else if (dice === 8) world.drain(node, !node.isLeaving);
+    } else if (random === 2) world.powerOn(node);
+    else if (random === 3) world.elect();
+    else if (random === 6) world.misjudge(node);
+    else if (random === 7) world.restartAgent(node);
+    else if (random === 8) world.drain(node, !node.isLeaving);
     else {
-      if (dice === 4) version += 1;
+      if (random === 4) version += 1;
       replicas = 1 + rng.int(6);
       const spec = specOf(replicas, version, hasPort);
       world.request(`r${round}`, {
@@ -136,12 +136,12 @@ function misled(seed: number) {
   world.request("bad", { kind: "declare", spec, templateHash, createOnly: false });
   for (let round = 0; round < 8; round++) {
     const node = defined(world.nodes[rng.int(nodeCount)], "a node");
-    const dice = rng.int(5);
-    if (dice === 0 && world.nodes.every(({ isUp }) => isUp)) world.powerOff(node);
-    else if (dice === 1) for (const other of world.nodes) world.powerOn(other);
-    else if (dice === 2) world.elect();
-    else if (dice === 3) world.restartAgent(node);
-    else if (dice === 4) world.drain(node, !node.isLeaving);
+    const random = rng.int(5);
+    if (random === 0 && world.nodes.every(({ isUp }) => isUp)) world.powerOff(node);
+    else if (random === 1) for (const other of world.nodes) world.powerOn(other);
+    else if (random === 2) world.elect();
+    else if (random === 3) world.restartAgent(node);
+    else if (random === 4) world.drain(node, !node.isLeaving);
     world.run(world.now + rng.int(4000));
   }
   world.hasFaults = false;

@@ -373,10 +373,10 @@ describe("churn", () => {
         const known = written.get(key);
         world.put(world.anyUp(), record);
         written.set(key, known === undefined ? record : mergeRecords(known, record));
-        const dice = world.rng.int(4);
-        if (dice === 0) world.add();
-        if (dice === 1 && world.up().length > 3) world.stop(world.anyUp());
-        if (dice === 2) {
+        const rng = world.rng.int(4);
+        if (rng === 0) world.add();
+        if (rng === 1 && world.up().length > 3) world.stop(world.anyUp());
+        if (rng === 2) {
           const down = world.nodes.find(({ isUp }) => !isUp);
           if (down !== undefined) world.restart(down, world.rng.int(2) === 0);
         }

@@ -333,13 +333,13 @@ describe("convergence", () => {
       const fleet = settled(seed, count, lossy);
       for (let round = 0; round < 12; round++) {
         const node = fleet.node(fleet.rng.int(count));
-        const dice = fleet.rng.int(5);
-        if (dice === 0 && node.state === "running") fleet.freeze(node, fleet.rng.next() * 15_000);
-        if (dice === 1) fleet.powerOff(node);
-        if (dice === 2) fleet.stopAgent(node);
-        if (dice === 3 && node.state !== "running")
+        const rng = fleet.rng.int(5);
+        if (rng === 0 && node.state === "running") fleet.freeze(node, fleet.rng.next() * 15_000);
+        if (rng === 1) fleet.powerOff(node);
+        if (rng === 2) fleet.stopAgent(node);
+        if (rng === 3 && node.state !== "running")
           fleet.restart(node, [fleet.node((node.index + 1) % count).address]);
-        if (dice === 4)
+        if (rng === 4)
           fleet.partition(
             [node],
             fleet.nodes.filter((other) => other !== node && fleet.rng.int(2) === 0),

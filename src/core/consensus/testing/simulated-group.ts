@@ -255,10 +255,10 @@ export class SimulatedGroup {
     const { machine } = member;
     const leader = this.#leader();
     if (!isLull && leader !== undefined && this.#rng.int(12) === 0) this.#propose(leader);
-    const dice = this.#rng.int(1000);
+    const rng = this.#rng.int(1000);
     if (member.pausedUntil > this.#now) return;
     if (machine === undefined) {
-      if (dice < 60 + 4 * this.#crashRate) this.#start(member);
+      if (rng < 60 + 4 * this.#crashRate) this.#start(member);
       return;
     }
     const ofMachines: readonly (readonly [number, () => void])[] = [
@@ -283,7 +283,7 @@ export class SimulatedGroup {
     let mark = 0;
     for (const [rate, inject] of isLull ? ofMachines : [...ofMachines, ...ofUsers]) {
       mark += rate;
-      if (dice >= mark) continue;
+      if (rng >= mark) continue;
       inject();
       return;
     }

@@ -341,14 +341,14 @@ export class SimulatedNode {
 
   /** Injects one random leader action or fault. */
   #meddle(): void {
-    const dice = this.#rng.next();
-    if (dice < 0.35) this.#award();
-    else if (dice < 0.55) this.#release();
-    else if (dice < 0.6) this.#crash(false);
-    else if (dice < 0.62) this.#crash(true);
-    else if (dice < 0.65) this.#feed(this.#agent, { kind: "inquired", group: "g", isAnew: dice < 0.64 });
-    else if (dice < 0.75) this.#restart();
-    else if (dice < 0.78) this.#loseMonitor();
+    const roll = this.#rng.next();
+    if (roll < 0.35) this.#award();
+    else if (roll < 0.55) this.#release();
+    else if (roll < 0.6) this.#crash(false);
+    else if (roll < 0.62) this.#crash(true);
+    else if (roll < 0.65) this.#feed(this.#agent, { kind: "inquired", group: "g", isAnew: roll < 0.64 });
+    else if (roll < 0.75) this.#restart();
+    else if (roll < 0.78) this.#loseMonitor();
   }
 
   #loseMonitor(): void {
