@@ -60,14 +60,14 @@ export class QuietChecker {
 function postsDueOf(node: SimulatedNode): number {
   let heartbeats = 0;
   const partners = new Set<string>();
-  const mates = new Set<string>();
+  const peers = new Set<string>();
   for (const group of node.agent?.cohorts() ?? []) {
     if (group.state === undefined) continue;
     const { voters, learners, leader } = group.status();
     const others = [...voters, ...learners].filter((member) => member !== node.id);
     const mayLead = group.isSteward || group.state.status !== "active";
     heartbeats += (mayLead ? others.length : 1) * heartbeatsPerSecond;
-    for (const member of others) (mayLead || member === leader ? partners : mates).add(member);
+    for (const member of others) (mayLead || member === leader ? partners : peers).add(member);
   }
-  return heartbeats + mates.difference(partners).size * greetingsPerSecond;
+  return heartbeats + peers.difference(partners).size * greetingsPerSecond;
 }

@@ -208,14 +208,14 @@ export class Lab {
     const cuts = existsSync(`/run/netns/${this.#switch.namespace}`) ? await listCuts(this.#switch) : [];
     return this.machines.map((one) => {
       const pid = this.#pidOf(one);
-      const mates = cuts.filter((cut) => cut.includes(one.index)).flat();
+      const peers = cuts.filter((cut) => cut.includes(one.index)).flat();
       return {
         name: one.name,
         address: machineAddress4(one.index),
         power: pid === undefined ? "off" : "on",
         agent: pid !== undefined && agentPids(this.#agentPlace(one, pid)).length > 0 ? "running" : "stopped",
         containers: this.containersOf(one.name).size,
-        cutFrom: mates.filter((index) => index !== one.index).map((index) => `n${index}`),
+        cutFrom: peers.filter((index) => index !== one.index).map((index) => `n${index}`),
         socket: this.socketOf(one.name),
         log: this.logOf(one.name),
       };

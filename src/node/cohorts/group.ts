@@ -41,7 +41,7 @@ import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./l
 import { MemberRole } from "./member-role.ts";
 import { isBeyondFounding, remainsOf, type Remains } from "./remains.ts";
 import type { LogOptions } from "../log-options.ts";
-import { Mates } from "./mates.ts";
+import { GroupPeers } from "./mates.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { groupStatusOf, type GroupStatus } from "./group-status.ts";
@@ -108,7 +108,7 @@ export class Group {
   readonly #isResumed: boolean;
   readonly #role: MemberRole;
   readonly #snapshots: Snapshots;
-  readonly mates: Mates;
+  readonly peers: GroupPeers;
   /** The newest fleet state, if the cohort has not received it yet. */
   #untold: Members | undefined;
 
@@ -135,12 +135,12 @@ export class Group {
       member: this,
       confirm: () => ports.confirm(this),
     });
-    this.mates = new Mates({ ...ports, consensus: this.#consensus, lane: () => this.#consensusLane });
+    this.peers = new GroupPeers({ ...ports, consensus: this.#consensus, lane: () => this.#consensusLane });
     this.#consensusLane = new MachineLane(ports, {
       machine: this.#consensus,
       timeout: { kind: "timeout" },
       work: (effect) => this.#consensusWork(effect),
-      stepped: () => this.mates.stepped(),
+      stepped: () => this.peers.stepped(),
       onFailure: (error) => this.setAside(error),
     });
     const { snapshot } = stored;
@@ -201,7 +201,7 @@ export class Group {
 
   /** True if this member knows no leader, or the leader has been unresponsive for a long time. */
   get isHeadless(): boolean {
-    return this.#role.leader === undefined || (!this.#role.isLeading && this.mates.isLeaderSilent);
+    return this.#role.leader === undefined || (!this.#role.isLeading && this.peers.isLeaderSilent);
   }
 
   get isSteward(): boolean {
@@ -275,7 +275,7 @@ export class Group {
   receive(from: NodeId, messages: readonly Message[]): void {
     for (const message of messages) {
       if (isFromLeader(message)) {
-        this.mates.leaderSpoke();
+        this.peers.leaderSpoke();
         this.learn("vouched-for");
       }
       this.#consensusLane.feedWith(() =>
@@ -416,7 +416,7 @@ export class Group {
   }
 
   #configChanged(conf: ConfState): void {
-    this.mates.changed(conf);
+    this.peers.changed(conf);
     this.feed({
       kind: "config",
       voters: conf.voters,

@@ -11,21 +11,21 @@ import type { Clock } from "../../ports/clock.ts";
  */
 const silenceMs = 5_000;
 
-export interface MatesPorts {
+export interface GroupPeersPorts {
   readonly clock: Clock;
   readonly consensus: Pick<ConsensusMachine, "isResting">;
   readonly lane: () => { feed(input: ConsensusInput): void };
 }
 
-export class Mates {
-  readonly #ports: MatesPorts;
+export class GroupPeers {
+  readonly #ports: GroupPeersPorts;
   #ids: readonly NodeId[] = [];
   #well: ReadonlySet<NodeId> | undefined;
   #isResting = false;
   /** Time of the last leader message, or of the end of quiescence. */
   #heardAt: number;
 
-  constructor(ports: MatesPorts) {
+  constructor(ports: GroupPeersPorts) {
     this.#ports = ports;
     this.#heardAt = ports.clock.now();
   }

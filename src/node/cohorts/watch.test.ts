@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { MemberRecord } from "../../model/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Mates } from "./mates.ts";
+import type { GroupPeers } from "./mates.ts";
 import { Watch } from "./watch.ts";
 
 const hex = (digit: string): string => digit.repeat(32);
@@ -34,7 +34,7 @@ function rig() {
   const greeted: NodeId[] = [];
   const told: string[][] = [];
   let last: ReadonlySet<NodeId> | undefined;
-  const mates: Pick<Mates, "ids" | "watched"> = {
+  const peers: Pick<GroupPeers, "ids" | "watched"> = {
     ids: [self, a, b],
     watched: (well) => {
       if (well !== last) told.push([...well]);
@@ -44,7 +44,7 @@ function rig() {
   const watch = new Watch(
     {
       clock,
-      groups: { all: () => [{ mates }] },
+      groups: { all: () => [{ peers }] },
       membership: { record: (id) => records.get(id), heardAt: (id) => probed.get(id) },
       greet: (id) => void greeted.push(id),
     },

@@ -13,7 +13,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { judged } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { Mates } from "./mates.ts";
+import type { GroupPeers } from "./mates.ts";
 
 /**
  * Health timeout. It does not exceed an election timeout, so an isolated leader notices as quickly as it
@@ -34,7 +34,7 @@ const rollMs = 5_000;
 
 export interface WatchPorts {
   readonly clock: Clock;
-  readonly groups: { all(): readonly { readonly mates: Pick<Mates, "ids" | "watched"> }[] };
+  readonly groups: { all(): readonly { readonly peers: Pick<GroupPeers, "ids" | "watched"> }[] };
   readonly membership: Pick<Membership, "record" | "heardAt">;
   /** Sends a keepalive. */
   readonly greet: (to: NodeId) => void;
@@ -51,7 +51,7 @@ export class Watch {
   readonly #lives = new Map<NodeId, number | undefined>();
   /** The healthy peers. The set keeps its identity until its contents change. */
   #well: ReadonlySet<NodeId> = new Set();
-  #mates: ReadonlySet<NodeId> = new Set();
+  #peers: ReadonlySet<NodeId> = new Set();
   #rollAt: Instant = 0;
   #timer: (() => void) | undefined;
   #isClosed = false;
@@ -84,21 +84,21 @@ export class Watch {
     const { clock, groups } = this.#ports;
     const isRollDue = clock.now() >= this.#rollAt;
     if (isRollDue) this.#callRoll();
-    const well = new Set([...this.#mates].filter((id) => this.#isWell(id)));
-    const again = Math.min(...Array.from(this.#mates, (id) => (well.has(id) ? this.#nextLook(id) : 0)));
+    const well = new Set([...this.#peers].filter((id) => this.#isWell(id)));
+    const again = Math.min(...Array.from(this.#peers, (id) => (well.has(id) ? this.#nextLook(id) : 0)));
     const isNews = well.size !== this.#well.size || [...well].some((id) => !this.#well.has(id));
     if (isNews) this.#well = well;
-    if (isNews || isRollDue) for (const { mates } of groups.all()) mates.watched(this.#well);
-    if (this.#mates.size > 0)
+    if (isNews || isRollDue) for (const { peers } of groups.all()) peers.watched(this.#well);
+    if (this.#peers.size > 0)
       this.#timer = clock.at(Math.max(again, clock.now() + doubtMs), () => this.look());
   }
 
   #callRoll(): void {
     const { clock, groups } = this.#ports;
     this.#rollAt = clock.now() + rollMs;
-    const ids = new Set(groups.all().flatMap(({ mates }) => mates.ids));
+    const ids = new Set(groups.all().flatMap(({ peers }) => peers.ids));
     ids.delete(this.#self);
-    this.#mates = ids;
+    this.#peers = ids;
   }
 
   close(): void {
