@@ -4,7 +4,7 @@ import type { GroupId } from "./ids.ts";
 import type { WatchedDeployment } from "./watch.ts";
 
 /** One member's report on its cohort. */
-export interface Bulletin {
+export interface StatusUpdate {
   readonly group: GroupId;
   readonly epoch: number;
   /** The epoch of the lineage that a user created, as long as the cohort is ranked by that lineage. */

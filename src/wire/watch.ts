@@ -1,7 +1,7 @@
 /** The messages that nodes send to a node that serves a watch. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
-import type { Bulletin, Excerpt, LineId } from "../model/bulletin.ts";
+import type { StatusUpdate, Excerpt, LineId } from "../model/bulletin.ts";
 import type { Outline } from "../model/outline.ts";
 import type { WatchedDeployment } from "../model/watch.ts";
 import { historyEventSchema } from "./cohort.ts";
@@ -9,7 +9,7 @@ import { countSchema, groupIdSchema } from "./scalars.ts";
 import type { Checked, FieldsOf } from "./template.ts";
 import { deploymentFieldsOf, peerViewRules, type ViewRules } from "./views.ts";
 
-export const bulletinsMethod = "node.bulletins";
+export const statusUpdatesMethod = "node.bulletins";
 
 export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
   const { spec: _spec, epoch: _epoch, freshness: _fresh, ...fields } = deploymentFieldsOf(is);
@@ -29,7 +29,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
   } satisfies FieldsOf<WatchedDeployment>);
 }
 
-const bulletinSchema: Checked<Bulletin> = v.object({
+const statusUpdateSchema: Checked<StatusUpdate> = v.object({
   group: groupIdSchema,
   epoch: countSchema,
   firstEpoch: countSchema,
@@ -41,8 +41,8 @@ const bulletinSchema: Checked<Bulletin> = v.object({
 });
 
 /** A frame of the status update stream, sent as JSON like all views. An empty frame is a keepalive. */
-export const bulletinsFrameSchema = v.object({
-  bulletins: v.array(bulletinSchema),
+export const statusUpdatesFrameSchema = v.object({
+  bulletins: v.array(statusUpdateSchema),
   withdrawn: v.array(groupIdSchema),
   /** True once the initial status of every cohort has been sent. */
   isWhole: v.boolean(),

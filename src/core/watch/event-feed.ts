@@ -78,7 +78,9 @@ export class EventFeed {
     this.due.add(event);
     const lines: EventLine[] = [];
     const last = read.bookmark.at(-1);
-    const isStillTold = sightings.some(({ bulletin }) => lineageIn(bulletin.group) === last?.lineage);
+    const isStillTold = sightings.some(
+      ({ bulletin: statusUpdate }) => lineageIn(statusUpdate.group) === last?.lineage,
+    );
     const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillTold;
     if (excerpt.hasGap || lacksEnd) lines.push({ event, missed: true });
     let bookmark = excerpt.passed.reduce(advanced, read.bookmark);
@@ -108,15 +110,15 @@ export class EventFeed {
    * Returns the `tail` for a history's first fetch. A new reader has missed nothing, and gets no lines of
    * deployments that were already deleted.
    */
-  #tailOf(name: DeploymentName, { bulletin }: Sighting): number | undefined {
+  #tailOf(name: DeploymentName, { bulletin: statusUpdate }: Sighting): number | undefined {
     const { have, tail } = this.#wish;
     if (have.event !== undefined) return Object.hasOwn(have.event, name) ? undefined : tail;
-    return bulletin.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
+    return statusUpdate.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
   }
 }
 
-function hasMore({ bulletin }: Sighting, bookmark: Bookmark): boolean {
-  return bulletin.historyCount > (markOf(bookmark, lineageIn(bulletin.group))?.count ?? 0);
+function hasMore({ bulletin: statusUpdate }: Sighting, bookmark: Bookmark): boolean {
+  return statusUpdate.historyCount > (markOf(bookmark, lineageIn(statusUpdate.group))?.count ?? 0);
 }
 
 /**
@@ -125,8 +127,10 @@ function hasMore({ bulletin }: Sighting, bookmark: Bookmark): boolean {
 function unreadSighting(sightings: readonly Sighting[], bookmark: Bookmark): Sighting | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
-    unread.findLast(({ bulletin }) => bulletin.group === unread[0]?.bulletin.group) ??
+    unread.findLast(({ bulletin: statusUpdate }) => statusUpdate.group === unread[0]?.bulletin.group) ??
     // An ancestor's own lines may differ from those that the reader got from its successor.
-    sightings.findLast(({ bulletin }) => markOf(bookmark, lineageIn(bulletin.group))?.trail !== undefined)
+    sightings.findLast(
+      ({ bulletin: statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
+    )
   );
 }

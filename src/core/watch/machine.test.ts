@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import type { HistoryEvent, HistoryKind } from "../../model/event.ts";
-import type { Bulletin } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/bulletin.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, excerptOf, parseBookmark, type KeptHistory } from "./bookmark.ts";
 import { WatchMachine } from "./machine.ts";
@@ -10,9 +10,9 @@ const name = "shop/web";
 const id = "0".repeat(32);
 const [a, b] = ["aaaaaaaa", "bbbbbbbb"];
 
-type Given = Partial<Bulletin> & { readonly lineage?: string; readonly status?: "deleted" };
+type Given = Partial<StatusUpdate> & { readonly lineage?: string; readonly status?: "deleted" };
 
-function bulletin({ lineage = a, status, ...given }: Given = {}): Bulletin {
+function statusUpdate({ lineage = a, status, ...given }: Given = {}): StatusUpdate {
   const counts = {
     running: 0,
     desired: 0,
@@ -72,8 +72,8 @@ class Bench {
     }
   }
 
-  tell(node: string, ...bulletins: readonly Bulletin[]): this {
-    this.feed({ kind: "source", node, stage: "whole", bulletins, withdrawn: [] });
+  tell(node: string, ...statusUpdates: readonly StatusUpdate[]): this {
+    this.feed({ kind: "source", node, stage: "whole", bulletins: statusUpdates, withdrawn: [] });
     return this;
   }
 
@@ -102,23 +102,23 @@ const having = (version: string) => new Bench({ have: { deployment: { [name]: ve
 
 describe("states", () => {
   test("a change of only the leader or index is not sent, and a short election marks nothing as unsure", () => {
-    const bench = new Bench().tell("n1", bulletin());
+    const bench = new Bench().tell("n1", statusUpdate());
     expect(bench.run()).toEqual([`1.1.5-${a}-d5`, "synced"]);
     bench.feed({ kind: "source-lost", node: "n1" });
     expect(bench.run(1_500)).toEqual([]);
-    expect(bench.tell("n2", bulletin({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
+    expect(bench.tell("n2", statusUpdate({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
   });
 
   test("W2: a state older than the reader's or the node's is held back and marked as unsure", () => {
-    const bench = having(`1.1.9-${a}-d9`).tell("n1", bulletin());
+    const bench = having(`1.1.9-${a}-d9`).tell("n1", statusUpdate());
     expect(bench.run()).toEqual([`synced ${name}`]);
-    expect(bench.tell("n2", bulletin({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
+    expect(bench.tell("n2", statusUpdate({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
     bench.feed({ kind: "source-lost", node: "n2" });
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
   });
 
   test("W2: an earlier lineage is sent only if a majority of directory nodes confirms it", () => {
-    const bench = having(`1.2.3-${b}-d3`).tell("n1", bulletin());
+    const bench = having(`1.2.3-${b}-d3`).tell("n1", statusUpdate());
     bench.finding = charter(a, 1, false, false);
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
     bench.finding = charter(a, 1, false);
@@ -144,13 +144,13 @@ describe("states", () => {
   });
 
   test("W3: a deletion is sent only after the tombstone, and a deposed leader cannot undo it", () => {
-    const bench = new Bench().tell("n1", bulletin());
+    const bench = new Bench().tell("n1", statusUpdate());
     bench.run();
-    expect(bench.tell("n1", bulletin({ index: 8, status: "deleted" })).run()).toEqual([]);
+    expect(bench.tell("n1", statusUpdate({ index: 8, status: "deleted" })).run()).toEqual([]);
     bench.finding = charter(a, 1, true);
     expect(bench.run(1_500)).toEqual(["gone"]);
-    expect(bench.tell("n2", bulletin()).run(5_000)).toEqual([]);
-    expect(bench.tell("n1", bulletin({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
+    expect(bench.tell("n2", statusUpdate()).run(5_000)).toEqual([]);
+    expect(bench.tell("n1", statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
       `2.2.5-${b}-d5`,
     ]);
   });
@@ -158,9 +158,9 @@ describe("states", () => {
   test("names that only a reader knows are looked up at a limited rate and delay no deletion", () => {
     const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
     const bench = new Bench({ have: { deployment: Object.fromEntries(claimed) } });
-    bench.tell("n1", bulletin()).run(50);
+    bench.tell("n1", statusUpdate()).run(50);
     bench.finding = charter(a, 1, true);
-    bench.tell("n1", bulletin({ index: 8, status: "deleted" }));
+    bench.tell("n1", statusUpdate({ index: 8, status: "deleted" }));
     bench.feed({ kind: "source-lost", node: "n1" });
     expect(bench.run(50)).toEqual(["gone"]);
     bench.run(800);
@@ -177,7 +177,7 @@ describe("states", () => {
   });
 
   test("`synced` waits one second for an unresponsive node, but states from other nodes do not wait", () => {
-    const bench = new Bench().tell("n1", bulletin());
+    const bench = new Bench().tell("n1", statusUpdate());
     bench.feed({ kind: "source", node: "n2", stage: "awaited", bulletins: [], withdrawn: [] });
     expect([bench.run(50), bench.run(900), bench.run(200)]).toEqual([[`1.1.5-${a}-d5`], [], ["synced"]]);
   });
@@ -187,7 +187,7 @@ describe("states", () => {
     bench.isSlow = true;
     expect(bench.run()).toEqual(["synced"]);
     for (let index = 1; index <= 50; index++)
-      bench.tell("n1", bulletin({ index, historyCount: index })).run();
+      bench.tell("n1", statusUpdate({ index, historyCount: index })).run();
     expect(bench.reads).toEqual([]);
     bench.feed({ kind: "ready", reader: 1 });
     expect(bench.run()).toEqual([`1.1.50-${a}-d50`]);
@@ -251,7 +251,7 @@ describe("W5: histories", () => {
   test("a long history is sent in batches, each line once", () => {
     const bench = new Bench({ kinds: ["event"] });
     bench.histories.set(a, history([a], 1_500, times(1_000, "ready")));
-    const lines = bench.tell("n1", bulletin({ historyCount: 1_500 })).run();
+    const lines = bench.tell("n1", statusUpdate({ historyCount: 1_500 })).run();
     expect(lines).toEqual([...Array.from({ length: 1_000 }, (_, at) => `${a}.${501 + at}`), "synced"]);
   });
 
@@ -265,13 +265,13 @@ describe("W5: histories", () => {
   });
 
   test("a deleted deployment's last lines precede those of its successor, or are reported as missed", () => {
-    const next = bulletin({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
-    const linesWith = (...bulletins: readonly Bulletin[]) => {
+    const next = statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
+    const linesWith = (...statusUpdates: readonly StatusUpdate[]) => {
       const bench = new Bench({ kinds: ["event"], have: { event: { [name]: `${a}.1` } } });
       bench.histories.set(a, history([a], 2, ["declared", "deleted"])).set(b, history([b], 1, ["declared"]));
-      return bench.tell("n1", ...bulletins).run();
+      return bench.tell("n1", ...statusUpdates).run();
     };
-    const ended = bulletin({ status: "deleted", historyCount: 2 });
+    const ended = statusUpdate({ status: "deleted", historyCount: 2 });
     expect(linesWith(next, ended)).toEqual([`${a}.2.end`, `${a}.2.end-${b}.1`, "synced"]);
     expect(linesWith(next)).toEqual(["missed", `${a}.1-${b}.1`, "synced"]);
   });
@@ -286,7 +286,7 @@ describe("W5: histories", () => {
   });
 
   test("a history is marked as unsure until a member serves it", () => {
-    const bench = new Bench({ kinds: ["event"] }).tell("n1", bulletin({ historyCount: 1 }));
+    const bench = new Bench({ kinds: ["event"] }).tell("n1", statusUpdate({ historyCount: 1 }));
     expect(bench.run()).toEqual([`synced ${name}`]);
     bench.histories.set(a, history([a], 1, ["declared"]));
     expect(bench.run(2_000)).toEqual([`${a}.1`, "synced"]);

@@ -125,12 +125,12 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const known of [this.#subjects, this.#names, this.#open]) known.clear();
   }
 
-  #hear({ node, stage, bulletins, withdrawn }: Input<"source">, now: Instant): void {
+  #hear({ node, stage, bulletins: statusUpdates, withdrawn }: Input<"source">, now: Instant): void {
     this.#sources.set(node, { stage, since: this.#sources.get(node)?.since ?? now });
-    for (const bulletin of bulletins) {
-      const name = deploymentName(bulletin.is);
-      this.#names.set(bulletin.is.id, name);
-      this.#change(name, now, (subject) => subject.sighted({ node, bulletin }, now));
+    for (const statusUpdate of statusUpdates) {
+      const name = deploymentName(statusUpdate.is);
+      this.#names.set(statusUpdate.is.id, name);
+      this.#change(name, now, (subject) => subject.sighted({ node, bulletin: statusUpdate }, now));
     }
     for (const group of withdrawn) {
       const name = this.#names.get(deploymentOf(group));

@@ -3,7 +3,7 @@ import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { Bookmark, Bulletin, Excerpt } from "../../model/bulletin.ts";
+import type { Bookmark, StatusUpdate, Excerpt } from "../../model/bulletin.ts";
 import type { Have, WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Origin } from "./position.ts";
 
@@ -41,7 +41,7 @@ export interface Wish {
 /** A status update and the member that sent it. */
 export interface Sighting {
   readonly node: NodeId;
-  readonly bulletin: Bulletin;
+  readonly bulletin: StatusUpdate;
 }
 
 /** The result of a directory lookup for one name. */
@@ -85,7 +85,7 @@ export type WatchInput =
       readonly kind: "source";
       readonly node: NodeId;
       readonly stage: SourceStage;
-      readonly bulletins: readonly Bulletin[];
+      readonly bulletins: readonly StatusUpdate[];
       /** Cohorts for which the node has stopped sending status updates. */
       readonly withdrawn: readonly GroupId[];
     }

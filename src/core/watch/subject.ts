@@ -3,12 +3,12 @@
  * whether it is deleted.
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { Bulletin } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/bulletin.ts";
 import type { Instant } from "../machine.ts";
 import { comparePositions, isBuried, lineageIn, type Position, type Tombstone } from "./position.ts";
 import { watchTimes, type Sighting, type Finding } from "./protocol.ts";
 
-export function positionOf({ firstEpoch, epoch, group, index }: Bulletin): Position {
+export function positionOf({ firstEpoch, epoch, group, index }: StatusUpdate): Position {
   return { firstEpoch, epoch, lineage: lineageIn(group), index };
 }
 
@@ -20,7 +20,7 @@ export interface Standpoint {
 
 export class Subject {
   #streamed: readonly Sighting[] = [];
-  #shown: (Standpoint & { readonly bulletin: Bulletin }) | undefined;
+  #shown: (Standpoint & { readonly bulletin: StatusUpdate }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly askedAt: Instant } | undefined;
@@ -44,7 +44,7 @@ export class Subject {
   }
 
   /** The newest state. Undefined before the first update and after the deployment is gone. */
-  get shown(): Bulletin | undefined {
+  get shown(): StatusUpdate | undefined {
     return this.#shown?.bulletin;
   }
 
@@ -194,12 +194,12 @@ export class Subject {
     const wasDeleted = this.shown?.is.status === "deleted";
     const { sightings } = this;
     this.#wasSighted ||= sightings.length > 0;
-    const leads = ({ bulletin }: Sighting): boolean => bulletin.isSteward;
-    const newer = sightings.filter(({ bulletin }) => this.#mayShow(positionOf(bulletin)));
+    const leads = ({ bulletin: statusUpdate }: Sighting): boolean => statusUpdate.isSteward;
+    const newer = sightings.filter(({ bulletin: statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
     // Prefer a lineage that has a leader. Within it, take the newest update, because any member may be ahead
     // of a deposed leader.
     const group = (newer.findLast(leads) ?? newer.at(-1))?.bulletin.group;
-    const best = newer.findLast(({ bulletin }) => bulletin.group === group);
+    const best = newer.findLast(({ bulletin: statusUpdate }) => statusUpdate.group === group);
     if (best !== undefined) this.#show(best.bulletin, now);
     this.#lead = best !== undefined && leads(best) ? best : undefined;
     const counts = this.#shown?.position.lineage ?? this.#tombstone?.lineage;
@@ -219,16 +219,16 @@ export class Subject {
     return this.#shown === undefined || this.mayFollow(position, this.#shown);
   }
 
-  #show(bulletin: Bulletin, now: Instant): void {
-    const position = positionOf(bulletin);
+  #show(statusUpdate: StatusUpdate, now: Instant): void {
+    const position = positionOf(statusUpdate);
     const since = this.#shown?.position.lineage === position.lineage ? this.#shown.since : now;
-    this.#shown = { bulletin, position, since };
+    this.#shown = { bulletin: statusUpdate, position, since };
     this.#tombstone = undefined;
   }
 
   /** Orders status updates by position. Ties go to the lineage that the directory names, then to a leader. */
-  #compare(a: Bulletin, b: Bulletin): number {
-    const isNamed = ({ group }: Bulletin): number => Number(lineageIn(group) === this.#named?.lineage);
+  #compare(a: StatusUpdate, b: StatusUpdate): number {
+    const isNamed = ({ group }: StatusUpdate): number => Number(lineageIn(group) === this.#named?.lineage);
     const order = comparePositions(positionOf(a), positionOf(b));
     return order || isNamed(a) - isNamed(b) || Number(a.isSteward) - Number(b.isSteward);
   }

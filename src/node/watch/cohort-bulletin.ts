@@ -3,7 +3,7 @@ import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Bulletin } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/bulletin.ts";
 import { outlineOf } from "../../model/outline.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";
 import { canonicalJson, sha256Hex } from "../../wire/digest.ts";
@@ -15,11 +15,11 @@ export function digestOf(value: object): string {
   return sha256Hex(canonicalJson(value)).slice(0, 12);
 }
 
-export function bulletinOf(
+export function statusUpdateOf(
   state: CohortState,
   fleet: FleetView,
   { node, isSteward }: { readonly node: NodeId; readonly isSteward: boolean },
-): Bulletin {
+): StatusUpdate {
   const { group, index, historyCount } = state;
   const source = isSteward ? "steward" : "member";
   const whole = deploymentView(state, fleet, isSteward ? node : undefined, { source, node, index });

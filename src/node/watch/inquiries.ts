@@ -50,8 +50,12 @@ export class Inquiries {
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */
-  async read({ sighting: { node, bulletin }, bookmark, tail }: HistoryRead): Promise<Excerpt | undefined> {
-    const request = { group: bulletin.group, bookmark, ...(tail === undefined ? {} : { tail }) };
+  async read({
+    sighting: { node, bulletin: statusUpdate },
+    bookmark,
+    tail,
+  }: HistoryRead): Promise<Excerpt | undefined> {
+    const request = { group: statusUpdate.group, bookmark, ...(tail === undefined ? {} : { tail }) };
     return this.#ports.peers.call(node, methods.excerpt, request, askTimeoutMs).then(
       ({ excerpt }) => excerpt,
       () => undefined,

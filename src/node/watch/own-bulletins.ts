@@ -4,19 +4,19 @@
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { Bulletin } from "../../model/bulletin.ts";
+import type { StatusUpdate } from "../../model/bulletin.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
-import { bulletinsMethod } from "../../wire/watch.ts";
+import { statusUpdatesMethod } from "../../wire/watch.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Bell } from "./bell.ts";
-import { keptHistoryOf, bulletinOf } from "./cohort-bulletin.ts";
+import { keptHistoryOf, statusUpdateOf } from "./cohort-bulletin.ts";
 import { isStore } from "../../model/store.ts";
 
 /** Debounce delay: changes within this time share a frame. */
@@ -26,7 +26,7 @@ export const frameMs = 2_000;
 /** Approximate limit on the replicas in a frame. Each status update counts as one more. */
 const frameWeightMax = 200;
 
-export interface OwnBulletinsPorts {
+export interface StatusPublisherPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
@@ -35,7 +35,7 @@ export interface OwnBulletinsPorts {
 }
 
 export interface Frame {
-  readonly bulletins: readonly Bulletin[];
+  readonly bulletins: readonly StatusUpdate[];
   readonly withdrawn: readonly GroupId[];
   readonly isWhole: boolean;
 }
@@ -45,22 +45,22 @@ interface Listener {
   readonly abort: AbortController;
   /** Cohorts with unsent changes. A slow subscriber costs no more memory than this set. */
   readonly due: Set<GroupId>;
-  readonly told: Map<GroupId, Bulletin>;
+  readonly told: Map<GroupId, StatusUpdate>;
   /** Cohorts that had no leader at the last check. */
   headless: ReadonlySet<GroupId>;
   readonly bell: Bell;
 }
 
-export class OwnBulletins {
-  readonly #ports: OwnBulletinsPorts;
+export class StatusPublisher {
+  readonly #ports: StatusPublisherPorts;
   readonly #listeners = new Set<Listener>();
   /** Cache of status updates by cohort state, shared by all subscribers. Cleared when the fleet changes. */
-  #made = new WeakMap<object, Bulletin>();
+  #made = new WeakMap<object, StatusUpdate>();
 
-  constructor(ports: OwnBulletinsPorts) {
+  constructor(ports: StatusPublisherPorts) {
     this.#ports = ports;
     const { peers, groups } = ports;
-    peers.handleStream(bulletinsMethod, (from, _header, duplex) => void this.#serve(from, duplex));
+    peers.handleStream(statusUpdatesMethod, (from, _header, duplex) => void this.#serve(from, duplex));
     peers.handle(methods.excerpt, (_from, { group, bookmark, tail }) => {
       const state = groups.get(group)?.state;
       return state === undefined ? {} : { excerpt: excerptOf(keptHistoryOf(state), bookmark, tail) };
@@ -142,25 +142,25 @@ export class OwnBulletins {
   }
 
   #news({ due, told, headless }: Listener): Omit<Frame, "isWhole"> {
-    const bulletins: Bulletin[] = [];
+    const statusUpdates: StatusUpdate[] = [];
     const withdrawn: GroupId[] = [];
     let weight = 0;
     for (const id of due) {
       if (weight >= frameWeightMax) break;
       due.delete(id);
-      const bulletin = this.#bulletinOn(id, headless.has(id));
-      if (bulletin === undefined) {
+      const statusUpdate = this.#statusUpdateOn(id, headless.has(id));
+      if (statusUpdate === undefined) {
         if (told.delete(id)) withdrawn.push(id);
-      } else if (!isSame(bulletin, told.get(id))) {
-        told.set(id, bulletin);
-        bulletins.push(bulletin);
-        weight += 1 + bulletin.is.replicas.length;
+      } else if (!isSame(statusUpdate, told.get(id))) {
+        told.set(id, statusUpdate);
+        statusUpdates.push(statusUpdate);
+        weight += 1 + statusUpdate.is.replicas.length;
       }
     }
-    return { bulletins, withdrawn };
+    return { bulletins: statusUpdates, withdrawn };
   }
 
-  #bulletinOn(id: GroupId, wasHeadless: boolean): Bulletin | undefined {
+  #statusUpdateOn(id: GroupId, wasHeadless: boolean): StatusUpdate | undefined {
     const { groups, view, peers } = this.#ports;
     const group = groups.get(id);
     const state = group?.state;
@@ -170,10 +170,10 @@ export class OwnBulletins {
     const isSteward = group.isCurrentSteward && !isDeleted;
     if (!isSteward && !isDeleted && !(wasHeadless && isUnled(group))) return undefined;
     const made = this.#made.get(state);
-    const bulletin =
-      made?.isSteward === isSteward ? made : bulletinOf(state, view, { node: peers.self, isSteward });
-    this.#made.set(state, bulletin);
-    return bulletin;
+    const statusUpdate =
+      made?.isSteward === isSteward ? made : statusUpdateOf(state, view, { node: peers.self, isSteward });
+    this.#made.set(state, statusUpdate);
+    return statusUpdate;
   }
 
   async #serve(from: NodeId, duplex: Duplex): Promise<void> {
@@ -200,6 +200,6 @@ function isUnled(group: Group): boolean {
   return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isHeadless);
 }
 
-function isSame(a: Bulletin, b: Bulletin | undefined): boolean {
+function isSame(a: StatusUpdate, b: StatusUpdate | undefined): boolean {
   return a.index === b?.index && a.digest === b.digest && a.isSteward === b.isSteward;
 }

@@ -9,11 +9,11 @@ import type { MemberRecord } from "../../model/member.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { jsonAs } from "../../wire/codec.ts";
-import { bulletinsFrameSchema, bulletinsMethod } from "../../wire/watch.ts";
+import { statusUpdatesFrameSchema, statusUpdatesMethod } from "../../wire/watch.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import { frameMs, type Frame, type OwnBulletins } from "./own-bulletins.ts";
+import { frameMs, type Frame, type StatusPublisher } from "./own-bulletins.ts";
 
 const openTimeoutMs = 1_000;
 const reopenPauseMs = 500;
@@ -25,7 +25,7 @@ export interface SourcesPorts {
   readonly logger: Logger;
   readonly peers: Peers;
   readonly membership: Pick<Membership, "members">;
-  readonly own: OwnBulletins;
+  readonly own: StatusPublisher;
   readonly feed: (input: WatchInput) => void;
 }
 
@@ -91,7 +91,7 @@ export class Sources {
 
   async *#framesOf(node: NodeId, attempt: AbortController): AsyncGenerator<Frame> {
     const { clock, peers } = this.#ports;
-    const duplex = await peers.open(node, bulletinsMethod, {}, openTimeoutMs);
+    const duplex = await peers.open(node, statusUpdatesMethod, {}, openTimeoutMs);
     if (attempt.signal.aborted) return duplex.abort();
     attempt.signal.addEventListener("abort", () => duplex.abort(), { once: true });
     const watchSilence = () => clock.at(clock.now() + silenceMs + peers.leewayMs, () => attempt.abort());
@@ -100,7 +100,7 @@ export class Sources {
       for await (const message of new MessageStream(duplex).messages()) {
         cancel();
         cancel = watchSilence();
-        yield jsonAs(bulletinsFrameSchema, v.parse(v.string(), message));
+        yield jsonAs(statusUpdatesFrameSchema, v.parse(v.string(), message));
       }
     } finally {
       cancel();

@@ -10,12 +10,12 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import { usualWatchKinds, type WatchLine } from "../../model/watch.ts";
 import type { Group } from "../cohorts/group.ts";
 import { Audience, type AudiencePorts } from "./audience.ts";
-import { OwnBulletins, type OwnBulletinsPorts } from "./own-bulletins.ts";
+import { StatusPublisher, type StatusPublisherPorts } from "./own-bulletins.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
 
 export const readersMax = 100;
 
-export type WatchingPorts = OwnBulletinsPorts & RoutesPorts & ValueLinesPorts & Omit<AudiencePorts, "own">;
+export type WatchingPorts = StatusPublisherPorts & RoutesPorts & ValueLinesPorts & Omit<AudiencePorts, "own">;
 
 const stopping: Problem = {
   code: "stopping",
@@ -25,7 +25,7 @@ const stopping: Problem = {
 
 export class Watching implements WatchApi {
   readonly #ports: WatchingPorts;
-  readonly #own: OwnBulletins;
+  readonly #own: StatusPublisher;
   readonly #routes: Routes;
   readonly #values: ValueLines;
   /** Undefined while this node has no readers. */
@@ -35,7 +35,7 @@ export class Watching implements WatchApi {
   constructor(ports: WatchingPorts) {
     this.#ports = ports;
     this.#routes = new Routes(ports);
-    this.#own = new OwnBulletins(ports);
+    this.#own = new StatusPublisher(ports);
     this.#values = new ValueLines(ports);
   }
 
