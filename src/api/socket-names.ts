@@ -1,10 +1,10 @@
 /** The directory of the per-user sockets. The agent creates them there, and the CLI looks for them there. */
 import { join } from "node:path";
 
-export const peopleDirectoryDefault = "/run/muster/people";
+export const usersDirectoryDefault = "/run/muster/people";
 
 /** The directory value that disables per-user sockets. */
-export const noPeopleDirectory = "off";
+export const noUsersDirectory = "off";
 
 /** The agent's private entry in that directory. It remains after the agent exits. */
 export const privateName = ".agent";

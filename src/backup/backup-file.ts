@@ -9,7 +9,7 @@ import type { AccessView } from "../model/rights/access.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";
-import { peopleSchema, quotasSchema, type SavedDeployment } from "../node/identity/restored.ts";
+import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/restored.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import { keyChainSchema } from "../wire/key-chain.ts";
 import { pinsSchema } from "../wire/nouns.ts";
@@ -77,21 +77,21 @@ const contentSchema = closedObject({
     }),
   ),
   missing: v.array(v.string()),
-  people: v.exactOptional(peopleSchema),
+  people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
 });
 
 /** Serializes a backup. Throws ProblemError if the result exceeds `backupBytesMax`. */
 export function writeBackup(backup: Backup, passphrase: string | undefined, savedAtMs: number): Uint8Array {
-  const { fleet, members, deployments, missing, people, quotas, stores } = backup;
+  const { fleet, members, deployments, missing, people: users, quotas, stores } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
   // An empty key chain is omitted so that older releases can restore the backup too.
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
   const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
   const content = Buffer.from(
-    `${JSON.stringify({ fleet: keys, members, deployments, missing, people, quotas, stores })}\n`,
+    `${JSON.stringify({ fleet: keys, members, deployments, missing, people: users, quotas, stores })}\n`,
   );
   const { bytes, ...encryption } =
     passphrase === undefined ? { bytes: content } : encrypt(content, passphrase);

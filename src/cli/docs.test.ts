@@ -6,7 +6,7 @@ import { historyMax, requestsMax } from "../core/cohort/state.ts";
 import { waitingRequestsMax } from "../core/cohort/machine.ts";
 import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.ts";
 import { promisesMax } from "../core/placement/book.ts";
-import { accessNamesMax, grantNamespacesMax, peopleMax } from "../model/rights/access.ts";
+import { accessNamesMax, grantNamespacesMax, usersMax } from "../model/rights/access.ts";
 import { adviceCommands } from "../model/advice-words.ts";
 import { marksBytesMax } from "../model/node-marks.ts";
 import { prerequisitesMax } from "../model/order.ts";
@@ -86,7 +86,7 @@ test("the limits reference matches the constants in the code", () => {
     "Total size of a machine's labels and taints": marksBytesMax,
     "Pending writes per deployment": waitingRequestsMax,
     "Lifetime of an invite": inviteTtlMsMax,
-    "Users with [access](access.md)": peopleMax,
+    "Users with [access](access.md)": usersMax,
     "User names that have ever had access": accessNamesMax,
     "Namespaces per grant": grantNamespacesMax,
     "Size of a backup file": backupBytesMax,

@@ -3,7 +3,7 @@ import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:
 import { basename, dirname, join } from "node:path";
 import { accountFault } from "../model/rights/access.ts";
 import { rootCaller } from "../model/rights/caller.ts";
-import { peopleDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
+import { usersDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -56,7 +56,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
 }
 
 function directoryOf(env: Environment): string {
-  return env["MUSTER_PEOPLE_DIR"] || peopleDirectoryDefault;
+  return env["MUSTER_PEOPLE_DIR"] || usersDirectoryDefault;
 }
 
 /** Finds the user's socket by its owner's uid. $USER only breaks ties between accounts that share a uid. */

@@ -11,7 +11,7 @@ import { holderOf } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
-import { servePeople, type PeopleOptions } from "./people/people-sockets.ts";
+import { serveUserSockets, type UserSocketsOptions } from "./people/people-sockets.ts";
 import { ProgramSockets, type ProgramsOptions } from "./programs/program-sockets.ts";
 import { problemResponse } from "./problem-status.ts";
 import { RequestMeter, type Routes } from "./request-meter.ts";
@@ -34,7 +34,7 @@ export interface ApiOptions {
   /** Also serve `/metrics` and `/targets`, and nothing else, on this address. There is no authentication. */
   readonly metrics?: { readonly hostname: string; readonly port: number };
   /** Also serve each user who has access, on a separate socket. */
-  readonly people?: PeopleOptions;
+  readonly people?: UserSocketsOptions;
   /** Also serve each replica with `api`, on a separate socket. */
   readonly programs?: ProgramsOptions;
 }
@@ -113,7 +113,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     await Promise.all(servers.map((server) => server.stop(true)));
     throw error;
   }
-  const people = options.people && (await servePeople(api.access, serve, options.people));
+  const users = options.people && (await serveUserSockets(api.access, serve, options.people));
   return {
     port,
     metricsPort,
@@ -122,7 +122,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
       const cut = setTimeout(() => {
         for (const server of servers) void server.stop(true);
       }, graceMs);
-      await Promise.all([stopped, people?.close(graceMs), programs?.close(graceMs)]);
+      await Promise.all([stopped, users?.close(graceMs), programs?.close(graceMs)]);
       clearTimeout(cut);
     },
   };

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { accessNamesMax, grantNamespacesMax, peopleMax } from "../../model/rights/access.ts";
+import { accessNamesMax, grantNamespacesMax, usersMax } from "../../model/rights/access.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
@@ -71,8 +71,8 @@ test("a rejected request gives the reason and changes nothing", async () => {
 test("a full access list accepts no new user, but grants can still be changed and revoked", async () => {
   const names = Array.from({ length: accessNamesMax }, (_, at) => `p${at}`);
   await node.agent.access.restore({
-    access: names.slice(0, peopleMax).map((name) => ({ name, role: "viewer", sinceMs: 0, by: "root" })),
-    takenBack: names.slice(peopleMax),
+    access: names.slice(0, usersMax).map((name) => ({ name, role: "viewer", sinceMs: 0, by: "root" })),
+    takenBack: names.slice(usersMax),
   });
   const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor`)).errors;
   expect(await refusal("p3000")).toContain("500 users have access");

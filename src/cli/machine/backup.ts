@@ -88,9 +88,9 @@ export function registerBackup(program: Program, context: CliContext): void {
       const members = (await client.nodes())
         .filter(({ status }) => status !== "left")
         .map(({ name, addresses }) => ({ name, addresses }));
-      const people = await peopleOf(client);
+      const users = await usersOf(client);
       const bytes = writeBackup(
-        { fleet, members, ...told, ...(people && { people }) },
+        { fleet, members, ...told, ...(users && { people: users }) },
         passphrase,
         Date.now(),
       );
@@ -101,7 +101,7 @@ export function registerBackup(program: Program, context: CliContext): void {
         bytes: bytes.byteLength,
         deployments: told.deployments.length,
         ...(told.stores && { stores: told.stores.length }),
-        ...(people && { people: people.access.length }),
+        ...(users && { people: users.access.length }),
         encrypted: passphrase !== undefined,
         stale: told.stale,
         missing: told.missing,
@@ -115,7 +115,7 @@ function answerWords({
   path,
   deployments,
   stores = 0,
-  people = 0,
+  people: users = 0,
   encrypted,
   stale,
   missing,
@@ -124,7 +124,7 @@ function answerWords({
   const lines = [
     `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
     ...(stores === 0 ? [] : [`with ${stores === 1 ? "1 store" : `${stores} stores`}`]),
-    ...(people === 0 ? [] : [`with the access of ${people === 1 ? "1 user" : `${people} users`}`]),
+    ...(users === 0 ? [] : [`with the access of ${users === 1 ? "1 user" : `${users} users`}`]),
     ...stale.map((name) => `possibly out of date (a member's last known copy): ${name}`),
     ...missing.map((name) => `not included: ${name}`),
     ...(encrypted
@@ -228,9 +228,9 @@ function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
  * Returns the access list, including revoked users, because a machine with an older disk may join the
  * restored fleet.
  */
-async function peopleOf(client: MusterClient): Promise<AccessView | undefined> {
-  const people = await client.access();
-  return people.access.length + people.takenBack.length === 0 ? undefined : people;
+async function usersOf(client: MusterClient): Promise<AccessView | undefined> {
+  const users = await client.access();
+  return users.access.length + users.takenBack.length === 0 ? undefined : users;
 }
 
 /** Deployments that are being deleted are not backed up. */

@@ -6,7 +6,7 @@ import { isAbsolute, resolve } from "node:path";
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { noPeopleDirectory, peopleDirectoryDefault } from "../../api/socket-names.ts";
+import { noUsersDirectory, usersDirectoryDefault } from "../../api/socket-names.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { checkDocument } from "../../manifest/faults.ts";
 import { listOf, parsedText } from "../../manifest/schemas/text-schemas.ts";
@@ -86,8 +86,8 @@ function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
   };
 }
 
-function parsePeopleDirectory(text: string): Outcome<string, string> {
-  if (text === noPeopleDirectory) return ok(text);
+function parseUsersDirectory(text: string): Outcome<string, string> {
+  if (text === noUsersDirectory) return ok(text);
   return isAbsolute(text) ? ok(resolve(text)) : refused("is neither an absolute path nor off");
 }
 
@@ -196,9 +196,9 @@ const entries = {
     flag: "--metrics-listen <address>",
     help: "also serve /metrics and /targets on this address, without authentication",
   }),
-  peopleDir: one("a path, or off", parsePeopleDirectory, {
+  peopleDir: one("a path, or off", parseUsersDirectory, {
     flag: "--people-dir <dir>",
-    help: `directory for the sockets of users with access, or off (default: ${peopleDirectoryDefault})`,
+    help: `directory for the sockets of users with access, or off (default: ${usersDirectoryDefault})`,
   }),
   logLevel: one("a level", parseLogLevel, {
     flag: "--log-level <level>",

@@ -9,7 +9,7 @@ import { formatIpv4Range } from "../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { usualRange } from "../../node/network/blocks.ts";
 import type { NodeOptions } from "../../node/options.ts";
-import { peopleDirectoryDefault } from "../../api/socket-names.ts";
+import { usersDirectoryDefault } from "../../api/socket-names.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
 import { readSetting } from "../terminal/input.ts";
 import { clashOfRanges } from "./address-ranges.ts";
@@ -46,7 +46,7 @@ const defaults = () =>
     encryption: "auto",
     recoverAfter: "5s",
     failureTimeoutFactor: 1,
-    peopleDir: peopleDirectoryDefault,
+    peopleDir: usersDirectoryDefault,
     logLevel: "info",
     logFormat: "json",
   }) satisfies UpConfig;

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import type { RunningNode } from "../../node/compose.ts";
 import { claimDataDirectory, hasIdentity } from "../../node/data-directory.ts";
 import { accessToken } from "../../server/access-token.ts";
-import { noPeopleDirectory } from "../../api/socket-names.ts";
+import { noUsersDirectory } from "../../api/socket-names.ts";
 import type { Api } from "../../server/server.ts";
 import { checkSocketPath, isAnswering } from "../../server/socket-file.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -235,7 +235,7 @@ async function serve(
   // an npm installation, takes 0.2 s of CPU time.
   const { startNode } = await import("../../node/compose.ts");
   const { createApi } = await import("../../server/server.ts");
-  const { apiPort, metricsListen, peopleDir = noPeopleDirectory } = config;
+  const { apiPort, metricsListen, peopleDir: usersDir = noUsersDirectory } = config;
   const openApi = async ({ api, logger }: RunningNode): Promise<Api> => {
     const token = apiPort === undefined ? "" : accessToken(join(dataDirectory, "api-token"));
     return createApi(api, {
@@ -243,7 +243,7 @@ async function serve(
       programs: { directory: join(dataDirectory, "sockets"), logger },
       ...(apiPort === undefined ? {} : { loopback: { hostname: "127.0.0.1", port: apiPort, token } }),
       ...(metricsListen === undefined ? {} : { metrics: listenAddressOf(metricsListen) }),
-      ...(peopleDir === noPeopleDirectory ? {} : { people: { directory: peopleDir, logger } }),
+      ...(usersDir === noUsersDirectory ? {} : { people: { directory: usersDir, logger } }),
     });
   };
   const dataDirectory = dataDirectoryOf(given, context);

@@ -44,7 +44,7 @@ export interface AccessChange {
 }
 
 /** The number is limited because each user has a socket on every node. */
-export const peopleMax = 500;
+export const usersMax = 500;
 /** Limit on the names in the access record. A name stays in the record when its access is revoked. */
 export const accessNamesMax = 4_000;
 export const grantNamespacesMax = 32;

@@ -38,7 +38,7 @@ export interface RestoringPorts {
  */
 export async function restoreFleet(
   ports: RestoringPorts,
-  { deployments, missing, addresses, people, quotas, stores = [] }: Restored,
+  { deployments, missing, addresses, people: users, quotas, stores = [] }: Restored,
   dataDirectory: string,
 ): Promise<void> {
   const rest = deployments.values();
@@ -48,7 +48,7 @@ export async function restoreFleet(
   await Promise.all(Array.from({ length: atOnce }, work));
   // Restore stores after the deployments, which determine whether a namespace is open.
   for (const one of stores) await untilFounded(ports.clock, () => ports.stores.restore(one));
-  if (people !== undefined) await ports.access.restore(people);
+  if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)
     await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
   await ports.lookAt(addresses);

@@ -9,7 +9,7 @@ import {
   accountFault,
   grantNamespacesMax,
   isSameRight,
-  peopleMax,
+  usersMax,
   rightWords,
   type AccessChange,
   type AccessView,
@@ -189,10 +189,10 @@ export class Access implements AccessApi {
   }
 
   #full(name: string): Problem | undefined {
-    if (this.#grantOf(name) === undefined && this.#grants.length >= peopleMax)
+    if (this.#grantOf(name) === undefined && this.#grants.length >= usersMax)
       return {
         code: "conflict",
-        message: `${peopleMax} users have access, which is the limit for a fleet`,
+        message: `${usersMax} users have access, which is the limit for a fleet`,
         next: "revoke another user's access first",
       };
     if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)

@@ -44,7 +44,7 @@ export interface Restored {
 const fileName = "restored.json";
 
 /** Unknown fields are rejected instead of dropped, because they might restrict a grant. */
-export const peopleSchema = v.strictObject({
+export const usersSchema = v.strictObject({
   access: v.array(v.strictObject({ name: accountSchema, ...givenSchema.entries })),
   takenBack: v.array(accountSchema),
 });
@@ -65,7 +65,7 @@ const restoredSchema = v.object({
   ),
   missing: v.array(v.string()),
   addresses: v.optional(v.array(v.string()), []),
-  people: v.exactOptional(peopleSchema),
+  people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
 });

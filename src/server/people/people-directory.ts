@@ -18,7 +18,7 @@ const sticky = 0o1000;
 /** sun_path holds 108 bytes, the last of them NUL (unix(7)). */
 const pathBytesMax = 107;
 
-export class PeopleDirectory {
+export class UserSocketDirectory {
   readonly #path: string;
   readonly #private: string;
   #lock: FileLock;

@@ -49,7 +49,7 @@ function loggerWith(own: LogFields): Logger {
   };
 }
 
-const peopleIn = (path: string) => ({
+const usersIn = (path: string) => ({
   directory: path,
   logger: loggerWith({}),
   accounts: {
@@ -102,7 +102,7 @@ async function follow(
 }
 
 beforeAll(async () => {
-  node = await createMemoryNode({ nodes: 3, listen: { people: peopleIn(directory) } });
+  node = await createMemoryNode({ nodes: 3, listen: { people: usersIn(directory) } });
   expect((await node.muster("run web --name web -n shop --wait")).code).toBe(0);
 });
 afterAll(async () => {
@@ -284,7 +284,7 @@ test("an editor can confirm a lock while the directory cannot determine whether 
 describe("the socket directory", () => {
   async function refusalOf(path: string): Promise<unknown> {
     const from = lines.length;
-    const api = await createApi(node.agent, { socketPath: join(top, "second"), people: peopleIn(path) });
+    const api = await createApi(node.agent, { socketPath: join(top, "second"), people: usersIn(path) });
     await api.close(0);
     return lines.slice(from).find(({ reason }) => reason !== undefined)?.["reason"];
   }

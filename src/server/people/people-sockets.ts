@@ -9,17 +9,17 @@ import { covers, type Grant } from "../../model/rights/access.ts";
 import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { lookUpAccounts, type LookUpAccounts } from "./accounts.ts";
-import { PeopleDirectory } from "./people-directory.ts";
+import { UserSocketDirectory } from "./people-directory.ts";
 import { UserSocket, type UserSocketParts } from "./person-socket.ts";
 
-export interface PeopleOptions {
+export interface UserSocketsOptions {
   readonly directory: string;
   readonly logger: Logger;
   /** Overrides the account lookup and its poll interval. */
   readonly accounts?: { readonly lookUp: LookUpAccounts; readonly pauseMs: number };
 }
 
-export interface People {
+export interface UserGrants {
   current(): readonly (Caller & Pick<Grant, "token">)[];
   listen(changed: () => void): void;
 }
@@ -30,14 +30,14 @@ const machineAccounts = { lookUp: lookUpAccounts, pauseMs: 2_000 };
  * Starts serving the user sockets. If the directory is unusable, logs a warning and returns undefined, and
  * the agent runs without them.
  */
-export async function servePeople(
-  people: People,
+export async function serveUserSockets(
+  users: UserGrants,
   serve: UserSocketParts["serve"],
-  { directory: path, logger, accounts = machineAccounts }: PeopleOptions,
-): Promise<PeopleSockets | undefined> {
-  let directory: PeopleDirectory;
+  { directory: path, logger, accounts = machineAccounts }: UserSocketsOptions,
+): Promise<UserSockets | undefined> {
+  let directory: UserSocketDirectory;
   try {
-    directory = new PeopleDirectory(path);
+    directory = new UserSocketDirectory(path);
   } catch (error) {
     logger.warn(
       "cannot create user sockets; restart the agent with another --people-dir, or with --people-dir off",
@@ -47,15 +47,15 @@ export async function servePeople(
     );
     return undefined;
   }
-  const sockets = new PeopleSockets(people, { directory, logger, serve }, accounts);
+  const sockets = new UserSockets(users, { directory, logger, serve }, accounts);
   await sockets.start();
   return sockets;
 }
 
-export class PeopleSockets {
-  readonly #people: People;
+export class UserSockets {
+  readonly #users: UserGrants;
   readonly #parts: UserSocketParts;
-  readonly #accounts: Required<PeopleOptions>["accounts"];
+  readonly #accounts: Required<UserSocketsOptions>["accounts"];
   readonly #sockets = new Map<string, UserSocket>();
   /**
    * Users whose socket error was already logged, with "" for the account lookup. A persistent error is logged
@@ -67,15 +67,15 @@ export class PeopleSockets {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(people: People, parts: UserSocketParts, accounts: Required<PeopleOptions>["accounts"]) {
-    this.#people = people;
+  constructor(users: UserGrants, parts: UserSocketParts, accounts: Required<UserSocketsOptions>["accounts"]) {
+    this.#users = users;
     this.#parts = parts;
     this.#accounts = accounts;
   }
 
   /** Waits only for root's socket, so that agent startup does not depend on a directory server. */
   async start(): Promise<void> {
-    this.#people.listen(() => {
+    this.#users.listen(() => {
       void this.#settle();
       void this.#look();
     });
@@ -96,9 +96,7 @@ export class PeopleSockets {
    * name is a different user.
    */
   #named(): readonly Caller[] {
-    return this.#people
-      .current()
-      .filter(({ name, token }) => name !== rootCaller.name && token === undefined);
+    return this.#users.current().filter(({ name, token }) => name !== rootCaller.name && token === undefined);
   }
 
   /**

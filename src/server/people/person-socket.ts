@@ -9,7 +9,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { ApiServer, WhoCalls } from "../requests.ts";
 import type { WitnessOf } from "../witness.ts";
 import { CallLog } from "./call-log.ts";
-import type { PeopleDirectory } from "./people-directory.ts";
+import type { UserSocketDirectory } from "./people-directory.ts";
 import { Relay } from "./relay.ts";
 
 /** A single CLI command has at most 256 requests in flight. */
@@ -20,7 +20,7 @@ export const watchesMax = 20;
 const lastAnswerMs = 100;
 
 export interface UserSocketParts {
-  readonly directory: PeopleDirectory;
+  readonly directory: UserSocketDirectory;
   readonly logger: Logger;
   /** Serves the API on a unix socket. */
   readonly serve: (path: string, whoCalls: WhoCalls, witnessOf?: WitnessOf) => ApiServer;
@@ -33,7 +33,7 @@ export class UserSocket {
    * streams and sessions were authorized with the current ones.
    */
   caller: Caller;
-  readonly #directory: PeopleDirectory;
+  readonly #directory: UserSocketDirectory;
   readonly #log: CallLog;
   readonly #server: ApiServer;
   readonly #relay: Relay;

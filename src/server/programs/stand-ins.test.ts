@@ -8,7 +8,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { programCaller } from "../../model/rights/program.ts";
 import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/rights/token.ts";
-import { peopleSchema } from "../../node/identity/restored.ts";
+import { usersSchema } from "../../node/identity/restored.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { forHolderOf } from "../../client/ways.ts";
@@ -16,7 +16,7 @@ import { watchesMax } from "./replica-socket.ts";
 import { StandIns } from "./stand-ins.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-tokens-"));
-const people = `${directory}-people`;
+const users = `${directory}-people`;
 const logged: unknown[] = [];
 const log = (...line: unknown[]): void => void logged.push(line);
 const logger: Logger = { debug: log, info: log, warn: log, error: log, child: () => logger };
@@ -25,13 +25,13 @@ const lookUp = async (names: readonly string[]) =>
 const node = await createMemoryNode({
   listen: {
     programs: { directory, logger },
-    people: { directory: people, logger, accounts: { lookUp, pauseMs: 10 } },
+    people: { directory: users, logger, accounts: { lookUp, pauseMs: 10 } },
     loopback: { hostname: "127.0.0.1", port: 0, token: "roots" },
   },
 });
 afterAll(async () => {
   await node.close();
-  for (const one of [directory, people]) rmSync(one, { recursive: true, force: true });
+  for (const one of [directory, users]) rmSync(one, { recursive: true, force: true });
 });
 
 async function must(words: string): Promise<string> {
@@ -66,7 +66,7 @@ test("a token is shown once, has its grant's name and permissions, and is never 
   const events = await must("events web -n shop");
   expect(events).toMatch(/ ci /);
   const saved = await new MusterClient(node.socketPath).access();
-  expect(v.parse(peopleSchema, saved).access[0]?.token).toEqual({ sha256: Bun.SHA256.hash(token, "hex") });
+  expect(v.parse(usersSchema, saved).access[0]?.token).toEqual({ sha256: Bun.SHA256.hash(token, "hex") });
   expect(JSON.stringify([logged, events, saved])).not.toContain(token.slice(10, 30));
   expect(logged).toContainEqual([expect.any(String), expect.objectContaining({ person: "ci" })]);
 });
@@ -95,9 +95,9 @@ test("repeating access add keeps or replaces the token, and reports which", asyn
 test("a token is accepted only from api: fleet, and its name is not an account", async () => {
   const token = await tokenFor("bob", "--role operator");
   await must("access add zoe --role viewer");
-  await waitFor("zoe has a socket", async () => readdirSync(people).find((one) => one === "zoe.sock"));
-  expect(readdirSync(people)).not.toContain("bob.sock");
-  for (const unix of [node.socketPath, socketOf("reader"), join(people, "zoe.sock")])
+  await waitFor("zoe has a socket", async () => readdirSync(users).find((one) => one === "zoe.sock"));
+  expect(readdirSync(users)).not.toContain("bob.sock");
+  for (const unix of [node.socketPath, socketOf("reader"), join(users, "zoe.sock")])
     expect((await ask(token, "/v1/self", { unix })).status).toBe(403);
   const byPort = (headers: Record<string, string>) =>
     fetch(`http://127.0.0.1:${node.api.port}/v1/self`, { headers });

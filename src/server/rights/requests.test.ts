@@ -25,7 +25,7 @@ import { endpoints } from "../routes.ts";
 const password = "hunter2";
 const node = await createMemoryNode({ images: ["shop-app", "bank-app"] });
 const root = userAt(node, rootCaller);
-const people = [
+const users = [
   ...roles.map((role) => userAt(node, { name: `any-${role}`, role })),
   ...(["viewer", "editor"] as const).map((role) => userAt(node, { name: role, role, namespaces: ["shop"] })),
 ];
@@ -72,7 +72,7 @@ beforeAll(async () => {
   await pause(node.world.clock, pastStepMs);
 });
 afterAll(async () => {
-  await Promise.all([root, ...people, ...programs].map((user) => user.close()));
+  await Promise.all([root, ...users, ...programs].map((user) => user.close()));
   await node.close();
 });
 
@@ -213,7 +213,7 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
   const roots = await ask(root, "shop");
   expect(roots.status === 400, roots.text).toBe(samplesFor("shop")[route]?.isInvalid === true);
 
-  for (const user of people) {
+  for (const user of users) {
     const { caller } = user;
     const own = await ask(user, "shop");
     const isAllowed = hasRole(caller, row.least);
@@ -279,7 +279,7 @@ test.each([
 ])("no route shows a probe's output or a failed command to %s", async (_, name, namespace) => {
   const markers = new RegExp(`${password}|FATAL`);
   const user = defined(
-    people.find(({ caller }) => caller.name === name),
+    users.find(({ caller }) => caller.name === name),
     name,
   );
   const specs = failingIn(namespace);
