@@ -18,7 +18,7 @@ import {
 } from "../src/addons/entrance/haproxy/buffers.ts";
 import { section } from "../src/addons/entrance/haproxy/syntax.ts";
 import { mustRun } from "../test/e2e/binary.ts";
-import { IngressLab, proxyByHand, selfSigned, shippedTag } from "../test/e2e/entrance-lab.ts";
+import { IngressLab, proxyByHand, selfSigned, defaultProxyTag } from "../test/e2e/entrance-lab.ts";
 
 const { values } = parseArgs({
   options: {
@@ -159,7 +159,7 @@ async function compare(workload: Workload): Promise<void> {
 
 try {
   const [tag, pem] = await Promise.all([
-    shippedTag(),
+    defaultProxyTag(),
     selfSigned(`DNS:${host}`),
     lab.pushProxy(),
     lab.point(host),

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { Doubles } from "../../sim/world/world.ts";
 import { metricsText } from "../../src/server/metrics-text.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
-import { shippedPrograms } from "../../src/addons/table.ts";
+import { addonTable } from "../../src/addons/table.ts";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 
 const rulesPath = join(import.meta.dir, "alerts.yml");
@@ -320,7 +320,7 @@ test.skipIf(!hasPromtool)(
     const run = async (words: string, input?: string): Promise<void> =>
       expect(await node.muster(words, input)).toMatchObject({ code: 0 });
     try {
-      for (const { name } of shippedPrograms) await run(`add ${name}${addOns[name]}`);
+      for (const { name } of addonTable) await run(`add ${name}${addOns[name]}`);
       await run("secret set password", "sesame");
       await new MusterClient(node.socketPath).stores.put(
         { namespace: "default", name: "web" },

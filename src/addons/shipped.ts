@@ -58,7 +58,7 @@ export interface Running {
   readonly say: (line: string) => void;
 }
 
-export interface Shipped {
+export interface Addon {
   readonly name: string;
   /** The description in the list that `muster add` prints. */
   readonly summary: string;

@@ -3,8 +3,8 @@ import { ingress } from "./entrance/entrance.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { nats } from "./nats/nats.ts";
 import { notify } from "./notify/notify.ts";
-import type { Shipped } from "./shipped.ts";
+import type { Addon } from "./shipped.ts";
 import { tasks } from "./tasks/tasks.ts";
 import { ui } from "./ui/ui.ts";
 
-export const shippedPrograms: readonly Shipped[] = [ingress, gitops, tasks, notify, nats, ui];
+export const addonTable: readonly Addon[] = [ingress, gitops, tasks, notify, nats, ui];

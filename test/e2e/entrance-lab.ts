@@ -112,7 +112,9 @@ export class IngressLab {
    * uses.
    */
   async pushProxy(tag?: string): Promise<void> {
-    await pushExampleImages(this.fleet, { [`library/haproxy:${tag ?? (await shippedTag())}`]: proxyImage });
+    await pushExampleImages(this.fleet, {
+      [`library/haproxy:${tag ?? (await defaultProxyTag())}`]: proxyImage,
+    });
   }
 
   /** Applies a manifest, and waits until it runs. */
@@ -269,7 +271,7 @@ export class IngressLab {
 
 const curl = ["curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", "10"];
 
-export async function shippedTag(): Promise<string> {
+export async function defaultProxyTag(): Promise<string> {
   const manifest = await mustRun([binaryPath, "add", "entrance", "mail=ann@example.org", "--manifest"]);
   return defined(
     /\bhaproxy:(\d[\w.-]*)/.exec(manifest)?.[1],

@@ -10,7 +10,7 @@ import { defined } from "../../src/model/assert.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
-import { IngressLab, missingForIngress, proxyByHand, selfSigned, shippedTag } from "./entrance-lab.ts";
+import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./entrance-lab.ts";
 import { linesOf, siteManifest, visitsDuring } from "./entrance/visitors.ts";
 
 const missing = missingForIngress();
@@ -117,7 +117,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
     await Bun.write(trusted, pem);
     const config = `frontend mail\n bind :::9993 v4v6 accept-proxy ssl crt /tls.pem\n http-request return status 200 content-type text/plain lf-string "%[src]"`;
     await lab.apply({
-      ...{ name: "mail", ports: [9993], ...proxyByHand(await shippedTag(), config, pem) },
+      ...{ name: "mail", ports: [9993], ...proxyByHand(await defaultProxyTag(), config, pem) },
       programs: { entrance: [{ host: mail, protocol: "tls", proxyProtocol: "v2" }] },
     });
     for (const machine of lab.fleet.machines) {
@@ -131,7 +131,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
   });
 
   test("a host whose replicas the proxy cannot reach is a problem of the ingress, until its port is corrected", async () => {
-    const replica = proxyByHand(await shippedTag(), "frontend web\n bind :::8080 v4v6", "unused");
+    const replica = proxyByHand(await defaultProxyTag(), "frontend web\n bind :::8080 v4v6", "unused");
     const declare = (port: number) =>
       lab.apply({ name: "typo", ...replica, hosts: [{ host: "typo.example.org", protocol: "tls", port }] });
     const problem = async () =>

@@ -2,7 +2,7 @@
  * The ingress add-on: an unmodified HAProxy and its controller on every node. Documented in
  * docs/guides/ingress.md.
  */
-import type { Shipped } from "../shipped.ts";
+import type { Addon } from "../shipped.ts";
 import { certificateFault, certificateParameters } from "./certificates/parameters.ts";
 import { feed } from "./feeder.ts";
 import { allocatorEnvironment } from "./haproxy/buffers.ts";
@@ -14,7 +14,7 @@ import { listeningFault, listeningOf, listeningParameters, portsOf } from "./lis
 const directory = "/dev/shm";
 const startFile = "/etc/entrance/start.cfg";
 
-export const ingress: Shipped = {
+export const ingress: Addon = {
   name: "entrance",
   summary: "routes HTTP and HTTPS traffic to deployments on every node, with automatic certificates",
   namespace: "muster",

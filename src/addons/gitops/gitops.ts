@@ -2,7 +2,7 @@
  * The GitOps add-on, which keeps a namespace in sync with a git repository. Documented in
  * docs/guides/gitops.md.
  */
-import type { Running, Shipped, Values } from "../shipped.ts";
+import type { Running, Addon, Values } from "../shipped.ts";
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
 import { sparseCheckOut } from "./sparse.ts";
@@ -49,7 +49,7 @@ export async function refusePlainToken({ client, self, values }: Running): Promi
     );
 }
 
-export const gitops: Shipped = {
+export const gitops: Addon = {
   name: "gitops",
   summary: "keeps a namespace in sync with a git repository",
   namespace: "default",

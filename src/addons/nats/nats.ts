@@ -1,7 +1,7 @@
 /**
  * The NATS add-on, which publishes the fleet's events to a NATS server. Documented in docs/guides/nats.md.
  */
-import { namespacesParameter, type Shipped } from "../shipped.ts";
+import { namespacesParameter, type Addon } from "../shipped.ts";
 
 function expecting(form: RegExp, words: string): (value: string) => string | undefined {
   return (value) => (form.test(value) ? undefined : `expected ${words}`);
@@ -18,7 +18,7 @@ function serverFault(value: string): string | undefined {
     : "expected nats://HOST:PORT or tls://HOST:PORT, or a comma-separated list of them";
 }
 
-export const nats: Shipped = {
+export const nats: Addon = {
   name: "nats",
   summary: "publishes deployment and node events to a NATS server with JetStream",
   namespace: "muster",

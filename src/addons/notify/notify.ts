@@ -2,7 +2,7 @@
  * The notify add-on, which sends batched webhook notifications about the fleet's problems. Documented in
  * docs/guides/notify.md.
  */
-import { namespacesIn, namespacesParameter, type Parameter, type Shipped, type Values } from "../shipped.ts";
+import { namespacesIn, namespacesParameter, type Parameter, type Addon, type Values } from "../shipped.ts";
 import { notify as run, type Settings } from "./run.ts";
 import { services, urlFault, type Service } from "./services.ts";
 
@@ -48,7 +48,7 @@ function settingsOf(values: Values): Settings {
   };
 }
 
-export const notify: Shipped = {
+export const notify: Addon = {
   name: "notify",
   summary: "reports dead nodes and unhealthy deployments to a chat, ntfy, Gotify or any webhook",
   namespace: "muster",

@@ -3,7 +3,7 @@
  * add-on listens on each node's loopback. It has editor permissions in one namespace only.
  */
 import { isIP } from "node:net";
-import type { Shipped } from "../shipped.ts";
+import type { Addon } from "../shipped.ts";
 import { rescheduleTasks } from "./reschedule.ts";
 import { TaskApi } from "./task-api.ts";
 
@@ -13,7 +13,7 @@ const loopback = "127.0.0.1";
 const upTo = (most: number) => (text: string) =>
   /^[1-9]\d*$/.test(text) && Number(text) <= most ? undefined : `expected a whole number from 1 to ${most}`;
 
-export const tasks: Shipped = {
+export const tasks: Addon = {
   name: "tasks",
   summary: "serves Orion's task API; each task becomes a deployment",
   namespace: "tasks",

@@ -6,12 +6,12 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { siteValues } from "../../model/entrance/site-values.ts";
 import { ingressProgram } from "../../model/entrance/site.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { Shipped, Values } from "../shipped.ts";
+import type { Addon, Values } from "../shipped.ts";
 
 const port = 8000;
 const graceMs = 3_000;
 
-export const ui: Shipped = {
+export const ui: Addon = {
   name: "ui",
   summary: "serves the web dashboard and the API through the ingress, with token authentication",
   namespace: "muster",

@@ -6,8 +6,8 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { configNamesOf } from "../../model/config.ts";
 import { limitsOf } from "../../model/quota/quota.ts";
 import { removalMarkerKey } from "../../model/store.ts";
-import type { Shipped } from "../../addons/shipped.ts";
-import { shippedPrograms } from "../../addons/table.ts";
+import type { Addon } from "../../addons/shipped.ts";
+import { addonTable } from "../../addons/table.ts";
 import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
@@ -117,7 +117,7 @@ test("add refuses a store whose values an editor may have written", async () => 
   }
 });
 
-test.each(shippedPrograms.map((one): [string, Shipped] => [one.name, one]))(
+test.each(addonTable.map((one): [string, Addon] => [one.name, one]))(
   "%s has limits under a quota, and mounts nothing that an editor could have prepared",
   (name, program) => {
     const { fault: _fault, ...unchecked } = program;

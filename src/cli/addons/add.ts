@@ -3,7 +3,7 @@ import type { Quota } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import type { Instance } from "../../addons/shipped.ts";
-import { shippedPrograms } from "../../addons/table.ts";
+import { addonTable } from "../../addons/table.ts";
 import { apply } from "../../applying/apply.ts";
 import { AgentUnreachable } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -17,7 +17,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName, findAddOn } from "./add-on-names.ts";
-import { addedIn, additionOf, programOf, shippedProgram } from "./added.ts";
+import { addedIn, additionOf, programOf, requireAddon } from "./added.ts";
 import { refuseForeignStore, unmarkRemoval } from "./left-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
 
@@ -52,21 +52,21 @@ export function registerAdd(program: Program, context: CliContext): void {
       const namespace = givenNamespace(command, flags, context);
       const client = connect(flags, context);
       if (name === undefined) return show(context, flags, await listed(client, namespace), formatList);
-      const shipped = shippedProgram(name);
-      const self = { namespace: namespace ?? shipped.namespace, name: options.name ?? shipped.name };
-      const typed = await readParameters(shipped, words, context.console);
+      const addon = requireAddon(name);
+      const self = { namespace: namespace ?? addon.namespace, name: options.name ?? addon.name };
+      const typed = await readParameters(addon, words, context.console);
       const withoutAgent = (error: unknown): undefined => {
         if (options.manifest === true && error instanceof AgentUnreachable) return undefined;
         throw error;
       };
       const before = await declaredAs(client, self).catch(withoutAgent);
-      if (before !== undefined && programOf(before) !== shipped.name)
+      if (before !== undefined && programOf(before) !== addon.name)
         throw usageFailure(
-          `${deploymentName(self)} already exists and is not the add-on ${displayName(shipped.name)}`,
+          `${deploymentName(self)} already exists and is not the add-on ${displayName(addon.name)}`,
           "choose another name with --name or another namespace with -n, or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
-      const { declarations, declaring, kept } = additionOf(shipped, self, typed, before, quota);
+      const { declarations, declaring, kept } = additionOf(addon, self, typed, before, quota);
       const tell = async (line: string): Promise<void> => {
         if (flags.json !== true) await context.console.complain(withoutUnseen(`${line}\n`));
       };
@@ -76,7 +76,7 @@ export function registerAdd(program: Program, context: CliContext): void {
       const { writes, left: _left, ...rest } = await apply(client, { declarations });
       if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
       await showWrites(context, client, writes, { ...flags, ...(wait ? { wait } : {}) }, rest);
-      if (shipped.hint !== undefined) await tell(await shipped.hint(declaring, client));
+      if (addon.hint !== undefined) await tell(await addon.hint(declaring, client));
     });
 }
 
@@ -96,7 +96,7 @@ async function quotaOf(client: MusterClient, { namespace }: Instance): Promise<Q
 
 async function listed(client: MusterClient, namespace: string | undefined) {
   const views = await addedIn(client, namespace);
-  return shippedPrograms.map(({ name, summary }) => ({
+  return addonTable.map(({ name, summary }) => ({
     name,
     summary,
     added: views

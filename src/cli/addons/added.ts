@@ -7,7 +7,7 @@ import type { Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { Declaring, Instance, Shipped, Values } from "../../addons/shipped.ts";
+import type { Declaring, Instance, Addon, Values } from "../../addons/shipped.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { nearest } from "../../manifest/nearest.ts";
@@ -29,7 +29,7 @@ export function programOf({ template }: DeploymentSpec): string | undefined {
   return template.api === undefined ? undefined : template.labels[programLabel];
 }
 
-export function shippedProgram(name: string): Shipped {
+export function requireAddon(name: string): Addon {
   const found = findAddOn(name);
   if (found !== undefined) return found;
   const near = nearest(name, addOnNames);
@@ -59,7 +59,7 @@ export interface Addition {
  * parameter is missing or the values are invalid.
  */
 export function additionOf(
-  program: Shipped,
+  program: Addon,
   self: Instance,
   typed: Values,
   before: DeploymentSpec | undefined,

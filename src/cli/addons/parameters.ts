@@ -1,5 +1,5 @@
 /** Parsing and validation of the `KEY=VALUE` arguments of `muster add`. */
-import type { Parameter, Shipped, Values } from "../../addons/shipped.ts";
+import type { Parameter, Addon, Values } from "../../addons/shipped.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { nearest } from "../../manifest/nearest.ts";
 import { onlyLineOf } from "../configs/given-content.ts";
@@ -12,7 +12,7 @@ import { pairIn } from "./launch.ts";
 
 const valueBytesMax = 64 * 1024;
 
-export const helpOf = ({ name }: Shipped): string =>
+export const helpOf = ({ name }: Addon): string =>
   `muster add ${displayName(name)} --help lists its parameters`;
 
 /**
@@ -20,7 +20,7 @@ export const helpOf = ({ name }: Shipped): string =>
  * never contains a value.
  */
 export async function readParameters(
-  program: Shipped,
+  program: Addon,
   words: readonly string[],
   console: Console,
 ): Promise<Values> {
@@ -47,7 +47,7 @@ export async function readParameters(
   return values;
 }
 
-function parameterOf(program: Shipped, name: string): Parameter {
+function parameterOf(program: Addon, name: string): Parameter {
   const found = program.parameters.find((one) => one.name === name);
   if (found !== undefined) return found;
   const near = nearest(
@@ -99,7 +99,7 @@ function textIn(bytes: Uint8Array): string | undefined {
   }
 }
 
-export function parametersHelp({ name, summary, namespace, parameters }: Shipped): string {
+export function parametersHelp({ name, summary, namespace, parameters }: Addon): string {
   const rows = parameters.map((one) => {
     const notes = [
       ...(one.required ? ["required"] : []),

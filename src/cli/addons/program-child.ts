@@ -1,8 +1,8 @@
 /** The entry point of an add-on's container. */
 import { join } from "node:path";
 import { withoutUnseen } from "../../model/unseen.ts";
-import type { Shipped, Values } from "../../addons/shipped.ts";
-import { shippedPrograms } from "../../addons/table.ts";
+import type { Addon, Values } from "../../addons/shipped.ts";
+import { addonTable } from "../../addons/table.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { socketOf } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -18,7 +18,7 @@ export async function programMain(words: readonly string[], context: CliContext)
   };
   try {
     const launch = launchIn([launchWord, ...words]);
-    const program = shippedPrograms.find(({ name }) => name === launch?.program);
+    const program = addonTable.find(({ name }) => name === launch?.program);
     if (launch === undefined || program === undefined)
       throw usageFailure(
         `the Muster version on this machine has no add-on ${words[0] ?? ""}`,
@@ -42,13 +42,13 @@ export async function programMain(words: readonly string[], context: CliContext)
   }
 }
 
-export function defaultsOf({ parameters }: Shipped): Values {
+export function defaultsOf({ parameters }: Addon): Values {
   return Object.fromEntries(
     parameters.flatMap((one) => (one.default === undefined ? [] : [[one.name, one.default]])),
   );
 }
 
-async function secretsOf({ parameters }: Shipped): Promise<Values> {
+async function secretsOf({ parameters }: Addon): Promise<Values> {
   const values: Record<string, string> = {};
   for (const { name } of parameters.filter(({ secret }) => secret)) {
     const file = Bun.file(join(secretsFolder, name));

@@ -88,7 +88,7 @@ export const certificateParameters: readonly Parameter[] = [
   },
 ];
 
-/** Returns a validation error if the parameters conflict. Used as `Shipped.fault`. */
+/** Returns a validation error if the parameters conflict. Used as `Addon.fault`. */
 export function certificateFault({ values }: Pick<Declaring, "values">): string | undefined {
   const isPublic = [...authorities.values()].includes(settingsOf(values).authority);
   return isPublic && values["authority-ca"] !== undefined
