@@ -8,7 +8,7 @@ import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
 import { jobDefaults, restartOfJob, type JobSpec, type RunView } from "../src/model/jobs/job.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
-import { troublesOf } from "../src/model/trouble.ts";
+import { problemsOf } from "../src/model/trouble.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { isLong, seeds } from "../test/rounds.ts";
 import { judgeDueTimes, type BegunTry, type Fate } from "./checkers/due-times.ts";
@@ -73,8 +73,8 @@ class Jobs {
   async problems(name: string, laterMs = 0): Promise<string> {
     const answer = await this.world.settle(this.api.inspect({ namespace: "default", name }), 10_000);
     if (answer?.ok !== true) throw new Error(`${name} cannot be inspected: ${JSON.stringify(answer)}`);
-    const troubles = troublesOf(answer.value, { nowMs: this.world.clock.wallMs() + laterMs });
-    return troubles.flatMap(({ kind, needs }) => (needs === "time" ? [] : kind)).join();
+    const problems = problemsOf(answer.value, { nowMs: this.world.clock.wallMs() + laterMs });
+    return problems.flatMap(({ kind, needs }) => (needs === "time" ? [] : kind)).join();
   }
 
   async runs(name: string): Promise<readonly RunView[]> {

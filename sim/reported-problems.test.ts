@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import type { ProgramProblem } from "../src/model/reported-problems.ts";
-import { troublesOf } from "../src/model/trouble.ts";
+import { problemsOf } from "../src/model/trouble.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -36,8 +36,8 @@ async function inspect() {
 }
 
 async function reported() {
-  const troubles = troublesOf(await inspect(), { nowMs: world.clock.wallMs() });
-  return troubles.filter((one) => one.kind === "reported");
+  const problems = problemsOf(await inspect(), { nowMs: world.clock.wallMs() });
+  return problems.filter((one) => one.kind === "reported");
 }
 
 /** Returns the node of a replica, and a function that reports problems as that replica. */

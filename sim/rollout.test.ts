@@ -13,7 +13,7 @@ const key = { namespace: "default", name: "web" };
 
 test.each(["nothing", "the leader's agent", "a machine", "a drain"] as const)(
   "the previous version is restored when the update is disrupted by %s",
-  async (trouble) => {
+  async (problem) => {
     for (const seed of [1, 2]) {
       const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
       const rng = createRng(seed);
@@ -34,11 +34,11 @@ test.each(["nothing", "the leader's agent", "a machine", "a drain"] as const)(
         const others = world.live.filter((node) => node.agent !== witness);
         const leader = others.find(({ id }) => id === before.steward) ?? others[0];
         const victim: SimulatedNode = defined(leader, "another machine");
-        if (trouble === "the leader's agent") {
+        if (problem === "the leader's agent") {
           world.killAgent(victim);
           world.startAgent(victim);
-        } else if (trouble === "a machine") world.destroy(victim);
-        else if (trouble === "a drain")
+        } else if (problem === "a machine") world.destroy(victim);
+        else if (problem === "a drain")
           await world.settle(witness.fleet.availabilities.set(victim.name, "draining"), 5_000);
         await world.run(60_000);
         const after = defined(await look(), "the deployment");

@@ -31,7 +31,7 @@ const always = (value: number): string => `${value}x${minutes * 4}`;
 const up = (instance: string): string => `up{job="muster",instance="${instance}"}`;
 const web = (name: string, instance = "n1", more = ""): string =>
   `muster_${name}{namespace="shop",deployment="web",instance="${instance}"${more}}`;
-const trouble = (kind: string, needs: string, instance = "n1"): string =>
+const problem = (kind: string, needs: string, instance = "n1"): string =>
   web("deployment_troubles", instance, `,kind="${kind}",needs="${needs}"`);
 const container = (name: string): string => web(`container_${name}`, "n1", ',replica="0",container="main"');
 const [well, running] = [web("deployment_well"), web("deployment_running_replicas")];
@@ -71,8 +71,8 @@ const stories: Readonly<Record<string, Timeline>> = {
       [web("deployment_well", "n2")]: "1x7 stale",
       [well]: "_x9 0 0 1x80",
       [running]: "_x9 0 0 2x80",
-      [trouble("no-steward", "attention")]: "_x9 1 stale",
-      [trouble("lost", "attention")]: "_x9 1 1 stale",
+      [problem("no-steward", "attention")]: "_x9 1 stale",
+      [problem("lost", "attention")]: "_x9 1 1 stale",
     },
     fires: {},
   },
@@ -80,7 +80,7 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: {
       [running]: "1x3 0x7 1x80",
       [well]: "1x4 0x6 1x80",
-      [trouble("starting", "attention")]: "_x5 1x6 stale",
+      [problem("starting", "attention")]: "_x5 1x6 stale",
       [container("restarts_total")]: "7x3 stale 0x80",
     },
     fires: {},
@@ -94,7 +94,7 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: {
       [container("restarts_total")]: "9x3 10x80",
       [well]: "1x3 0x39 1x80",
-      [trouble("restarted", "attention")]: "_x4 1x39 stale",
+      [problem("restarted", "attention")]: "_x4 1x39 stale",
     },
     fires: {},
   },
@@ -132,9 +132,9 @@ const stories: Readonly<Record<string, Timeline>> = {
   "a version has failed, and the steward changes meanwhile": {
     series: {
       [well]: "0x18 stale",
-      [trouble("version-failed", "person")]: "1x18 stale",
+      [problem("version-failed", "person")]: "1x18 stale",
       [web("deployment_well", "n2")]: "_x21 0x80",
-      [trouble("version-failed", "person", "n2")]: "_x21 1x80",
+      [problem("version-failed", "person", "n2")]: "_x21 1x80",
     },
     fires: { DeploymentNeedsPerson: [2, minutes] },
   },
@@ -155,7 +155,7 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: {
       [running]: always(0),
       [well]: "1x3 0x67 1x80",
-      [trouble("run-missed", "attention")]: "_x4 1x67 stale",
+      [problem("run-missed", "attention")]: "_x4 1x67 stale",
       [web("job_last_failure_timestamp_seconds")]: always(0),
       [web("job_last_success_timestamp_seconds")]: "5x71 1080x80",
     },
@@ -164,13 +164,13 @@ const stories: Readonly<Record<string, Timeline>> = {
   "a program reports a problem for 17 minutes": {
     series: {
       [well]: "0x67 1x80",
-      [trouble("reported", "attention")]: "1x67 stale",
+      [problem("reported", "attention")]: "1x67 stale",
       [reported]: "1x67 stale",
     },
     fires: { ProblemReported: [2, 17] },
   },
   "a program reports a problem, and a replica finds no place": {
-    series: { [well]: always(0), [trouble("no-place", "attention")]: always(1), [reported]: always(1) },
+    series: { [well]: always(0), [problem("no-place", "attention")]: always(1), [reported]: always(1) },
     fires: { ProblemReported: [2, minutes], DeploymentUnwell: [15, minutes] },
   },
   "certificates of 90 days, six days and one day are about to be renewed, and an uploaded one has a month left":
@@ -198,11 +198,11 @@ const stories: Readonly<Record<string, Timeline>> = {
     fires: {},
   },
   "a replica finds no place": {
-    series: { [well]: always(0), [trouble("no-place", "attention")]: always(1) },
+    series: { [well]: always(0), [problem("no-place", "attention")]: always(1) },
     fires: { DeploymentUnwell: [15, minutes] },
   },
   "most voters are gone": {
-    series: { [well]: always(0), [trouble("no-steward", "attention")]: always(1) },
+    series: { [well]: always(0), [problem("no-steward", "attention")]: always(1) },
     fires: { DeploymentNoSteward: [2, minutes] },
   },
   "a store elects a new leader, and a directory node is none of its members": {
@@ -221,8 +221,8 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: {
       [well]: always(0),
       [container("restarts_total")]: "0 4+1x80",
-      [trouble("backoff", "attention")]: "1 stale ".repeat(41).trim(),
-      [trouble("restarted", "attention")]: "stale 1 ".repeat(41).trim(),
+      [problem("backoff", "attention")]: "1 stale ".repeat(41).trim(),
+      [problem("restarted", "attention")]: "stale 1 ".repeat(41).trim(),
     },
     fires: { CrashLoop: [3, minutes] },
   },

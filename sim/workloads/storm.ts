@@ -91,7 +91,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     ...drawn,
     ...(isAnew ? { recoverAfterMs } : {}),
     ...(isExclusive ? { exclusive: drawn.deployments.slice(0, 1) } : { hasOldDisks: isAnew }),
-    ...(isAnew || options.profile !== undefined ? {} : troubleOf(options.seed, drawn)),
+    ...(isAnew || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
     weights: { ...drawn.weights, drain, majority },
   };
   const profile = isParted ? { ...partedProfile(drawn), recoverAfterMs } : stormy;
@@ -125,7 +125,7 @@ function linkOf(seed: number): LinkConditions {
  * Returns the extra faults for a seed: label changes in one fifth of the fleets, and failing versions in
  * another fifth.
  */
-function troubleOf(seed: number, { deployments }: Profile): Partial<Profile> {
+function extraFaultsOf(seed: number, { deployments }: Profile): Partial<Profile> {
   if (seed % 5 === 1) return { badVersions: 0.4 };
   if (seed % 5 !== 2) return {};
   return { place: Object.fromEntries(deployments.map((name) => [name, { on: ["disk!=hdd"] }])) };

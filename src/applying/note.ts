@@ -1,7 +1,7 @@
 /** Warnings and information about a change. A note never prevents an apply. */
 import type { Blocked } from "../model/entrance/owners.ts";
 import type { PortPlace } from "../model/network/port-place.ts";
-import type { Trouble } from "../model/trouble.ts";
+import type { DeploymentProblem } from "../model/trouble.ts";
 
 /** A tag whose digest changed. The digests are abbreviated. */
 export interface MovedTag {
@@ -15,7 +15,7 @@ export type Note =
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */
   | { readonly kind: "port-nowhere"; readonly place: PortPlace }
-  | { readonly kind: "firewall"; readonly trouble: Trouble }
+  | { readonly kind: "firewall"; readonly trouble: DeploymentProblem }
   /** The `metrics` label yields no scrape targets. */
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */

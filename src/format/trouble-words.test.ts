@@ -4,9 +4,9 @@ import type { NodeNetworkView } from "../model/network/network-views.ts";
 import { askedRestartCause } from "../model/promise.ts";
 import type { PortSpec } from "../model/spec.ts";
 import { singleContainer } from "../model/template.ts";
-import { troublesOf, type Circumstances } from "../model/trouble.ts";
+import { problemsOf, type Circumstances } from "../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
-import { statusWords, troubleWords } from "./trouble-words.ts";
+import { statusWords, formatProblem } from "./trouble-words.ts";
 
 const nowMs = 100_000_000;
 const data = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
@@ -40,8 +40,8 @@ function viewOf(more: Partial<DeploymentView>): DeploymentView {
 /** Returns the status line, and what its most severe problem needs. */
 function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
   const view = viewOf(more);
-  const troubles = troublesOf(view, { nowMs, ...around });
-  return `${statusWords(view, troubles)} [${troubles[0]?.needs ?? "nothing"}]`;
+  const problems = problemsOf(view, { nowMs, ...around });
+  return `${statusWords(view, problems)} [${problems[0]?.needs ?? "nothing"}]`;
 }
 
 const rollout: RolloutView = { version: 2, declaredMs: 0, status: "under-way", former: [] };
@@ -145,7 +145,7 @@ test("a node that has the data but refuses the replica is reported with the volu
     isLasting: true,
   } as const;
   const view = viewOf({ replicas: [], unplaced: ["words"], obstacles: [obstacle] });
-  expect(troublesOf(view, { nowMs }).map((one) => [one.needs, troubleWords(view, one)])).toEqual([
+  expect(problemsOf(view, { nowMs }).map((one) => [one.needs, formatProblem(view, one)])).toEqual([
     [
       "person",
       {

@@ -9,7 +9,7 @@ import { loadImageAdvice } from "../model/images/missing-image.ts";
 import { waitingForDataWords } from "../model/obstacle.ts";
 import { placeWords } from "../model/network/port-place.ts";
 import { deploymentName } from "../model/spec.ts";
-import type { Symptom, Help, Trouble } from "../model/trouble.ts";
+import type { Symptom, Help, DeploymentProblem } from "../model/trouble.ts";
 import type { DeploymentView } from "../model/views.ts";
 import { circleWords } from "../model/order.ts";
 import { formatAge } from "./duration.ts";
@@ -20,38 +20,44 @@ import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
 /** Formats a problem and its hint. `next` is empty if there is nothing to do. */
-export function troubleWords(key: Key, trouble: Trouble): { readonly what: string; readonly next: string } {
-  return { what: symptomWords(trouble), next: trouble.helps.map((help) => helpWords(key, help)).join("; ") };
+export function formatProblem(
+  key: Key,
+  problem: DeploymentProblem,
+): { readonly what: string; readonly next: string } {
+  return { what: symptomWords(problem), next: problem.helps.map((help) => helpWords(key, help)).join("; ") };
 }
 
 /** Returns the first problem of each kind, with a count of the others. */
 export function summary(
-  troubles: readonly Trouble[],
+  problems: readonly DeploymentProblem[],
   words = symptomWords,
-): readonly { readonly trouble: Trouble; readonly what: string }[] {
-  return [...Map.groupBy(troubles, ({ kind }) => kind).values()].flatMap(([trouble, ...alike]) => {
+): readonly { readonly trouble: DeploymentProblem; readonly what: string }[] {
+  return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([problem, ...alike]) => {
     const more = alike.length === 0 ? "" : `, and ${alike.length} more`;
-    return trouble === undefined ? [] : { trouble, what: `${words(trouble)}${more}` };
+    return problem === undefined ? [] : { trouble: problem, what: `${words(problem)}${more}` };
   });
 }
 
 /**
  * Like `summary`, but lists every problem that a program reported, because those are unrelated to each other.
  */
-export function details(troubles: readonly Trouble[], words = symptomWords): ReturnType<typeof summary> {
-  const groups = Map.groupBy(troubles, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
+export function details(
+  problems: readonly DeploymentProblem[],
+  words = symptomWords,
+): ReturnType<typeof summary> {
+  const groups = Map.groupBy(problems, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
   return [...groups.values()].flatMap((group) => summary(group, words));
 }
 
 /** Returns key-value rows: each problem, followed by its hint. */
-export function troubleFacts(key: Key, troubles: readonly Trouble[]): readonly [string, string][] {
-  return details(troubles).flatMap(({ trouble, what }): [string, string][] => {
-    if (trouble.needs === "time") return [["in progress", what]];
-    const { next } = troubleWords(key, trouble);
+export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
+  return details(problems).flatMap(({ trouble: problem, what }): [string, string][] => {
+    if (problem.needs === "time") return [["in progress", what]];
+    const { next } = formatProblem(key, problem);
     // The status of a reported problem starts with the same word as the label.
     const row: [string, string] = [
       "problem",
-      trouble.kind === "reported" ? what.replace(/^problem: /, "") : what,
+      problem.kind === "reported" ? what.replace(/^problem: /, "") : what,
     ];
     return next === "" ? [row] : [row, ["next", next]];
   });
@@ -71,38 +77,42 @@ export function dismissalWords(key: Key, symptom: Symptom): string {
 /** Formats the one-line status. It ends with `ok` only if nothing is wrong. */
 export function statusWords(
   view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
-  troubles: readonly Trouble[],
+  problems: readonly DeploymentProblem[],
   nowMs = Date.now(),
   words = symptomWords,
 ): string {
-  const [first, ...rest] = troubles;
+  const [first, ...rest] = problems;
   if (first?.kind === "no-steward")
     return `${symptomWords(first)}; last known: ${rest.length === 0 ? "healthy" : statusWords(view, rest, nowMs, words)}`;
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
-      [...briefWords(view, troubles, words), ...jobStatusWords(view.job, nowMs)].join("; ") || "no run yet"
+      [...briefWords(view, problems, words), ...jobStatusWords(view.job, nowMs)].join("; ") || "no run yet"
     );
   const state = view.desired > 0 && view.running === 0 ? "completed" : "ok";
-  return [...(troubles.every(isAboutVersions) ? [state] : []), ...briefWords(view, troubles, words)].join(
+  return [...(problems.every(isAboutVersions) ? [state] : []), ...briefWords(view, problems, words)].join(
     "; ",
   );
 }
 
 /** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
-function isAboutVersions(trouble: Trouble): boolean {
+function isAboutVersions(problem: DeploymentProblem): boolean {
   return (
-    trouble.kind === "paused" ||
-    trouble.kind === "held" ||
-    (trouble.kind === "version-failed" && trouble.isTakenBack)
+    problem.kind === "paused" ||
+    problem.kind === "held" ||
+    (problem.kind === "version-failed" && problem.isTakenBack)
   );
 }
 
 /**
  * Formats problems without hints. Problems with volumes keep their hint, because the fix is hard to guess.
  */
-export function briefWords(key: Key, troubles: readonly Trouble[], words = symptomWords): readonly string[] {
-  return summary(troubles, words).map(({ trouble, what }) =>
-    "volumes" in trouble ? `${what}; ${troubleWords(key, trouble).next}` : what,
+export function briefWords(
+  key: Key,
+  problems: readonly DeploymentProblem[],
+  words = symptomWords,
+): readonly string[] {
+  return summary(problems, words).map(({ trouble: problem, what }) =>
+    "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
   );
 }
 

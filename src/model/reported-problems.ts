@@ -1,5 +1,5 @@
 /** Problems that a program reports about itself through its API socket. docs/guides/programs.md is the manual. */
-import type { Trouble } from "./trouble.ts";
+import type { DeploymentProblem } from "./trouble.ts";
 import type { DeploymentName } from "./ids.ts";
 import type { ReplicaView } from "./views.ts";
 
@@ -55,30 +55,32 @@ export function areSameProblems(
 /**
  * Returns one problem for each id, oldest first, with the text from the replica that has reported it longest.
  */
-export function troublesOfReports(
+export function problemsOfReports(
   deployment: DeploymentName,
   replicas: readonly ReplicaView[],
-): readonly Trouble[] {
+): readonly DeploymentProblem[] {
   const reports = replicas
     .flatMap(({ replica, problems = [] }) => problems.map((problem) => ({ replica, problem })))
     .toSorted((a, b) => a.problem.sinceMs - b.problem.sinceMs);
-  return [...Map.groupBy(reports, ({ problem }) => problem.id).values()].flatMap((same): Trouble[] => {
-    const [first] = same;
-    if (first === undefined) return [];
-    const { problem, replica } = first;
-    return [
-      {
-        kind: "reported",
-        ...problem,
-        replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
-        // Never `person`: that would end `apply --wait` with a failure.
-        needs: "attention",
-        helps: [
-          problem.next === undefined
-            ? { kind: "read-logs", deployment, replica }
-            : { kind: "follow-program", text: problem.next },
-        ],
-      },
-    ];
-  });
+  return [...Map.groupBy(reports, ({ problem }) => problem.id).values()].flatMap(
+    (same): DeploymentProblem[] => {
+      const [first] = same;
+      if (first === undefined) return [];
+      const { problem, replica } = first;
+      return [
+        {
+          kind: "reported",
+          ...problem,
+          replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
+          // Never `person`: that would end `apply --wait` with a failure.
+          needs: "attention",
+          helps: [
+            problem.next === undefined
+              ? { kind: "read-logs", deployment, replica }
+              : { kind: "follow-program", text: problem.next },
+          ],
+        },
+      ];
+    },
+  );
 }

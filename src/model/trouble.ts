@@ -6,7 +6,7 @@
 import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
 import { openRunOf, type OpenRun } from "./jobs/open-run.ts";
-import { troublesOfRuns, type RunSymptom } from "./jobs/job-trouble.ts";
+import { problemsOfRuns, type RunSymptom } from "./jobs/job-trouble.ts";
 import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
 import type { NetworkView, NodeNetworkView } from "./network/network-views.ts";
 import type { Obstacle } from "./obstacle.ts";
@@ -15,7 +15,7 @@ import { absentPlaces, placeOf } from "./network/port-place.ts";
 import { outlineOf, type Outline } from "./outline.ts";
 import { anyPort, deploymentName, type PortSpec } from "./spec.ts";
 import { askedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "./promise.ts";
-import { troublesOfReports, type ReportedSymptom } from "./reported-problems.ts";
+import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
 import { portsOf } from "./template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "./views.ts";
 import type { WatchedDeployment } from "./watch.ts";
@@ -96,17 +96,17 @@ export type Symptom =
   | (OfPort & { readonly kind: "port-nowhere" })
   | { readonly kind: "cut-off"; readonly nodeName: string; readonly from: readonly string[] };
 
-export type Trouble = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
+export type DeploymentProblem = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
 
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
  */
 export interface JudgedDeployment extends DeploymentView {
-  readonly troubles: readonly Trouble[];
+  readonly troubles: readonly DeploymentProblem[];
 }
 
-export function withTroubles(view: DeploymentView, around: Circumstances): JudgedDeployment {
-  return { ...view, troubles: troublesOf(view, around) };
+export function withProblems(view: DeploymentView, around: Circumstances): JudgedDeployment {
+  return { ...view, troubles: problemsOf(view, around) };
 }
 
 /** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
@@ -135,29 +135,29 @@ const scheduleWaitMs = 15 * 60_000;
 type Judged = Omit<WatchedDeployment, "images" | "labels">;
 
 /** Returns the problems, most severe first. The list is empty for a healthy deployment. */
-export function troublesOf(view: DeploymentView, around: Circumstances): readonly Trouble[] {
+export function problemsOf(view: DeploymentView, around: Circumstances): readonly DeploymentProblem[] {
   const { template } = view.spec;
-  return troublesOfWatched(
+  return problemsOfWatched(
     { ...view, outline: outlineOf(template), ports: portsOf(template) },
     view.freshness.source,
     around,
   );
 }
 
-/** Like `troublesOf`, for a deployment without its spec. `source` says where the state came from. */
-export function troublesOfWatched(
+/** Like `problemsOf`, for a deployment without its spec. `source` says where the state came from. */
+export function problemsOfWatched(
   view: Judged,
   source: Freshness["source"],
   around: Circumstances,
-): readonly Trouble[] {
+): readonly DeploymentProblem[] {
   const deployment = deploymentName(view);
   if (source === "charter")
-    return [trouble({ kind: "no-member" }, "attention", { kind: "recover", deployment })];
+    return [problem({ kind: "no-member" }, "attention", { kind: "recover", deployment })];
   const unled =
     source === "steward"
       ? []
-      : [trouble({ kind: "no-steward" }, "attention", { kind: "recover", deployment })];
-  if (view.status !== "active") return [...unled, trouble({ kind: "deleting" }, "time")];
+      : [problem({ kind: "no-steward" }, "attention", { kind: "recover", deployment })];
+  if (view.status !== "active") return [...unled, problem({ kind: "deleting" }, "time")];
   const isSurplus = view.replicas.filter((one) => one.phase !== "broken").length > view.desired;
   const { job } = view;
   const ofReplicas = view.replicas.flatMap(
@@ -172,7 +172,7 @@ export function troublesOfWatched(
           ...ofReplicas.filter(({ kind }) => ["starting", "cannot-start", "backoff"].includes(kind)),
           ...view.replicas.flatMap((replica) => ofOpenRun(deployment, replica)),
           ...ofVersions(view).filter(({ kind }) => kind !== "updating"),
-          ...troublesOfRuns(deployment, job, around.nowMs),
+          ...problemsOfRuns(deployment, job, around.nowMs),
         ];
   const own = [...ofPlaces(view, around), ...ofWork];
   const isExplained =
@@ -180,20 +180,20 @@ export function troublesOfWatched(
     own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));
   const all = [
     ...own,
-    ...(isExplained || isComplete(view) ? [] : [trouble({ kind: "changing" }, "time")]),
-    ...troublesOfReports(deployment, view.replicas.filter(mayReport)),
+    ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
+    ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...view.replicas.flatMap((replica) => ofLimits(replica, around.nowMs)),
     ...(view.scale?.isOverloaded === true
-      ? [trouble({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
+      ? [problem({ kind: "overloaded", max: view.scale.max }, "attention", { kind: "raise-max" })]
       : []),
     ...(around.network === undefined ? [] : ofNetwork(view, around.network)),
   ];
   // A one-off's caller sees the error and the leader cleans up, so nobody else has to act.
-  if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => trouble(one, "time"))];
+  if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => problem(one, "time"))];
   return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
 
-function trouble(symptom: Symptom, need: Need, ...helps: readonly Help[]): Trouble {
+function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): DeploymentProblem {
   return { ...symptom, needs: need, helps };
 }
 
@@ -215,7 +215,7 @@ function isComplete({ replicas, desired }: Judged): boolean {
   return replicas.length === desired && !replicas.some(isGoing);
 }
 
-function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly Trouble[] {
+function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
   const { awaits, unplaced: reasons } = view;
   if (awaits === undefined) {
     const untold: readonly Obstacle[] =
@@ -224,26 +224,26 @@ function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly
   }
   const awaited = new Map([...others, view].map((one) => [deploymentName(one), one.awaits ?? {}]));
   const circle = circleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
-  if (circle !== undefined) return [trouble({ kind: "circle", circle }, "person", { kind: "declare-anew" })];
+  if (circle !== undefined) return [problem({ kind: "circle", circle }, "person", { kind: "declare-anew" })];
   const waitedMs = nowMs - (view.rollout?.declaredMs ?? nowMs);
   const isOverdue = view.job?.schedule !== undefined && waitedMs > scheduleWaitMs;
   return [
     view.awaitsInVain === true
-      ? trouble({ kind: "awaits", reasons }, "person", { kind: "mend-awaited", names: Object.keys(awaits) })
-      : trouble({ kind: "awaits", reasons }, isOverdue ? "attention" : "time"),
+      ? problem({ kind: "awaits", reasons }, "person", { kind: "mend-awaited", names: Object.keys(awaits) })
+      : problem({ kind: "awaits", reasons }, isOverdue ? "attention" : "time"),
   ];
 }
 
-function ofObstacle(view: Judged, obstacle: Obstacle): Trouble {
+function ofObstacle(view: Judged, obstacle: Obstacle): DeploymentProblem {
   if (obstacle.kind === "no-place")
-    return trouble(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
+    return problem(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
   if (obstacle.kind === "no-image")
-    return trouble(obstacle, "person", { kind: "declare-anew" }, ...loading(view, obstacle.image));
+    return problem(obstacle, "person", { kind: "declare-anew" }, ...loading(view, obstacle.image));
   const { nodeName } = obstacle;
   const deployment = deploymentName(view);
   const found = { ...obstacle, volumes: view.outline.dataVolumes };
   if (found.kind === "data-away")
-    return trouble(
+    return problem(
       found,
       "attention",
       { kind: "start-node", nodeName },
@@ -251,7 +251,7 @@ function ofObstacle(view: Judged, obstacle: Obstacle): Trouble {
     );
   const need = found.isLasting ? "person" : "attention";
   const move = view.homes === undefined ? [] : [{ kind: "move-data", deployment } as const];
-  return trouble(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
+  return problem(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
 }
 
 /**
@@ -265,19 +265,19 @@ function loading({ outline: { images } }: Judged, image: string | undefined): re
     : [{ kind: "load-image", image }];
 }
 
-function ofVersions(view: Judged): readonly Trouble[] {
+function ofVersions(view: Judged): readonly DeploymentProblem[] {
   const { rollout, replicas, templateHash, desired } = view;
   const deployment = deploymentName(view);
   const staying = replicas.filter((one) => !isGoing(one) && one.phase !== "broken");
   const fresh = staying.filter((one) => one.templateHash === templateHash);
   const isMixed = fresh.length < staying.length;
   const updated = fresh.filter(isReadyOrDone).length;
-  const found: Trouble[] = [];
+  const found: DeploymentProblem[] = [];
   const failure = rollout?.failure;
   const isTakenBack = failure?.templateHash !== templateHash;
   if (failure !== undefined) {
     found.push(
-      trouble(
+      problem(
         { kind: "version-failed", ...failure, isTakenBack },
         "person",
         { kind: failure.wasHeld === true ? "apply-again" : "declare-working" },
@@ -287,13 +287,13 @@ function ofVersions(view: Judged): readonly Trouble[] {
   }
   if (view.heldUpdate !== undefined) {
     const { images, reasons } = view.heldUpdate;
-    found.push(trouble({ kind: "held", images, reasons }, "time"));
+    found.push(problem({ kind: "held", images, reasons }, "time"));
   }
   // Replicas that already have a replacement are replaced despite a pause.
   const isHeld = isMixed && fresh.length < desired;
   if (rollout?.status === "paused" && isTakenBack)
-    found.push(trouble({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
-  if (isMixed) found.push(trouble({ kind: "updating", updated, desired }, "time"));
+    found.push(problem({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
+  if (isMixed) found.push(problem({ kind: "updating", updated, desired }, "time"));
   return found;
 }
 
@@ -302,7 +302,7 @@ function ofReplica(
   view: Judged,
   replica: ReplicaView,
   { nowMs, isSurplus }: { readonly nowMs: number; readonly isSurplus: boolean },
-): Trouble | undefined {
+): DeploymentProblem | undefined {
   if (isGoing(replica)) return undefined;
   const { phase, containers, nodeName } = replica;
   const deployment = deploymentName(view);
@@ -312,16 +312,16 @@ function ofReplica(
   const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
   if (phase === "broken" && isAwaited === true) return undefined;
   if (phase === "broken")
-    return trouble({ kind: "lost", ...about(replica) }, "attention", { kind: "start-node", nodeName });
+    return problem({ kind: "lost", ...about(replica) }, "attention", { kind: "start-node", nodeName });
   if (containers.some((one) => one.phase !== "running" && one.message === moveCause))
-    return trouble({ kind: "moving", ...about(replica) }, need, { kind: "read-events", deployment });
+    return problem({ kind: "moving", ...about(replica) }, need, { kind: "read-events", deployment });
   // A replica that is about to be replaced, or may be surplus, never needs user action.
   const finalNeed = replica.templateHash === view.templateHash && !isSurplus ? "person" : "attention";
   const unfit = containers.find(({ needsChange }) => needsChange);
   if (unfit !== undefined) {
     const { image } = view.outline.images.find(({ container }) => container === unfit.name) ?? {};
     const load = unfit.imageDigest === undefined ? loading(view, image) : [];
-    return trouble(
+    return problem(
       { kind: "cannot-start", ...about(replica, unfit) },
       finalNeed,
       { kind: "declare-anew" },
@@ -332,7 +332,7 @@ function ofReplica(
   if (failed !== undefined) {
     const end = failed.exitCode === undefined ? {} : { exitCode: failed.exitCode };
     const symptom = { kind: "failed", ...about(replica, failed), ...end } as const;
-    return trouble(symptom, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
+    return problem(symptom, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
   }
   if (phase === "completed") return undefined;
   const ended = containers.find(hasEndedByItself);
@@ -341,43 +341,43 @@ function ofReplica(
       replica.exitCode === undefined
         ? ({ kind: "read-events", deployment } as const)
         : logsOf(deployment, replica, ended);
-    return trouble({ kind: "backoff", ...about(replica) }, "attention", help);
+    return problem({ kind: "backoff", ...about(replica) }, "attention", help);
   }
   if (phase === "running" && !replica.ready) {
     const symptom = { kind: "not-ready", ...about(replica) } as const;
-    return trouble(symptom, ended === undefined ? need : "attention", logsOf(deployment, replica));
+    return problem(symptom, ended === undefined ? need : "attention", logsOf(deployment, replica));
   }
   if (ended !== undefined && agoMs < wellAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
     const end = ended.lastEnd === undefined ? {} : { message: ended.lastEnd };
     const symptom = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
-    return trouble(symptom, "attention", logsOf(deployment, replica, ended));
+    return problem(symptom, "attention", logsOf(deployment, replica, ended));
   }
   if (phase === "running") return ofMisfit(view, replica);
   const symptom = { kind: "starting", ...about(replica), pulls: pullsOf(view.outline, replica) } as const;
-  return trouble(symptom, need, { kind: "read-events", deployment });
+  return problem(symptom, need, { kind: "read-events", deployment });
 }
 
 /** A container that has succeeded may well wait for another worker, so only a failed one needs attention. */
-function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly Trouble[] {
+function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly DeploymentProblem[] {
   const open = openRunOf(replica);
   if (open === undefined) return [];
-  return [trouble(open, open.exitCode === 0 ? "time" : "attention", { kind: "end-run", deployment })];
+  return [problem(open, open.exitCode === 0 ? "time" : "attention", { kind: "end-run", deployment })];
 }
 
 /** Returns the recent limit hits of containers that are still running. */
-function ofLimits(replica: ReplicaView, nowMs: number): readonly Trouble[] {
+function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProblem[] {
   if (isGoing(replica) || replica.phase === "broken") return [];
   return replica.containers.flatMap((container) => {
     if (container.limitHits === undefined) return [];
     const { atMs, ...counts } = container.limitHits;
     const agoMs = Math.abs(nowMs - atMs);
     const symptom = { kind: "limited", ...about(replica, container), ...counts, agoMs } as const;
-    return agoMs < limitHitsOverMs ? [trouble(symptom, "attention", { kind: "raise-limit" })] : [];
+    return agoMs < limitHitsOverMs ? [problem(symptom, "attention", { kind: "raise-limit" })] : [];
   });
 }
 
 /** A replica that cannot briefly run twice stays on its node. Other replicas move automatically. */
-function ofMisfit(view: Judged, replica: ReplicaView): Trouble | undefined {
+function ofMisfit(view: Judged, replica: ReplicaView): DeploymentProblem | undefined {
   const { outline, homes = [] } = view;
   const { misfit, nodeName, wantedOn } = replica;
   if (misfit === undefined) return undefined;
@@ -386,9 +386,9 @@ function ofMisfit(view: Judged, replica: ReplicaView): Trouble | undefined {
     const which = homes.every(({ node }) => node === replica.node) ? {} : { replica: replica.replica };
     const to = wantedOn === undefined ? {} : { to: wantedOn };
     const move = { kind: "move-data", deployment: deploymentName(view), ...which, ...to } as const;
-    return trouble({ ...symptom, move }, "attention", move, { kind: "fit-node", nodeName });
+    return problem({ ...symptom, move }, "attention", move, { kind: "fit-node", nodeName });
   }
-  return trouble(symptom, outline.canOverlap ? "time" : "attention", { kind: "fit-node", nodeName });
+  return problem(symptom, outline.canOverlap ? "time" : "attention", { kind: "fit-node", nodeName });
 }
 
 /**
@@ -437,17 +437,17 @@ export function pullsOf({ images }: Outline, replica: ReplicaView): readonly str
 function ofNetwork(
   { namespace, name, ports, outline, replicas }: Judged,
   { nodes }: NetworkView,
-): readonly Trouble[] {
+): readonly DeploymentProblem[] {
   const look = { kind: "look-at-network" } as const;
   const taken = nodes.flatMap(({ nodeName, heldPorts }) =>
     heldPorts
       .filter((one) => one.namespace === namespace && one.name === name)
       .map(({ namespace: _namespace, name: _name, ...port }) =>
-        trouble({ kind: "port-taken", nodeName, ...port }, "person", look),
+        problem({ kind: "port-taken", nodeName, ...port }, "person", look),
       ),
   );
   const nowhere = absentPlaces(ports.map(placeOf), nodes).map(({ port, protocol, address }) =>
-    trouble({ kind: "port-nowhere", port, protocol, address }, "attention", look),
+    problem({ kind: "port-nowhere", port, protocol, address }, "attention", look),
   );
   const holders = new Map(
     replicas.filter(({ ready }) => ready).map(({ node, nodeName }) => [node, nodeName]),
@@ -455,7 +455,7 @@ function ofNetwork(
   const cut = [...holders].flatMap(([holder, nodeName]) => {
     const from = nodes.filter(({ silent = [] }) => silent.some(({ node }) => node === holder));
     const symptom = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
-    return from.length === 0 ? [] : trouble(symptom, "attention", look);
+    return from.length === 0 ? [] : problem(symptom, "attention", look);
   });
   const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
   return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
@@ -467,7 +467,7 @@ export function ofFirewalls(
   { networkMode }: Pick<Outline, "networkMode">,
   nodes: readonly NodeNetworkView[],
   hosts: ReadonlySet<string>,
-): readonly Trouble[] {
+): readonly DeploymentProblem[] {
   return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
     const isHost = hosts.has(nodeName);
     // Traffic to or from the host's own processes is not forwarded, so these chains do not affect it.
@@ -485,7 +485,7 @@ export function ofFirewalls(
     const chains = [...new Set([...stoppingIn, ...stoppingOut].map(({ chain }) => chain))];
     if (chains.length === 0) return [];
     const stops = { stopsIn: stoppingIn.length > 0, stopsOut: stoppingOut.length > 0 };
-    return trouble({ kind: "firewall", nodeName, chains, ...stops }, "attention", {
+    return problem({ kind: "firewall", nodeName, chains, ...stops }, "attention", {
       kind: "run-doctor",
       nodeName,
     });

@@ -49,7 +49,7 @@ import { prerequisitesSchema, specSchema } from "./bodies.ts";
 import { accessAnswers } from "./access-answers.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quota-answers.ts";
 import { portSchema } from "./template-body.ts";
-import { troubleSchema } from "./trouble-answer.ts";
+import { problemSchema } from "./trouble-answer.ts";
 import { volumeAnswersOf } from "./volume-answers.ts";
 import { storeAnswers } from "./store-answers.ts";
 import { watchAnswersOf } from "./watch-answer.ts";
@@ -118,7 +118,7 @@ const write: Checked<WriteAnswer> = strictObject({
 const deployment: Checked<JudgedDeployment> = strictObject({
   ...deploymentFieldsOf(rules),
   troubles: described(
-    array(troubleSchema),
+    array(problemSchema),
     "Problems and work in progress, most severe first; empty if the deployment is healthy. Excludes the problems that `/v1/network` reports.",
   ),
 });

@@ -3,7 +3,7 @@
  * to all kinds are fixed.
  */
 import * as v from "valibot";
-import { needs, type Trouble } from "../model/trouble.ts";
+import { needs, type DeploymentProblem } from "../model/trouble.ts";
 import type { Checked } from "../wire/template.ts";
 
 const shape = v.objectWithRest(
@@ -28,7 +28,7 @@ const shape = v.objectWithRest(
   v.unknown(),
 );
 
-export const troubleSchema: Checked<Trouble> = v.pipe(
+export const problemSchema: Checked<DeploymentProblem> = v.pipe(
   shape,
-  v.rawTransform(({ dataset }) => dataset.value as Trouble),
+  v.rawTransform(({ dataset }) => dataset.value as DeploymentProblem),
 );

@@ -19,7 +19,7 @@ export function problemsOf(
   const next = `muster gitops ${deploymentName(self)} shows the cause`;
   if (status === undefined)
     return [{ id: "store", message: "nothing is being applied: the add-on cannot access its store", next }];
-  const { commit, outcome, isOnlyWaiting, pauseVersion, trouble } = status;
+  const { commit, outcome, isOnlyWaiting, pauseVersion, trouble: problem } = status;
   const problems: ProgramProblem[] = [];
   if (pauseVersion !== undefined)
     problems.push({
@@ -27,9 +27,9 @@ export function problemsOf(
       message: "GitOps is paused",
       next: `resume it with muster gitops resume -n ${self.namespace}`,
     });
-  if (trouble?.isOfFetch === true)
+  if (problem?.isOfFetch === true)
     problems.push({ id: "repository", message: "the repository cannot be fetched", next });
-  else if (trouble !== undefined)
+  else if (problem !== undefined)
     problems.push({ id: "fleet", message: "the deployments cannot be compared or changed", next });
   const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
   if (commit !== undefined && (outcome === "refused" || (outcome === "partly" && !isEarly))) {

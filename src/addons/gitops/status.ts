@@ -62,7 +62,7 @@ const outcomeWords = {
 
 /** Formats the status as lines of text. If `nowMs` is given, they include relative times. */
 export function statusLines(
-  { commit, outcome, faults, failed, notes, putBack, trouble }: Status,
+  { commit, outcome, faults, failed, notes, putBack, trouble: problem }: Status,
   nowMs?: number,
 ): readonly string[] {
   const ago = (words: string, ms: number): string =>
@@ -77,6 +77,6 @@ export function statusLines(
     ...failed.map(({ name, cause }) => `  ${name} failed, and this version will not be retried: ${cause}`),
     ...notes.map((note) => `note: ${note}`),
     ...putBack.map(({ atMs, what }) => `reverted${ago("", atMs)}: ${what}`),
-    ...(trouble ? [`stalled${ago("since ", trouble.sinceMs)}: ${trouble.why}`] : []),
+    ...(problem ? [`stalled${ago("since ", problem.sinceMs)}: ${problem.why}`] : []),
   ];
 }

@@ -1,10 +1,10 @@
 /** Derives the health of each node and deployment, worded as in the CLI and dashboards. No I/O. */
-import { details, plainSymptomWords, troubleWords } from "../../format/trouble-words.ts";
+import { details, plainSymptomWords, formatProblem } from "../../format/trouble-words.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/story/causes.ts";
 import { incidentsOf } from "../../format/story/episodes.ts";
-import { troublesOfWatched, type Trouble } from "../../model/trouble.ts";
+import { problemsOfWatched, type DeploymentProblem } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./picture.ts";
 
@@ -55,11 +55,11 @@ export function findingsOf(
     const view = state.deployments.get(name);
     if (view?.outline.isOneOff === true) continue;
     const source = state.unsure?.has(name) === true ? "member" : "steward";
-    const troubles: readonly Trouble[] =
+    const problems: readonly DeploymentProblem[] =
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
-        : troublesOfWatched(view, source, { nowMs, others });
-    found.set(name, ofDeployment(name, troubles));
+        : problemsOfWatched(view, source, { nowMs, others });
+    found.set(name, ofDeployment(name, problems));
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
@@ -70,9 +70,9 @@ export function findingsOf(
   return found;
 }
 
-function ofDeployment(deployment: DeploymentName, all: readonly Trouble[]): Finding {
-  const troubles = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
-  const grave = troubles.filter(
+function ofDeployment(deployment: DeploymentName, all: readonly DeploymentProblem[]): Finding {
+  const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
+  const grave = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsTold),
   );
   const plain = { about: "deployment", name: deployment, marks: [], isIncident: false, details: [] } as const;
@@ -80,12 +80,12 @@ function ofDeployment(deployment: DeploymentName, all: readonly Trouble[]): Find
   if (first === undefined)
     return {
       ...plain,
-      state: troubles.length > 0 ? "unsettled" : "well",
+      state: problems.length > 0 ? "unsettled" : "well",
       headline: `${deployment} is healthy again`,
     };
   const [namespace = "", name = ""] = deployment.split("/");
-  const adviceFor = (trouble: Trouble): string[] => {
-    const { next } = troubleWords({ namespace, name }, trouble);
+  const adviceFor = (problem: DeploymentProblem): string[] => {
+    const { next } = formatProblem({ namespace, name }, problem);
     return next === "" ? [] : [`next: ${next}`];
   };
   return {
@@ -96,16 +96,16 @@ function ofDeployment(deployment: DeploymentName, all: readonly Trouble[]): Find
     headline: `${deployment}: ${first.what}`,
     details: [
       ...adviceFor(first.trouble),
-      ...rest.flatMap(({ what, trouble }) => [what, ...adviceFor(trouble)]),
+      ...rest.flatMap(({ what, trouble: problem }) => [what, ...adviceFor(problem)]),
     ],
   };
 }
 
-function markOf(trouble: Trouble): string {
-  if (trouble.kind === "run-failed" || trouble.kind === "run-missed") return `run ${trouble.number}`;
-  if (trouble.kind === "reported") return `${reportedMark}${trouble.id}`;
-  if (trouble.kind === "version-failed") return `version ${trouble.version}`;
-  return trouble.needs;
+function markOf(problem: DeploymentProblem): string {
+  if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
+  if (problem.kind === "reported") return `${reportedMark}${problem.id}`;
+  if (problem.kind === "version-failed") return `version ${problem.version}`;
+  return problem.needs;
 }
 
 export const death = { state: "unwell", marks: ["dead"], isIncident: true } as const;

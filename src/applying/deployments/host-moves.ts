@@ -11,7 +11,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { programsBytesMax } from "../../model/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { OwnersStore } from "../../client/entrance/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -225,7 +225,7 @@ async function untilServing(
     if (view === undefined) continue;
     const claimed = new Set(claimsOfSpec(view.spec).map(keyOf));
     if (wanted.every((claim) => claimed.has(keyOf(claim))) && (!needsReplica || view.running > 0)) return;
-    const isStuck = troublesOf(view, { nowMs: Date.now() }).some(({ needs }) => needs === "person");
+    const isStuck = problemsOf(view, { nowMs: Date.now() }).some(({ needs }) => needs === "person");
     stuckPolls = isStuck ? stuckPolls + 1 : 0;
   }
   throw staying("cannot start");

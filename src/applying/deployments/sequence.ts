@@ -3,7 +3,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { Milestone, Prerequisites } from "../../model/order.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -133,7 +133,7 @@ function resultOf({ job, templateHash }: DeploymentView): string | undefined {
 export function hasFailed(view: DeploymentView): boolean {
   // A stopped job does not count as failed, because starting it runs it anyway.
   if (view.job !== undefined) return view.spec.replicas > 0 && (resultOf(view) ?? "ok") !== "ok";
-  return troublesOf(view, { nowMs: Date.now() }).some(
+  return problemsOf(view, { nowMs: Date.now() }).some(
     ({ kind, needs }) => kind === "failed" && needs === "person",
   );
 }

@@ -4,7 +4,7 @@ import { stopsFirstWarning } from "../../model/stop-first.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { Note } from "../../applying/note.ts";
 import { formatBlock } from "../../client/entrance/blocked-names.ts";
-import { symptomWords, troubleWords } from "../../format/trouble-words.ts";
+import { symptomWords, formatProblem } from "../../format/trouble-words.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { commandOf } from "../../model/advice-words.ts";
 
@@ -29,7 +29,7 @@ export function noteWords(key: Key, note: Note): string {
     case "port-nowhere":
       return symptomWords({ kind: "port-nowhere", ...note.place });
     case "firewall": {
-      const { what, next } = troubleWords(key, note.trouble);
+      const { what, next } = formatProblem(key, note.trouble);
       return `${what}; ${next}`;
     }
     case "gathered":

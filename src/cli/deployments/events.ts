@@ -3,9 +3,9 @@ import type { HistoryEvent } from "../../model/event.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Incident } from "../../format/story/episode.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { troubleFacts } from "../../format/trouble-words.ts";
+import { problemFacts } from "../../format/trouble-words.ts";
 import { withEscapes } from "../../manifest/plain-text.ts";
 import { unseenPattern, withoutUnseen } from "../../model/unseen.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
@@ -98,7 +98,7 @@ async function showOne(
     else timeline.push(event);
   for (const incident of timelineOf(timeline ?? [], names))
     await console.write(isJson ? jsonLine(incident) : formatIncident(incident, false));
-  if (!follow && !isJson) await tellTroubles(context, client, key);
+  if (!follow && !isJson) await printProblems(context, client, key);
 }
 
 async function showAll(
@@ -178,7 +178,7 @@ function jsonLine(event: HistoryEvent | NodeEvent | Incident): string {
  * Prints the deployment's current problems, because the history does not show which past problems still
  * apply.
  */
-async function tellTroubles(
+async function printProblems(
   { console }: CliContext,
   client: MusterClient,
   key: DeploymentKey,
@@ -187,8 +187,8 @@ async function tellTroubles(
   // error.
   const view = await client.find(key).then(withPlaceholders, () => undefined);
   if (view === undefined) return;
-  const troubles = troublesOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
-  for (const [name, words] of troubleFacts(view, troubles))
+  const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
+  for (const [name, words] of problemFacts(view, problems))
     await console.complain(`${name}: ${words.replace(unseenPattern, " ")}\n`);
 }
 

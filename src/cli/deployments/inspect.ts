@@ -7,7 +7,7 @@ import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
 import { prerequisiteWords } from "../../model/order.ts";
 import { updateWords } from "../../model/update.ts";
 import { placeWords } from "../../model/place.ts";
-import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView } from "../../model/views.ts";
 import { writtenPort } from "../../manifest/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -15,7 +15,7 @@ import { failedVersionWords } from "./last-words.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, show, type Program } from "../root.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
-import { troubleFacts } from "../../format/trouble-words.ts";
+import { problemFacts } from "../../format/trouble-words.ts";
 import { dueWords, resultWords } from "../../format/run-words.ts";
 import { waitsFor } from "../../format/replica-words.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
@@ -41,7 +41,7 @@ export function registerInspect(program: Program, context: CliContext): void {
       const view =
         options.manifest === true
           ? await client.inspect(key)
-          : withTroubles(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
+          : withProblems(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
           await context.console.complain(`note: ${withheldWords}; this manifest cannot be applied\n`);
@@ -55,7 +55,7 @@ export function registerInspect(program: Program, context: CliContext): void {
       await show(
         context,
         flags,
-        withTroubles(view, around),
+        withProblems(view, around),
         (shown) => formatDeployment(shown, names) + words,
       );
     });
@@ -107,7 +107,7 @@ function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
   for (const words of stayWords(template, formatReason)) facts.push(["note", words]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldWords]);
-  facts.push(...troubleFacts(view, view.troubles));
+  facts.push(...problemFacts(view, view.troubles));
   return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
 }
 
@@ -172,10 +172,13 @@ function formatReplicas(view: JudgedDeployment): string {
   );
 }
 
-function phaseWords({ troubles }: JudgedDeployment, { replica, phase, ready }: ReplicaView): string {
+function phaseWords(
+  { troubles: problems }: JudgedDeployment,
+  { replica, phase, ready }: ReplicaView,
+): string {
   if (phase === "running" && !ready) return "running, not ready";
   if (phase !== "completed") return phase;
-  return troubles.some((one) => one.kind === "failed" && one.replica === replica) ? "failed" : phase;
+  return problems.some((one) => one.kind === "failed" && one.replica === replica) ? "failed" : phase;
 }
 
 /**

@@ -5,7 +5,7 @@ import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { statusWords } from "../../format/trouble-words.ts";
 
@@ -24,7 +24,7 @@ test("OOM kills and refused forks produce an event, a metric and a temporary sta
     );
     const view: DeploymentView = JSON.parse((await node.muster("inspect pool --json")).out);
     const { atMs } = defined(view.replicas[0]?.containers[0]?.limitHits, "its hits");
-    const after = (ms: number): string => statusWords(view, troublesOf(view, { nowMs: atMs + ms }));
+    const after = (ms: number): string => statusWords(view, problemsOf(view, { nowMs: atMs + ms }));
     expect(after(4_000)).toBe(`hit a limit 4s ago: ${words} (replica 0 on n1)`);
     expect(after(600_000)).toBe("ok");
     const kills = (await node.agent.fleet.metrics()).find(

@@ -1,6 +1,6 @@
 import { publishedWords } from "../../format/published-words.ts";
 import { imageWords, portsOf } from "../../model/template.ts";
-import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
@@ -25,7 +25,7 @@ export function registerPs(program: Program, context: CliContext): void {
       await show(
         context,
         flags,
-        views.map((view) => withTroubles(view, around)),
+        views.map((view) => withProblems(view, around)),
         formatDeployments,
       );
       if (views.length === 0 && namespace !== undefined && flags.json !== true)

@@ -7,12 +7,12 @@ import { isReadyOrDone } from "../../model/promise.ts";
 import { hashAlone } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { versionContents } from "../../model/template.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView, RolloutView } from "../../model/views.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { waitsFor } from "../../format/replica-words.ts";
-import { troubleFacts } from "../../format/trouble-words.ts";
+import { problemFacts } from "../../format/trouble-words.ts";
 import { parseVersion } from "../../manifest/fields.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -155,7 +155,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
   const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   const run = fresh.filter(isReadyOrDone).length;
   // Problems of single replicas are omitted, because replicas have their own lines.
-  const troubles = troublesOf(view, { nowMs }).filter(
+  const problems = problemsOf(view, { nowMs }).filter(
     (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
   );
   return formatFacts([
@@ -166,7 +166,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
     ],
     ["status", `${statusWords[status] ?? status}, ${run} of ${view.desired} replicas run it`],
     ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((words) => ["watched", words] as const),
-    ...troubleFacts(view, troubles),
+    ...problemFacts(view, problems),
   ]);
 }
 

@@ -119,12 +119,12 @@ function backendsTable({ machines }: NameRow): string {
     : `\n${formatTable(["REPLICA", "MACHINE", "ADDRESS", "STATE", "SEEN FROM"], rows)}`;
 }
 
-function below({ notes, troubles }: Shown): string {
+function below({ notes, troubles: problems }: Shown): string {
   const lines = [
     ...notes.map((note) => `note: ${note}\n`),
     // Consecutive problems with the same hint print it only once.
-    ...troubles.map(
-      ({ what, next }, at) => `problem: ${what}\n${troubles[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
+    ...problems.map(
+      ({ what, next }, at) => `problem: ${what}\n${problems[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
     ),
   ];
   return lines.length === 0 ? "" : `\n${lines.join("")}`;

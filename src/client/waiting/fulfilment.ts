@@ -3,12 +3,12 @@ import type { WriteAnswer } from "../../api/writes.ts";
 import { hasOwnNumber } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { imageWords } from "../../model/template.ts";
-import { troublesOf, type Trouble } from "../../model/trouble.ts";
+import { problemsOf, type DeploymentProblem } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-fulfilment.ts";
 import { Settling } from "./settling.ts";
-import { briefWords, dismissalWords, statusWords, troubleWords } from "../../format/trouble-words.ts";
+import { briefWords, dismissalWords, statusWords, formatProblem } from "../../format/trouble-words.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /**
@@ -17,7 +17,7 @@ import { formatSchedulingReasons } from "../../format/event-cause.ts";
  */
 const hearsayMs = 1_000;
 
-function isHearsay({ kind }: Trouble): boolean {
+function isHearsay({ kind }: DeploymentProblem): boolean {
   return kind !== "failed" && kind !== "cannot-start" && kind !== "version-failed";
 }
 
@@ -46,32 +46,32 @@ export class Fulfilment {
   } {
     this.#settling.look(view, nowMs);
     // Ignore failures of earlier versions.
-    const troubles = troublesOf(view, { nowMs: Date.now() }).filter(
+    const problems = problemsOf(view, { nowMs: Date.now() }).filter(
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
     );
     const { job } = view;
-    const state = job === undefined ? this.#describe(view, troubles, nowMs) : statusWords(view, troubles);
+    const state = job === undefined ? this.#describe(view, problems, nowMs) : statusWords(view, problems);
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
     // While the update is held, problems of the previous version do not fail the wait either.
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
       return { isDone: false, state: `its update ${formatSchedulingReasons(view.heldUpdate.reasons)}` };
-    const failure = troubles.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
+    const failure = problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
     if (failure !== undefined) throw dismissal(view, failure);
     refuseOthers(view, this.#write);
-    this.#refuseStuck(view, troubles, nowMs);
+    this.#refuseStuck(view, problems, nowMs);
     if (job !== undefined)
       return { isDone: isJobFulfilled(view, job), state, isAtWork: job.working?.begunMs !== undefined };
     const held = heldBy(view);
     const rests = held.map((replica) => this.#restMs(view, replica, nowMs));
-    const isMoving = troubles.some(({ kind, needs }) => kind === "misplaced" && needs === "time");
+    const isMoving = problems.some(({ kind, needs }) => kind === "misplaced" && needs === "time");
     if (isMoving || held.length !== view.desired || rests.includes(undefined))
       return { isDone: false, state };
     const againMs = Math.max(0, ...rests.map((rest) => rest ?? 0));
     return { isDone: againMs === 0, state, againMs };
   }
 
-  #refuseStuck(view: DeploymentView, troubles: readonly Trouble[], nowMs: number): void {
-    const stuck = troubles.find(({ needs }) => needs === "person");
+  #refuseStuck(view: DeploymentView, problems: readonly DeploymentProblem[], nowMs: number): void {
+    const stuck = problems.find(({ needs }) => needs === "person");
     if (stuck === undefined) {
       this.#stuckSinceMs = undefined;
       return;
@@ -86,7 +86,7 @@ export class Fulfilment {
     return replica.phase === "completed" ? 0 : this.#settling.restMs(replica, nowMs);
   }
 
-  #describe(view: DeploymentView, troubles: readonly Trouble[], nowMs: number): string {
+  #describe(view: DeploymentView, problems: readonly DeploymentProblem[], nowMs: number): string {
     const waiting = view.replicas.filter((replica) => {
       const restMs = this.#restMs(view, replica, nowMs);
       return restMs === undefined || (restMs > 0 && this.#settling.restartsOf(replica) > 0);
@@ -95,7 +95,7 @@ export class Fulfilment {
     const surplus = heldBy(view).length - view.desired;
     const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
     const reasons = [
-      ...briefWords(view, troubles.filter(saysMore)).slice(0, 3),
+      ...briefWords(view, problems.filter(saysMore)).slice(0, 3),
       ...(surplus > 0 && !isUpdate ? [`${surplus} more still to stop`] : []),
       ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
     ];
@@ -106,26 +106,26 @@ export class Fulfilment {
 }
 
 /** Returns whether the problem says more than that some replicas are not running yet. */
-function saysMore(trouble: Trouble): boolean {
-  if (trouble.kind === "starting") return trouble.message !== undefined || trouble.pulls.length > 0;
-  return trouble.kind !== "changing" && trouble.kind !== "updating";
+function saysMore(problem: DeploymentProblem): boolean {
+  if (problem.kind === "starting") return problem.message !== undefined || problem.pulls.length > 0;
+  return problem.kind !== "changing" && problem.kind !== "updating";
 }
 
-export function dismissal(view: DeploymentView, trouble: Trouble): CommandFailure {
-  const { next } = troubleWords(view, trouble);
-  return new CommandFailure({ code: "failed", message: dismissalWords(view, trouble), next });
+export function dismissal(view: DeploymentView, problem: DeploymentProblem): CommandFailure {
+  const { next } = formatProblem(view, problem);
+  return new CommandFailure({ code: "failed", message: dismissalWords(view, problem), next });
 }
 
 /**
  * Finds a failure of the written version that a later version has already superseded. For example, a secret
  * that was rolled back together with an image is immediately retried alone.
  */
-function pastFailure(view: DeploymentView, { templateHash }: WriteAnswer): Trouble | undefined {
+function pastFailure(view: DeploymentView, { templateHash }: WriteAnswer): DeploymentProblem | undefined {
   const { rollout } = view;
   const failed = rollout?.former.find((one) => one.templateHash === templateHash && one.outcome === "failed");
   if (rollout === undefined || failed === undefined || view.templateHash === templateHash) return undefined;
   const failure = { version: failed.version, templateHash, cause: failed.cause ?? "" };
-  return troublesOf({ ...view, rollout: { ...rollout, failure } }, { nowMs: Date.now() }).find(
+  return problemsOf({ ...view, rollout: { ...rollout, failure } }, { nowMs: Date.now() }).find(
     ({ kind }) => kind === "version-failed",
   );
 }

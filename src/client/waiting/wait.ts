@@ -2,7 +2,7 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteAnswer } from "../../api/writes.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { troublesOf } from "../../model/trouble.ts";
+import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -101,14 +101,14 @@ export function waitUntilRestarted(
     const view = await client.inspect(key);
     const one = view.replicas.find((each) => each.replica === replica);
     const isThere = (one?.phase === "running" && one.ready) || one?.phase === "completed";
-    const trouble = troublesOf(view, { nowMs: Date.now() }).find(
+    const problem = problemsOf(view, { nowMs: Date.now() }).find(
       (each) => "replica" in each && each.replica === replica,
     );
     const isAnew = one !== undefined && one.restarts > before;
-    if (isAnew && trouble?.needs === "person") throw dismissal(view, trouble);
+    if (isAnew && problem?.needs === "person") throw dismissal(view, problem);
     const state =
-      trouble === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(trouble);
-    return { done: isAnew && isThere && trouble?.kind !== "failed" ? true : undefined, state };
+      problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(problem);
+    return { done: isAnew && isThere && problem?.kind !== "failed" ? true : undefined, state };
   });
 }
 

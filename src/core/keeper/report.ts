@@ -12,7 +12,7 @@ export function reportOf(entry: PromiseEntry): InstanceReport {
   const isStopping = phase === "stopping";
   // Omit the exit code while stopping. The final report includes it.
   const exitCode = isStopping ? undefined : entry.exitCode;
-  const message = entry.message ?? troubleOf(entry);
+  const message = entry.message ?? containerMessageOf(entry);
   const imageDigest = containers[entry.terms.template.initContainers.length]?.imageDigest;
   return {
     promise: entry.terms.id,
@@ -58,7 +58,7 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
  * Returns the first relevant container message, prefixed with the container's name if the replica has
  * several.
  */
-function troubleOf(entry: PromiseEntry): string | undefined {
+function containerMessageOf(entry: PromiseEntry): string | undefined {
   const names = namesOf(entry);
   const isTold = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
     message !== undefined && (!isDone || exitCode !== 0 || entry.phase === "completed");

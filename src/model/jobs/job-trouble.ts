@@ -1,7 +1,7 @@
 /** The problems of a job's runs. A job needs attention from a due time without success until the next success. */
 import type { DeploymentName } from "../ids.ts";
 import type { JobView, Run } from "./job.ts";
-import type { Trouble } from "../trouble.ts";
+import type { DeploymentProblem } from "../trouble.ts";
 
 export type RunAtWork = Pick<Run, "number" | "begunMs" | "completed" | "completions" | "skipped">;
 
@@ -48,12 +48,16 @@ export function isOverdue({ working, waiting }: JobView): boolean {
   return working !== undefined && (working.skipped !== undefined || waiting?.cause === "schedule");
 }
 
-export function troublesOfRuns(deployment: DeploymentName, job: JobView, nowMs: number): readonly Trouble[] {
+export function problemsOfRuns(
+  deployment: DeploymentName,
+  job: JobView,
+  nowMs: number,
+): readonly DeploymentProblem[] {
   const { working, last, unmet, schedule, nextDueMs, isStopped } = job;
   const logs = { kind: "read-logs", deployment } as const;
   const list = { kind: "list-runs", deployment } as const;
   const again = { kind: "begin-run", deployment } as const;
-  const found: Trouble[] = [];
+  const found: DeploymentProblem[] = [];
   if (working !== undefined && isOverdue(job)) {
     const { number, begunMs, completed, completions, skipped } = working;
     found.push({

@@ -8,7 +8,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-trouble.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
 import { deploymentView, type FleetView } from "../cohorts/views.ts";
 
 interface Cohort {
@@ -29,7 +29,7 @@ export function deploymentMetrics(
       node: steward ?? "",
       index: state.index,
     } as const;
-    const view = withTroubles(deploymentView(state, fleet, steward, freshness), { nowMs });
+    const view = withProblems(deploymentView(state, fleet, steward, freshness), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
   // The run history always keeps the last successful and the last failed run.
@@ -69,7 +69,7 @@ export function deploymentMetrics(
     gauge(
       "muster_deployment_well",
       "1 if a deployment is healthy or only has work in progress, else 0.",
-      ({ troubles }) => Number(troubles.every(({ needs }) => needs === "time")),
+      ({ troubles: problems }) => Number(problems.every(({ needs }) => needs === "time")),
     ),
     lastEnd(
       "muster_job_last_success_timestamp_seconds",
@@ -103,7 +103,7 @@ export function deploymentMetrics(
       help: "1 for each problem that the program of a deployment reports, by its id.",
       samples: all.flatMap((one) =>
         one.troubles
-          .filter((trouble) => trouble.kind === "reported")
+          .filter((problem) => problem.kind === "reported")
           .map(({ id }) => ({ labels: { ...labelsOf(one), id }, value: 1 })),
       ),
     },

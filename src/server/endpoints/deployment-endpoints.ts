@@ -4,7 +4,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
 import { parseVersionTag, versionTag, type SpecVersion } from "../../model/spec-version.ts";
-import { withTroubles } from "../../model/trouble.ts";
+import { withProblems } from "../../model/trouble.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import {
@@ -48,7 +48,7 @@ export const deploymentEndpoints = [
     answer: json("deployments"),
     async handle({ api, given }) {
       const others = (await api.deployments.list(given.namespace)).map(withPlaceholders);
-      return others.map((view) => withTroubles(view, { nowMs: Date.now(), others }));
+      return others.map((view) => withProblems(view, { nowMs: Date.now(), others }));
     },
   }),
   endpoint({
@@ -59,7 +59,7 @@ export const deploymentEndpoints = [
     takes: nothing,
     answer: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
     handle: async ({ api, key }) =>
-      withTroubles(withPlaceholders(valueOf(await api.deployments.find(key))), { nowMs: Date.now() }),
+      withProblems(withPlaceholders(valueOf(await api.deployments.find(key))), { nowMs: Date.now() }),
   }),
   endpoint({
     method: "PUT",

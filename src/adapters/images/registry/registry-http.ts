@@ -112,9 +112,9 @@ export class RegistryHttp {
         signal.throwIfAborted();
         if (!(error instanceof TransientFailure)) throw error;
         if (count >= this.#options.attemptsMax || error.retryAfterMs > retryAfterMsMax) {
-          const trouble = error.isRateLimit ? "is rate limiting requests" : "cannot be reached";
+          const problem = error.isRateLimit ? "is rate limiting requests" : "cannot be reached";
           throw new ImageError(
-            `the registry ${registry} ${trouble}: ${error.message} (tried ${count === 1 ? "once" : `${count} times`})`,
+            `the registry ${registry} ${problem}: ${error.message} (tried ${count === 1 ? "once" : `${count} times`})`,
             {
               code: error.isRateLimit ? "rate-limited" : "registry-unreachable",
               registry,

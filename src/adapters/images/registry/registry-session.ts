@@ -205,11 +205,11 @@ function refreshRequest(token: string, service: string, scopes: readonly string[
 /** `words` is the error text from the registry or its token server. */
 function unauthorized(
   { registry, written }: ImageReference,
-  { login, trouble }: FoundLogin,
+  { login, trouble: problem }: FoundLogin,
   words: string,
 ): ImageError {
   const hint =
-    trouble ??
+    problem ??
     (login === undefined
       ? `log in with "docker login ${registry}"`
       : "the stored login was refused, or lacks access to it");

@@ -5,16 +5,16 @@
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import type { IngressProblem } from "../../../client/entrance/troubles.ts";
-import { details, plainSymptomWords, statusWords, troubleWords } from "../../../format/trouble-words.ts";
+import { details, plainSymptomWords, statusWords, formatProblem } from "../../../format/trouble-words.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import {
   needs,
-  troublesOfWatched,
+  problemsOfWatched,
   type Circumstances,
   type Help,
   type Need,
-  type Trouble,
+  type DeploymentProblem,
 } from "../../../model/trouble.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
@@ -51,7 +51,7 @@ export interface DeploymentRow extends Use {
   /** The STATUS column of `muster ps`, in simpler wording. */
   readonly status: string;
   /** The first problem of each kind and every reported problem, with the most severe first. */
-  readonly troubles: readonly TroubleRow[];
+  readonly troubles: readonly ProblemRow[];
   readonly images: readonly string[];
   /** The PORTS column of `muster ps`. */
   readonly ports: readonly string[];
@@ -72,8 +72,8 @@ export interface DeploymentRow extends Use {
   readonly cells: readonly Cell[];
 }
 
-export interface TroubleRow {
-  readonly kind: Trouble["kind"] | `entrance-${IngressProblem["kind"]}`;
+export interface ProblemRow {
+  readonly kind: DeploymentProblem["kind"] | `entrance-${IngressProblem["kind"]}`;
   /** The ID of a problem that a program reports. */
   readonly id?: string;
   readonly needs: Need;
@@ -135,13 +135,13 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
   const key = { namespace, name: own };
   const label = harmless(namespace === "default" ? own : name);
   const isUnsure = state.unsure.has(name);
-  const troubles: readonly Trouble[] =
+  const problems: readonly DeploymentProblem[] =
     is === undefined
       ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
-      : troublesOfWatched(is, isUnsure ? "member" : "steward", around);
-  const need = needs.findLast((one) => troubles.some((trouble) => trouble.needs === one));
+      : problemsOfWatched(is, isUnsure ? "member" : "steward", around);
+  const need = needs.findLast((one) => problems.some((problem) => problem.needs === one));
   const replicas = (is?.replicas ?? []).map((one) =>
-    replicaRow(one, { deployment: name, label }, troubles, around),
+    replicaRow(one, { deployment: name, label }, problems, around),
   );
   const steward = isUnsure ? undefined : is?.steward;
   const nameOf = (node: NodeId): string => harmless(state.nodeName(node));
@@ -160,15 +160,15 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
     runs: formatRuns(is),
     job: is?.job === undefined ? undefined : jobRow(is.job, around.nowMs),
     status: harmless(
-      statusWords(is ?? { ...key, desired: 0, running: 0 }, troubles, around.nowMs, plainSymptomWords),
+      statusWords(is ?? { ...key, desired: 0, running: 0 }, problems, around.nowMs, plainSymptomWords),
     ),
-    troubles: details(troubles, plainSymptomWords).map(({ trouble, what }) => ({
-      ...(trouble.kind === "reported" ? { id: trouble.id } : {}),
-      kind: trouble.kind,
-      needs: trouble.needs,
+    troubles: details(problems, plainSymptomWords).map(({ trouble: problem, what }) => ({
+      ...(problem.kind === "reported" ? { id: problem.id } : {}),
+      kind: problem.kind,
+      needs: problem.needs,
       what: harmless(what),
-      next: harmless(troubleWords(key, trouble).next),
-      helps: trouble.helps,
+      next: harmless(formatProblem(key, problem).next),
+      helps: problem.helps,
     })),
     images: (is?.images ?? []).map(harmless),
     ports: is === undefined ? [] : publishedWords(is.ports, is.replicas).map(harmless),
@@ -236,19 +236,19 @@ function formatData({ homes = [], replicas }: WatchedDeployment): string | undef
     : `its replicas keep their data on ${joined([first, ...others])}, so each replica is down while its node is down`;
 }
 
-const failures: ReadonlySet<Trouble["kind"]> = new Set(["cannot-start", "failed", "backoff"]);
+const failures: ReadonlySet<DeploymentProblem["kind"]> = new Set(["cannot-start", "failed", "backoff"]);
 
 function replicaRow(
   view: ReplicaView,
   of: Pick<ReplicaRow, "deployment" | "label">,
-  troubles: readonly Trouble[],
+  problems: readonly DeploymentProblem[],
   { state, rates, nowMs }: Surroundings,
 ): ReplicaRow {
   const { replica, promise, node, nodeName, ready, restarts } = view;
   // Also check the node's status, because a deployment without a leader cannot mark its replicas as lost.
   const isLost = view.phase === "broken" || state.nodes.get(nodeName)?.status === "dead";
   const isEnding = ["releasing", "stopping", "stopped", "completed"].includes(view.phase);
-  const hasFailed = troubles.some(
+  const hasFailed = problems.some(
     (one) =>
       failures.has(one.kind) && "replica" in one && one.replica === replica && one.nodeName === nodeName,
   );

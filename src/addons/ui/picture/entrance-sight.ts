@@ -12,7 +12,7 @@ import {
 import { ingressProblems, type IngressProblem } from "../../../client/entrance/troubles.ts";
 import { ingressName } from "../../../model/entrance/status.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
-import type { DeploymentRow, TroubleRow } from "./deployment-row.ts";
+import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
 import type { DashboardState } from "./picture.ts";
 
 export interface IngressViewModel {
@@ -52,13 +52,13 @@ export function withIngress(
 ): readonly DeploymentRow[] {
   if (ingress === undefined) return rows;
   const names = Map.groupBy(ingress.names, ({ deployment }) => deployment);
-  const troubles = Map.groupBy(
+  const problems = Map.groupBy(
     ingress.troubles.filter(({ kind }) => !toldAnyway.has(kind)),
     ({ deployment }) => deployment,
   );
   return rows.map((row) => {
     const named = { ...row, names: names.get(row.name) ?? [] };
-    const more = troubleRows(troubles.get(row.name) ?? []);
+    const more = problemRows(problems.get(row.name) ?? []);
     if (more.length === 0) return named;
     const words = more.map(({ what }) => what);
     if (row.needsYou)
@@ -69,8 +69,8 @@ export function withIngress(
 }
 
 /** Returns one row per kind of problem, which shows the first problem and counts the others. */
-function troubleRows(troubles: readonly IngressProblem[]): readonly TroubleRow[] {
-  return [...Map.groupBy(troubles, ({ kind }) => kind).values()].flatMap(([first, ...alike]) => {
+function problemRows(problems: readonly IngressProblem[]): readonly ProblemRow[] {
+  return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([first, ...alike]) => {
     if (first === undefined) return [];
     const { kind, what, next, command } = first;
     return {

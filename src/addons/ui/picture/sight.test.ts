@@ -6,7 +6,7 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { statusWords } from "../../../format/trouble-words.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
-import { troublesOf } from "../../../model/trouble.ts";
+import { problemsOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, DashboardState } from "./picture.ts";
 import { viewModelOf, type FleetViewModel } from "./sight.ts";
 
@@ -78,7 +78,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     });
     const [db, web] = hurt.rows;
     const view = await client.inspect({ namespace: "shop", name: "db" });
-    expect(db?.status).toBe(statusWords(view, troublesOf(view, { nowMs: hurt.nowMs })));
+    expect(db?.status).toBe(statusWords(view, problemsOf(view, { nowMs: hurt.nowMs })));
     expect(db?.status).toContain("(volume data); start n3 again");
     expect(db?.cells.map(({ words }) => words.replace(/replica \d /, ""))).toEqual([
       "running, leader",

@@ -126,7 +126,7 @@ function nameFact(row: NameRow): Fact {
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
-  const { label, is, job, on, needsYou, troubles, dataWords } = row;
+  const { label, is, job, on, needsYou, troubles: problems, dataWords } = row;
   const leadWords = dataWords === undefined ? row.leadWords : `${dataWords}; ${row.leadWords}`;
   const goodbye = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
@@ -140,7 +140,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
     const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
     return { gist: words, words, goodbye };
   }
-  const wrong = troubles.filter(({ needs }) => needs !== "time");
+  const wrong = problems.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
   // A crash loop cycles through these kinds, so they count as one.
   const kinds = new Set(

@@ -8,17 +8,23 @@ import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";
 import { harmless } from "../../../model/unseen.ts";
-import type { DeploymentRow, TroubleRow } from "../picture/deployment-row.ts";
+import type { DeploymentRow, ProblemRow } from "../picture/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capital, sentence } from "./sentences.ts";
 import { Command, useAimed } from "./words.tsx";
 
-export function Trouble({ row, trouble }: { readonly row: DeploymentRow; readonly trouble: TroubleRow }) {
-  const helps = trouble.needs === "time" ? [] : trouble.helps;
+export function ProblemItem({
+  row,
+  trouble: problem,
+}: {
+  readonly row: DeploymentRow;
+  readonly trouble: ProblemRow;
+}) {
+  const helps = problem.needs === "time" ? [] : problem.helps;
   return (
     <>
-      <p>{sentence(trouble.what)}</p>
+      <p>{sentence(problem.what)}</p>
       {helps.length > 0 && (
         <p class="helps">
           {helps.map((help) => (
@@ -26,9 +32,9 @@ export function Trouble({ row, trouble }: { readonly row: DeploymentRow; readonl
           ))}
         </p>
       )}
-      {trouble.kind.startsWith("entrance-") && (
+      {problem.kind.startsWith("entrance-") && (
         <p class="helps">
-          <Next {...trouble} />
+          <Next {...problem} />
         </p>
       )}
     </>
@@ -36,7 +42,7 @@ export function Trouble({ row, trouble }: { readonly row: DeploymentRow; readonl
 }
 
 /** Shows a hint that is given as text. */
-export function Next({ next, command }: Pick<TroubleRow, "next" | "command">) {
+export function Next({ next, command }: Pick<ProblemRow, "next" | "command">) {
   const aimed = useAimed();
   return <Worded words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
 }

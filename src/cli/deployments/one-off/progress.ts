@@ -2,13 +2,13 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName } from "../../../model/spec.ts";
-import { troublesOf, type Trouble } from "../../../model/trouble.ts";
+import { problemsOf, type DeploymentProblem } from "../../../model/trouble.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../format/trouble-words.ts";
 
 /** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
-const hindrances: ReadonlySet<Trouble["kind"]> = new Set([
+const hindrances: ReadonlySet<DeploymentProblem["kind"]> = new Set([
   "cannot-start",
   "backoff",
   "no-place",
@@ -38,8 +38,8 @@ export async function progressOf(
     throw new ProblemError({ code: "conflict", message: `${name} was deleted before it finished` });
   if (replica !== undefined && (hasBegun || replica.phase === "starting"))
     await refuseLost(client, name, replica);
-  const troubles = troublesOf(view, { nowMs: Date.now() });
-  const hindrance = troubles.find(
+  const problems = problemsOf(view, { nowMs: Date.now() });
+  const hindrance = problems.find(
     ({ kind }) => hindrances.has(kind) || (kind === "awaits" && view.awaitsInVain === true),
   );
   if (hindrance !== undefined)
@@ -47,7 +47,7 @@ export async function progressOf(
       code: "unplaceable",
       message: `${name} could not be started: ${symptomWords(hindrance)}`,
     });
-  return { replica, state: troubles.map(symptomWords).join("; ") };
+  return { replica, state: problems.map(symptomWords).join("; ") };
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { keepsData } from "../../../model/template.ts";
-import { troublesOf } from "../../../model/trouble.ts";
+import { problemsOf } from "../../../model/trouble.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../format/trouble-words.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
@@ -23,11 +23,11 @@ export async function waitForSourceVolumes(
   await poll(aim, options, async () => {
     const view = await client.inspect(key);
     const containers = view.replicas.find(({ replica }) => replica === slot)?.containers ?? [];
-    const troubles = troublesOf(view, { nowMs: Date.now() });
+    const problems = problemsOf(view, { nowMs: Date.now() });
     const isStarting =
       slot < view.desired &&
       containers.every(({ phase }) => phase === "waiting" || phase === "starting") &&
-      troubles.some(({ kind }) => kind === "changing" || kind === "starting");
-    return { done: isStarting ? undefined : true, state: troubles.map(symptomWords).join("; ") };
+      problems.some(({ kind }) => kind === "changing" || kind === "starting");
+    return { done: isStarting ? undefined : true, state: problems.map(symptomWords).join("; ") };
   });
 }

@@ -11,9 +11,9 @@ import { Pager } from "./pager.ts";
  * Returns the initial log state. It selects the container that the deployment's problem refers to, or else
  * the first container.
  */
-export function logsOf({ key, label, replicas, troubles, is }: DeploymentRow): Logs {
+export function logsOf({ key, label, replicas, troubles: problems, is }: DeploymentRow): Logs {
   const containers = [...new Set(replicas.flatMap((one) => one.containers))];
-  const advice = troubles.flatMap(({ helps }) => helps).find((help) => help.kind === "read-logs");
+  const advice = problems.flatMap(({ helps }) => helps).find((help) => help.kind === "read-logs");
   const first = is?.replicas.flatMap((one) => one.containers).find(({ isInit }) => !isInit);
   const container = containers.length > 1 ? (advice?.container ?? first?.name) : undefined;
   const source = { key, label, replicas: replicas.length, container, isEnded: false };

@@ -5,7 +5,7 @@ import { cpuWords } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/story/episode.ts";
 import type { Help } from "../../../../model/trouble.ts";
-import type { DeploymentRow, TroubleRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow, ProblemRow } from "../../picture/deployment-row.ts";
 import type { JobRow } from "../../picture/job-row.ts";
 import { momentWords } from "../clock-words.ts";
 import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
@@ -66,17 +66,17 @@ function titleOf({ label, images, ports, names }: DeploymentRow): Line {
 }
 
 function aboutLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {
-  const troubles = row.troubles.flatMap((trouble) => {
-    if (trouble.needs === "time") return paragraph([], [span(trouble.what)], columns);
-    const next = nextWords(trouble, state);
+  const problems = row.troubles.flatMap((problem) => {
+    if (problem.needs === "time") return paragraph([], [span(problem.what)], columns);
+    const next = nextWords(problem, state);
     return [
-      ...paragraph([bad("! ")], [bad(trouble.what)], columns),
+      ...paragraph([bad("! ")], [bad(problem.what)], columns),
       ...(next === "" ? [] : paragraph([span("→ ")], [span(next)], columns)),
     ];
   });
   const facts = [row.dataWords, row.leadWords].filter((words) => words !== undefined);
   return [
-    ...troubles,
+    ...problems,
     ...(row.job === undefined ? [] : jobLines(row.job, columns)),
     ...facts.flatMap((words) => paragraph([], [span(words)], columns)),
   ];
@@ -104,7 +104,7 @@ const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
 /**
  * Returns the hint for a problem. It names keys instead of a command if keys cover every suggested action.
  */
-function nextWords({ helps, next }: TroubleRow, { fleet, page }: State): string {
+function nextWords({ helps, next }: ProblemRow, { fleet, page }: State): string {
   const keys = helps.flatMap(({ kind }) => helpKeys[kind] ?? []);
   if (keys.length === 0 || keys.length < helps.length) return fleet.aimed(next);
   const useful = keys.filter((words) => page !== "deployment" || words !== helpKeys["read-events"]);

@@ -88,12 +88,12 @@ export function ingressSheet({ fleet: { viewModel, aimed } }: State, columns: nu
       head: [],
       lines: paragraph([], [span(`${how}. If the fleet has no ingress, ${aimed(addingHelp.next)}`)], columns),
     };
-  const troubles = ingress.troubles.flatMap(({ what, next }) => [
+  const problems = ingress.troubles.flatMap(({ what, next }) => [
     ...paragraph([bad("! ")], [bad(what)], columns),
     ...paragraph([span("→ ")], [span(aimed(next))], columns),
   ]);
   if (ingress.names.length === 0)
-    return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...troubles] };
+    return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...problems] };
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
   const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
   const sheetOf = (
@@ -110,7 +110,7 @@ export function ingressSheet({ fleet: { viewModel, aimed } }: State, columns: nu
         ...cellsOf(one).map((cell) => [span(cell)]),
       ]),
     );
-  const below = [[], ...ingress.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...troubles];
+  const below = [[], ...ingress.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...problems];
   const whole = sheetOf([...titles.slice(1), ...figureTitles], (one) => [
     ...one.words.slice(1),
     ...one.figures,

@@ -5,7 +5,7 @@ import { usePropose } from "../changes.tsx";
 import { Name } from "../fleet/names.tsx";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
-import { Trouble } from "../trouble.tsx";
+import { ProblemItem } from "../trouble.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort, Replicas } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
@@ -56,11 +56,11 @@ export function DeploymentPage({ live, row, route }: Props) {
       )}
       {row.troubles.length > 0 && (
         <ul class="troubles" aria-label="Problems">
-          {row.troubles.map((trouble) => (
-            <li key={`${trouble.kind} ${trouble.id}`}>
-              <i class={`dot ${trouble.needs === "time" ? "starts" : "fails"}`} />
+          {row.troubles.map((problem) => (
+            <li key={`${problem.kind} ${problem.id}`}>
+              <i class={`dot ${problem.needs === "time" ? "starts" : "fails"}`} />
               <div>
-                <Trouble row={row} trouble={trouble} />
+                <ProblemItem row={row} trouble={problem} />
               </div>
             </li>
           ))}

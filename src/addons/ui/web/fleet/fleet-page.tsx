@@ -3,7 +3,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
-import { Trouble } from "../trouble.tsx";
+import { ProblemItem } from "../trouble.tsx";
 import { Command, More, useAimed } from "../words.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./machines.tsx";
@@ -63,8 +63,8 @@ function Needs({ rows }: { readonly rows: readonly DeploymentRow[] }) {
             <div>
               {row.troubles
                 .filter(({ needs }) => needs !== "time")
-                .map((trouble) => (
-                  <Trouble key={`${trouble.kind} ${trouble.id}`} row={row} trouble={trouble} />
+                .map((problem) => (
+                  <ProblemItem key={`${problem.kind} ${problem.id}`} row={row} trouble={problem} />
                 ))}
             </div>
           </li>

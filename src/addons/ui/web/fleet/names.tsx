@@ -79,9 +79,9 @@ export function Names({
         </div>
       )}
       <More count={rows.length} few={namesFew} isAll={isAll} onChange={setAll} />
-      {untold.map((trouble) => (
-        <p key={trouble.kind}>
-          <span class="bad">{sentence(trouble.what)}</span> <Next {...trouble} />
+      {untold.map((problem) => (
+        <p key={problem.kind}>
+          <span class="bad">{sentence(problem.what)}</span> <Next {...problem} />
         </p>
       ))}
       {rows.length > 0 && <small>{ingress.notes.map(sentence).join(" ")}</small>}
