@@ -53,9 +53,9 @@ class Tally {
 
   line(name: string): string {
     const share = this.whole === 0 ? "-" : `${Math.round((100 * this.applied) / this.whole)} %`;
-    const demanding = this.demanding === 0 ? "" : `, ${this.demanding} with inputs supplied`;
+    const neededInputs = this.demanding === 0 ? "" : `, ${this.demanding} with inputs supplied`;
     const apart = this.files === this.whole ? "" : `; ${this.files - this.whole} are not self-contained`;
-    return `${name.padEnd(24)}${share.padStart(6)}  ${this.applied} of ${this.whole}${demanding}${apart}`;
+    return `${name.padEnd(24)}${share.padStart(6)}  ${this.applied} of ${this.whole}${neededInputs}${apart}`;
   }
 }
 
@@ -73,14 +73,14 @@ for (const path of [...new Glob("**/*.{yaml,yml,json}").scanSync({ cwd: folder, 
   const group = Object.entries(groupsByFolder).find(([, names]) => names.includes(top))?.[0] ?? "own";
   const tallies = [tally, groups.get(group) ?? tally];
   for (const one of tallies) one.files += 1;
-  if (!isWhole(text.toString())) continue;
-  const { read, isDemanding } = readWithDemands(name, text);
+  if (!isSelfContained(text.toString())) continue;
+  const { read, isDemanding: needsInputs } = readWithRequiredInputs(name, text);
   for (const one of tallies) {
     one.whole += 1;
     if (read.ok) one.applied += 1;
-    if (read.ok && isDemanding) one.demanding += 1;
+    if (read.ok && needsInputs) one.demanding += 1;
   }
-  if (!read.ok) note(relative(folder, name), read.error);
+  if (!read.ok) recordFailures(relative(folder, name), read.error);
 }
 for (const tallies of [groups, folders]) {
   for (const [name, tally] of tallies) if (tally.files > 0) console.log(tally.line(name));
@@ -92,7 +92,7 @@ if (values.reasons)
   ))
     console.log(`${files.size} with ${key === "" ? "the file itself" : key}, such as ${example}`);
 
-function note(path: string, faults: readonly Fault[]): void {
+function recordFailures(path: string, faults: readonly Fault[]): void {
   for (const { message, path: field = "", line } of faults) {
     const key = field.replace(/^services\.([^.[]+|\["[^\]]*\])/, "SERVICE").replace(/^(\w+\.\w+).*/, "$1");
     const found = reasons.get(key) ?? {
@@ -105,7 +105,7 @@ function note(path: string, faults: readonly Fault[]): void {
 }
 
 /** Returns whether the file is self-contained. A service with `extends` inherits its image. */
-function isWhole(text: string): boolean {
+function isSelfContained(text: string): boolean {
   return parseAllDocuments(text, { merge: true, logLevel: "silent", uniqueKeys: false }).every((document) => {
     if (document.errors.length > 0) return true;
     const file = membersOf(document.toJS());
@@ -125,13 +125,13 @@ function membersOf(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null ? { ...value } : {};
 }
 
-function readWithDemands(
+function readWithRequiredInputs(
   name: string,
   text: Uint8Array,
 ): { readonly read: Outcome<Composed, readonly Fault[]>; readonly isDemanding: boolean } {
   const variables: Record<string, string> = {};
   const files = new Set<string>();
-  let asksDocker = false;
+  let usesDockerSocket = false;
   for (;;) {
     const disk = surroundingsOf(variables);
     const missing = new Set<string>();
@@ -146,13 +146,13 @@ function readWithDemands(
       },
       look(path) {
         if (!path.endsWith("/docker.sock")) return disk.look(path);
-        asksDocker = true;
+        usesDockerSocket = true;
         return { isFile: false, mode: 0o660 };
       },
     };
     const read = readCompose([{ name: basename(name), text }], {}, surroundings);
     const given = Object.keys(variables).length + files.size;
-    if (read.ok) return { read, isDemanding: given > 0 || asksDocker };
+    if (read.ok) return { read, isDemanding: given > 0 || usesDockerSocket };
     for (const { message, path = "" } of read.error) {
       const [, variable] = /the variable (\w+) is (?:not set|empty)/.exec(message) ?? [];
       if (variable !== undefined)
@@ -162,6 +162,6 @@ function readWithDemands(
       if (message.includes("does not exist")) for (const file of missing) files.add(file);
     }
     if (Object.keys(variables).length + files.size === given)
-      return { read, isDemanding: given > 0 || asksDocker };
+      return { read, isDemanding: given > 0 || usesDockerSocket };
   }
 }

@@ -30,7 +30,7 @@ const { values } = parseArgs({
 const host = "shop.example.org";
 const uploadHost = "upload.example.org";
 /** Minimum GET throughput of the ingress, as a fraction of that of the `hand` configuration. */
-const leastShare = 0.9;
+const minThroughputRatio = 0.9;
 
 interface Workload {
   readonly name: string;
@@ -79,7 +79,7 @@ const hand = configOf(
  * the ingress's buffer sizes, so it accepts the same requests. `bare` never retries, so clients get errors
  * when a replica dies.
  */
-const byHand = {
+const manualConfigs = {
   hand,
   buffers: `${section("global", bufferSettings(0))}${hand}`.replace(
     "\nbackend web",
@@ -124,11 +124,11 @@ async function load(name: Name, { method, bodyBytes }: Workload): Promise<Round>
       ? [`https://${host}:${ports[name]}/`]
       : ["--timeout", "30s", "-s", script, `https://${uploadHost}:${ports[name]}/`];
   const before = cpuNs(name);
-  const said = await mustRun(lab.asClient("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
-  if (/Non-2xx|Socket errors/.test(said)) throw new Error(`requests to ${name} failed:\n${said}`);
+  const output = await mustRun(lab.asClient("wrk", "-t1", "-c32", `-d${values.seconds}s`, ...target));
+  if (/Non-2xx|Socket errors/.test(output)) throw new Error(`requests to ${name} failed:\n${output}`);
   return {
-    perSecond: Number(/Requests\/sec:\s+([\d.]+)/.exec(said)?.[1]),
-    cpuUs: (cpuNs(name) - before) / 1_000 / Number(/(\d+) requests in/.exec(said)?.[1]),
+    perSecond: Number(/Requests\/sec:\s+([\d.]+)/.exec(output)?.[1]),
+    cpuUs: (cpuNs(name) - before) / 1_000 / Number(/(\d+) requests in/.exec(output)?.[1]),
   };
 }
 
@@ -153,7 +153,8 @@ async function compare(workload: Workload): Promise<void> {
     const shares = rounds[name].map(({ perSecond }, at) => (rounds.entrance[at]?.perSecond ?? 0) / perSecond);
     const [low, share, high] = [0.25, 0.5, 0.75].map((at) => quantile(shares, at).toFixed(2));
     console.log(`    the ingress has ${share} of that throughput; interquartile range: ${low} to ${high}`);
-    if (workload.name === "get" && name === "hand" && Number(share) < leastShare) process.exitCode = 1;
+    if (workload.name === "get" && name === "hand" && Number(share) < minThroughputRatio)
+      process.exitCode = 1;
   }
 }
 
@@ -173,7 +174,7 @@ try {
       lab.apply({
         name,
         ports: [`${ports[name]}:8443`],
-        ...proxyByHand(tag, byHand[name], pem),
+        ...proxyByHand(tag, manualConfigs[name], pem),
         ...(name === "buffers" ? { env: allocatorEnvironment } : {}),
       }),
     ),

@@ -29,7 +29,7 @@ const deployments = Number(values.deployments);
 const replicas = Number(values.replicas);
 const seconds = Number(values.seconds);
 
-interface Use {
+interface Usage {
   /** Percent of one core. */
   readonly cpu: number;
   readonly sentKB: number;
@@ -45,7 +45,7 @@ try {
   if (none === undefined || many === undefined) throw new Error("both labs are running");
   await declareAll(many, deployments, replicas);
   await Bun.sleep(Number(values.settle) * 1_000);
-  const [without, withAll] = await Promise.all([usesOf(none), usesOf(many)]);
+  const [without, withAll] = await Promise.all([measureUsage(none), measureUsage(many)]);
   print("without deployments", without);
   print(`with ${deployments} idle ones of ${replicas} replicas`, withAll);
   const ratio = mean(withAll.map(({ cpu }) => cpu)) / mean(without.map(({ cpu }) => cpu));
@@ -58,9 +58,9 @@ try {
 }
 
 /** Measures the CPU usage and traffic of each machine. */
-async function usesOf(lab: Lab): Promise<readonly Use[]> {
+async function measureUsage(lab: Lab): Promise<readonly Usage[]> {
   return Promise.all(
-    lab.machines.map(async ({ name }): Promise<Use> => {
+    lab.machines.map(async ({ name }): Promise<Usage> => {
       const agent = agentOf(lab, name);
       const before = trafficOf(agent);
       const cpu = await cpuShare([agent], seconds);
@@ -87,7 +87,7 @@ function mean(figures: readonly number[]): number {
   return figures.reduce((sum, figure) => sum + figure, 0) / figures.length;
 }
 
-function print(what: string, uses: readonly Use[]): void {
+function print(what: string, uses: readonly Usage[]): void {
   const cpu = uses.map((use) => use.cpu);
   const range = `${Math.min(...cpu).toFixed(2)} to ${Math.max(...cpu).toFixed(2)}`;
   const [sent, received] = [median(uses.map((use) => use.sentKB)), median(uses.map((use) => use.receivedKB))];

@@ -151,15 +151,15 @@ async function measureTheirs(reference: string): Promise<number> {
 function watchLoop(): { stop(): number } {
   let last = performance.now();
   let longest = 0;
-  const look = () => {
+  const sample = () => {
     const now = performance.now();
     longest = Math.max(longest, now - last - 1);
     last = now;
   };
-  const timer = setInterval(look, 1);
+  const timer = setInterval(sample, 1);
   return {
     stop: () => {
-      look();
+      sample();
       clearInterval(timer);
       return longest;
     },

@@ -15,19 +15,19 @@ const seconds = (ms: number): string => `${(ms / 1_000).toFixed(2)} s`;
 const fleet = await Fleet.up("bmove", 3, { productionTimers: true });
 try {
   const database = await WrittenDatabase.up(fleet, { megabytes: Number(values.megabytes), pauseMs: 5 });
-  const awayDuring = async (...words: readonly string[]): Promise<number> => {
+  const downtimeDuring = async (...args: readonly string[]): Promise<number> => {
     await database.untilWritten();
     const sinceMs = Date.now();
-    await fleet.text("n3", ...words);
+    await fleet.text("n3", ...args);
     await database.untilWritten();
     return database.awayMs(sinceMs);
   };
   for (let round = 0; round < Number(values.rounds); round += 1) {
     const [from, to] = round % 2 === 0 ? ["n1", "n2"] : ["n2", "n1"];
     const log = (await fleet.status()).find(({ name }) => name === from)?.log ?? "";
-    const restartMs = await awayDuring("restart", "db", "--wait");
+    const restartMs = await downtimeDuring("restart", "db", "--wait");
     const logged = readFileSync(log, "utf8").length;
-    const awayMs = await awayDuring("volume", "move", "db", "--to", to);
+    const awayMs = await downtimeDuring("volume", "move", "db", "--to", to);
     const lines = readFileSync(log, "utf8").slice(logged);
     const passes = [...lines.matchAll(/volumes copied.*tookMs\W+(\d+)/g)].map(([, ms]) => Number(ms));
     const allowedMs = restartMs + (passes[0] ?? 0) / 3;

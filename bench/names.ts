@@ -26,7 +26,7 @@ const inside = (...command: readonly string[]): void =>
  * Starts dnsmasq in the network namespace that receives the replicas' queries, where Muster's server also
  * listens.
  */
-function dnsmasq(port: number, ...words: readonly string[]): void {
+function dnsmasq(port: number, ...args: readonly string[]): void {
   const own = [
     "--keep-in-foreground",
     "--conf-file=/dev/null",
@@ -34,10 +34,10 @@ function dnsmasq(port: number, ...words: readonly string[]): void {
     "--no-hosts",
     "--bind-interfaces",
   ];
-  inside("dnsmasq", ...own, "--user=root", `--port=${port}`, "--listen-address=127.0.0.1", ...words);
+  inside("dnsmasq", ...own, "--user=root", `--port=${port}`, "--listen-address=127.0.0.1", ...args);
 }
 
-async function rate(questions: string, server: string, port: number): Promise<number> {
+async function rate(queryFile: string, server: string, port: number): Promise<number> {
   const load = [
     "dnsperf",
     // The server treats a query from the node's own address as the host's, and the host must use another
@@ -49,17 +49,17 @@ async function rate(questions: string, server: string, port: number): Promise<nu
     "-p",
     String(port),
     "-d",
-    questions,
+    queryFile,
     "-l",
     String(seconds),
     "-c",
     "8",
   ];
-  const said = await run(...rig.inside, ...load);
-  const codes = /Response codes:\s+(.*)/.exec(said)?.[1] ?? "none";
+  const output = await run(...rig.inside, ...load);
+  const codes = /Response codes:\s+(.*)/.exec(output)?.[1] ?? "none";
   if (!codes.endsWith("(100.00%)") || !codes.startsWith("NOERROR"))
     throw new Error(`${server}:${port}: ${codes}`);
-  return Number(/per second:\s+([\d.]+)/.exec(said)?.[1]);
+  return Number(/per second:\s+([\d.]+)/.exec(output)?.[1]);
 }
 
 const median = (values: readonly number[]): number =>

@@ -17,13 +17,13 @@ import { BareSubject } from "./node/bare-subject.ts";
 import { DockerSubject } from "./node/docker-subject.ts";
 import {
   availableMiB,
-  Beginnings,
+  StartTimer,
   cpuShare,
   median,
-  programsRun,
+  untilProgramsRun,
   run,
   until,
-  weightOf,
+  memoryUsageOf,
 } from "./node/measure.ts";
 import { MusterSubject } from "./node/muster-subject.ts";
 
@@ -69,9 +69,9 @@ if (disk !== undefined) {
 const registry = await startRegistry();
 const muster = new MusterSubject(resolve(values.binary), join(root, "m"));
 const docker = values["no-docker"] ? undefined : new DockerSubject(join(root, "d"));
-const beginnings = new Beginnings(join(root, "begun"));
+const startTimer = new StartTimer(join(root, "begun"));
 /** The argument of `run -v`, for both Muster and Docker. */
-const shared = `${beginnings.directory}:${beginnings.target}`;
+const shared = `${startTimer.directory}:${startTimer.target}`;
 let bareSubject: BareSubject | undefined;
 let marks = 1_000_000 + Math.floor(Math.random() * 1_000_000);
 
@@ -83,9 +83,9 @@ try {
   // The first container pulls and unpacks the image. It keeps running, because the bare runtime uses its root
   // file system.
   const first = nextMark();
-  await mkdir(beginnings.directory);
+  await mkdir(startTimer.directory);
   await muster.cli("run", image, "--name", "first", "-v", shared, "--wait", "--", ...program(first));
-  if (parts.has("weight")) await weight(image);
+  if (parts.has("weight")) await measureIdleUsage(image);
   const bare = (bareSubject = new BareSubject(join(root, "bare"), muster.bundle()));
   if (parts.has("run")) await runOne(image, bare);
   if (parts.has("many")) await many(image, bare);
@@ -121,20 +121,20 @@ function program(mark: string): readonly string[] {
 }
 
 /** Measures idle memory and CPU, without containers and with many. */
-async function weight(image: string): Promise<void> {
+async function measureIdleUsage(image: string): Promise<void> {
   const mark = nextMark();
   await muster.cli("delete", "first", "--wait");
   await Bun.sleep(Number(values.settle) * 1_000);
-  const empty = weightOf(muster.daemons());
+  const empty = memoryUsageOf(muster.daemons());
   const emptyMachine = availableMiB();
   print("muster: agent alone, RSS", empty.rssMiB, "MiB");
   print("muster: agent alone, CPU", await cpuShare(muster.daemons(), Number(values.idle)), "% of a core");
   await muster.cli("run", image, "--name", "weight", "-r", String(count), "--wait", "--", ...program(mark));
-  await programsRun(mark, count);
+  await untilProgramsRun(mark, count);
   await Bun.sleep(Number(values.settle) * 1_000);
   const fullMachine = availableMiB();
-  const agent = weightOf(muster.daemons());
-  const monitors = weightOf(muster.monitors());
+  const agent = memoryUsageOf(muster.daemons());
+  const monitors = memoryUsageOf(muster.monitors());
   print(`muster: agent with ${count} containers, RSS`, agent.rssMiB, "MiB");
   print(`muster: ${count} monitors, RSS`, monitors.rssMiB, "MiB");
   print(`muster: ${count} monitors, PSS`, monitors.pssMiB, "MiB");
@@ -152,14 +152,14 @@ async function weight(image: string): Promise<void> {
   await muster.removeOne("weight");
   await muster.cli("run", image, "--name", "first", "-v", shared, "--wait", "--", ...program(nextMark()));
   if (docker === undefined) return;
-  const before = weightOf(docker.daemons());
+  const before = memoryUsageOf(docker.daemons());
   const machineBefore = availableMiB();
   const dockerMark = nextMark();
   for (let i = 0; i < count; i++) await docker.runOne(image, `weight-${i}`, program(dockerMark));
   await Bun.sleep(Number(values.settle) * 1_000);
   const machineAfter = availableMiB();
-  const daemons = weightOf(docker.daemons());
-  const shims = weightOf(docker.monitors());
+  const daemons = memoryUsageOf(docker.daemons());
+  const shims = memoryUsageOf(docker.monitors());
   print("docker: daemons alone, RSS", before.rssMiB, "MiB");
   print(`docker: daemons with ${count} containers, RSS`, daemons.rssMiB, "MiB");
   print("docker: each container adds, RSS", (daemons.rssMiB + shims.rssMiB - before.rssMiB) / count, "MiB");
@@ -185,20 +185,20 @@ async function runOne(image: string, bare: BareSubject): Promise<void> {
   for (let round = -2; round < rounds; round++) {
     const name = `one-${round + 2}`;
     const mark = nextMark();
-    const alone = await beginnings.timed(mark, bare.prepared(name, beginnings.program(mark)));
+    const alone = await startTimer.timed(mark, bare.prepared(name, startTimer.program(mark)));
     const own = nextMark();
-    const ours = await beginnings.timed(own, () =>
-      muster.runOne(image, name, beginnings.program(own), shared),
+    const ours = await startTimer.timed(own, () =>
+      muster.runOne(image, name, startTimer.program(own), shared),
     );
     const requested = nextMark();
-    const place = { source: beginnings.directory, target: beginnings.target };
-    const byRequest = await beginnings.timed(requested, () =>
-      muster.requestOne(image, `${name}-request`, beginnings.program(requested), place),
+    const place = { source: startTimer.directory, target: startTimer.target };
+    const byRequest = await startTimer.timed(requested, () =>
+      muster.requestOne(image, `${name}-request`, startTimer.program(requested), place),
     );
     const other = nextMark();
     const theirs =
       docker &&
-      (await beginnings.timed(other, () => docker.runOne(image, name, beginnings.program(other), shared)));
+      (await startTimer.timed(other, () => docker.runOne(image, name, startTimer.program(other), shared)));
     if (round >= 0) {
       samples.bare.push(alone);
       samples.muster.push(ours);
@@ -251,9 +251,9 @@ async function pods(image: string, bare: BareSubject): Promise<void> {
   await Bun.write(manifest, podManifest(image, ourMark));
   const up = await timeOf(async () => {
     await muster.cli("apply", "-f", manifest, "--wait", "--timeout", "5m");
-    for (const { address } of (await muster.view("pods")).replicas) await untilAnswers(address);
+    for (const { address } of (await muster.view("pods")).replicas) await untilResponds(address);
   });
-  await programsRun(ourMark, 2 * count);
+  await untilProgramsRun(ourMark, 2 * count);
   const down = await timeOf(() => muster.removeOne("pods"));
   print(`conmon and runc alone, ${3 * count} containers up`, bareUp / 1_000, "s");
   print(`muster, ${count} replicas of 3 containers up and answering`, up / 1_000, "s");
@@ -264,7 +264,7 @@ async function pods(image: string, bare: BareSubject): Promise<void> {
 }
 
 /** Waits for any HTTP response from the replica. */
-async function untilAnswers(address: string): Promise<void> {
+async function untilResponds(address: string): Promise<void> {
   await until(`${address} answers`, 30_000, async () =>
     fetch(`http://[${address}]:${webPort}/`).then(
       () => true,
@@ -287,7 +287,7 @@ async function many(image: string, bare: BareSubject): Promise<void> {
   const up = await timeOf(() =>
     muster.cli("run", image, "--name", "many", "-r", String(count), ...wait, "--", ...program(ourMark)),
   );
-  await programsRun(ourMark, count);
+  await untilProgramsRun(ourMark, count);
   const down = await timeOf(() => muster.removeOne("many"));
   print(`conmon and runc alone, ${count} containers up`, bareUp / 1_000, "s");
   print(`muster, ${count} replicas up`, up / 1_000, "s");
@@ -327,7 +327,7 @@ async function restart(image: string): Promise<void> {
     "--",
     ...program(mark),
   );
-  await programsRun(mark, restartCount);
+  await untilProgramsRun(mark, restartCount);
   const samples: { ready: number; adopted: number }[] = [];
   for (let round = 0; round < 5; round++) {
     await muster.killAgent();
@@ -340,7 +340,7 @@ async function restart(image: string): Promise<void> {
     samples.push({ ready, adopted: performance.now() - startedAt });
   }
   const restarts = (await muster.view("rest")).replicas.reduce((sum, one) => sum + one.restarts, 0);
-  await programsRun(mark, restartCount);
+  await untilProgramsRun(mark, restartCount);
   print(
     `muster: exec to API ready with ${restartCount} containers, median`,
     median(samples.map(({ ready }) => ready)),

@@ -15,7 +15,7 @@ import { Lab } from "../src/lab/lab.ts";
 import { subprotocol, type WatchMessage } from "../src/addons/ui/page-messages.ts";
 import { linkOf } from "../test/e2e/browser.ts";
 import { agentOf, declareAll, poll } from "./node/idle-fleet.ts";
-import { cpuShare, median, until, weightOf } from "./node/measure.ts";
+import { cpuShare, median, until, memoryUsageOf } from "./node/measure.ts";
 
 const { values } = parseArgs({
   options: {
@@ -74,7 +74,7 @@ try {
     `${values.pages} pages add ${pagesAdd.toFixed(2)} %, of which the server takes ${serving.toFixed(2)}`,
   );
   console.log(`one program that polls adds ${programAdds.toFixed(2)} %`);
-  console.log(`the server's memory: ${weightOf([pid]).rssMiB.toFixed(0)} MiB (RSS)`);
+  console.log(`the server's memory: ${memoryUsageOf([pid]).rssMiB.toFixed(0)} MiB (RSS)`);
   if (pagesAdd >= programAdds) process.exitCode = 1;
 } finally {
   server?.kill();
@@ -88,19 +88,20 @@ try {
  */
 async function open(link: URL, token: string): Promise<{ close(): void }> {
   const socket = new WebSocket(`ws://${link.host}/watch`, [subprotocol, `bearer.${token}`]);
-  const told = { deployments: 0, usages: 0, losses: 0 };
+  const received = { deployments: 0, usages: 0, losses: 0 };
   socket.addEventListener("message", ({ data }) => {
     const message: WatchMessage = JSON.parse(String(data));
-    if ("whole" in message) told.deployments = message.whole.filter((line) => "deployment" in line).length;
-    else if ("lines" in message) told.usages += message.lines.filter((line) => "usage" in line).length;
-    else told.losses++;
+    if ("whole" in message)
+      received.deployments = message.whole.filter((line) => "deployment" in line).length;
+    else if ("lines" in message) received.usages += message.lines.filter((line) => "usage" in line).length;
+    else received.losses++;
   });
-  await until("a page has all deployments", 30_000, async () => told.deployments === deployments);
+  await until("a page has all deployments", 30_000, async () => received.deployments === deployments);
   return {
     close() {
       socket.close();
-      if (told.losses > 0 || told.usages < Number(values.seconds) / 3)
-        throw new Error(`a page received ${JSON.stringify(told)}`);
+      if (received.losses > 0 || received.usages < Number(values.seconds) / 3)
+        throw new Error(`a page received ${JSON.stringify(received)}`);
     },
   };
 }

@@ -100,10 +100,10 @@ function bestFit(capacities: readonly Resources[], tasks: readonly Resources[]):
     for (const [index, has] of free.entries()) {
       if (has.cpuMillis < cpuMillis || has.memoryBytes < memoryBytes) continue;
       const capacity = defined(capacities[index], "a machine");
-      const room =
+      const freeShare =
         (has.cpuMillis - cpuMillis) / capacity.cpuMillis +
         (has.memoryBytes - memoryBytes) / capacity.memoryBytes;
-      if (best === undefined || room < best.room) best = { room, index };
+      if (best === undefined || freeShare < best.room) best = { room: freeShare, index };
     }
     if (best === undefined) continue;
     const taken = defined(free[best.index], "a machine");
@@ -132,17 +132,17 @@ if (values.nodes !== undefined && values.pods !== undefined) {
   const machines = rowsOf(values.nodes);
   const all = rowsOf(values.pods);
   const limit = { cpuMillis: total(machines, "cpuMillis"), memoryBytes: total(machines, "memoryBytes") };
-  const asked = { cpuMillis: 0, memoryBytes: 0 };
+  const requested = { cpuMillis: 0, memoryBytes: 0 };
   const tasks: Resources[] = [];
   const load = Number(values.load);
   const isFull = (): boolean =>
-    asked.cpuMillis >= load * limit.cpuMillis || asked.memoryBytes >= load * limit.memoryBytes;
+    requested.cpuMillis >= load * limit.cpuMillis || requested.memoryBytes >= load * limit.memoryBytes;
   while (!isFull())
     for (const task of shuffled(all, rng)) {
       if (isFull()) break;
       tasks.push(task);
-      asked.cpuMillis += task.cpuMillis;
-      asked.memoryBytes += task.memoryBytes;
+      requested.cpuMillis += task.cpuMillis;
+      requested.memoryBytes += task.memoryBytes;
     }
   const fleet = new Fleet(machines);
   let placed = 0;

@@ -32,7 +32,7 @@ const median = (values: readonly number[]): number =>
  * Returns the CPU milliseconds that this process spends on `work`. Unlike wall time, this does not depend on
  * other processes.
  */
-async function processorMs(work: () => Promise<unknown>): Promise<number> {
+async function cpuMs(work: () => Promise<unknown>): Promise<number> {
   const before = process.cpuUsage();
   await work();
   const { user, system } = process.cpuUsage(before);
@@ -67,17 +67,17 @@ try {
   await oneChange();
   const few = await oneChange();
   const before = kernelKib();
-  const loading = await processorMs(() => load(10, 1_000));
+  const loading = await cpuMs(() => load(10, 1_000));
   const memory = kernelKib() - before;
   const many = await oneChange();
-  const unchanged = await processorMs(() => balancer.reconcile());
-  const looks: number[] = [];
-  for (let look = 0; look < 10; look += 1) {
-    await rig.in(rig.fabric, "nft", "add", "table", "inet", `other${look}`);
-    looks.push(await processorMs(() => balancer.reconcile()));
+  const unchanged = await cpuMs(() => balancer.reconcile());
+  const checkTimes: number[] = [];
+  for (let check = 0; check < 10; check += 1) {
+    await rig.in(rig.fabric, "nft", "add", "table", "inet", `other${check}`);
+    checkTimes.push(await cpuMs(() => balancer.reconcile()));
   }
   await rig.in(rig.fabric, "nft", "flush", "ruleset");
-  const repaired = await processorMs(() => balancer.reconcile());
+  const repaired = await cpuMs(() => balancer.reconcile());
   console.log(
     `990 services of 3 replicas: ${loading.toFixed(0)} ms, ${(memory / 1024).toFixed(1)} MiB of kernel memory`,
   );
@@ -85,7 +85,7 @@ try {
     `one replica in or out: ${few.toFixed(3)} ms among 10 services, ${many.toFixed(3)} ms among 1,000`,
   );
   console.log(
-    `checking the tables: ${unchanged.toFixed(1)} ms CPU, ${median(looks).toFixed(1)} ms after a change to an unrelated table`,
+    `checking the tables: ${unchanged.toFixed(1)} ms CPU, ${median(checkTimes).toFixed(1)} ms after a change to an unrelated table`,
   );
   console.log(`restoring the tables after a flush: ${repaired.toFixed(0)} ms CPU`);
 } finally {

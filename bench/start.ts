@@ -13,7 +13,7 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { removeCgroups } from "../src/lab/cgroups.ts";
 import { DockerSubject } from "./node/docker-subject.ts";
-import { cpuShare, median, run, until, weightOf } from "./node/measure.ts";
+import { cpuShare, median, run, until, memoryUsageOf } from "./node/measure.ts";
 import { MusterSubject } from "./node/muster-subject.ts";
 
 const { values } = parseArgs({
@@ -92,11 +92,11 @@ try {
   for (const { name, binary } of builds) alone.push(await started(binary, `${name}-alone`));
   await Bun.sleep(settleMs);
   for (const [index, { name }] of builds.entries())
-    print(`${name}, idle agent, RSS`, [weightOf(alone[index]?.daemons() ?? []).rssMiB], "MiB");
+    print(`${name}, idle agent, RSS`, [memoryUsageOf(alone[index]?.daemons() ?? []).rssMiB], "MiB");
   if (docker !== undefined)
-    print("dockerd and containerd, idle, RSS", [weightOf(docker.daemons()).rssMiB], "MiB");
+    print("dockerd and containerd, idle, RSS", [memoryUsageOf(docker.daemons()).rssMiB], "MiB");
   await docker?.close();
-  await leaveAll();
+  await stopAll();
 
   const fleets = [];
   for (const build of builds) fleets.push({ build, agents: await fleetOfThree(build) });
@@ -109,13 +109,13 @@ try {
     print(`${build.name}, idle agent in a fleet of three, CPU`, cpu, "% of a core");
 } finally {
   await docker?.close();
-  await leaveAll();
+  await stopAll();
   await rm(root, { recursive: true, force: true });
   await removeCgroups("muster-bench-node");
 }
 
 /** Shuts the agents down cleanly, because a killed agent would leave its resources behind. */
-async function leaveAll(): Promise<void> {
+async function stopAll(): Promise<void> {
   for (const agent of running.splice(0)) await agent.close();
 }
 
@@ -138,7 +138,7 @@ async function startTwice({ binary, fresh, again, command }: Build, directory: s
   const startedAt = performance.now();
   await agent.cli("ps");
   command.push(performance.now() - startedAt);
-  await leaveAll();
+  await stopAll();
 }
 
 async function fleetOfThree({ name, binary }: Build): Promise<readonly MusterSubject[]> {

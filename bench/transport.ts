@@ -16,14 +16,14 @@ const directory = await mkdtemp(join(tmpdir(), "muster-bench-"));
 const identity = saveIdentity(directory, await createFleet({ name: "bench", nowMs: Date.now() }));
 await rm(directory, { recursive: true, force: true });
 
-const heard = { posts: 0, datagrams: 0, bytes: 0 };
+const received = { posts: 0, datagrams: 0, bytes: 0 };
 const handlers: TransportHandlers = {
-  datagram: () => void heard.datagrams++,
-  post: () => void heard.posts++,
+  datagram: () => void received.datagrams++,
+  post: () => void received.posts++,
   call: async (_, __, payload) => payload,
   open: (_, __, ___, stream) =>
     void (async () => {
-      for await (const chunk of stream.incoming) heard.bytes += chunk.byteLength;
+      for await (const chunk of stream.incoming) received.bytes += chunk.byteLength;
       await stream.finish();
     })(),
 };
@@ -38,13 +38,13 @@ async function start(): Promise<TlsTransport> {
 
 /** Returns the median duration of `runs` calls, in microseconds. */
 async function medianUs(runs: number, run: () => Promise<unknown>): Promise<number> {
-  const took: number[] = [];
+  const durations: number[] = [];
   for (let i = 0; i < runs; i++) {
     const began = performance.now();
     await run();
-    took.push((performance.now() - began) * 1_000);
+    durations.push((performance.now() - began) * 1_000);
   }
-  return took.toSorted((a, b) => a - b)[Math.floor(runs / 2)] ?? 0;
+  return durations.toSorted((a, b) => a - b)[Math.floor(runs / 2)] ?? 0;
 }
 
 const server = await start();
@@ -90,7 +90,7 @@ for (let i = 0; i < postCount; i++) {
   client.post(to, "bench", small);
   if (i % 500 === 499) await new Promise((resolve) => setImmediate(resolve));
 }
-while (heard.posts < postCount) await new Promise((resolve) => setImmediate(resolve));
+while (received.posts < postCount) await new Promise((resolve) => setImmediate(resolve));
 const postsSeconds = (performance.now() - postsBegan) / 1_000;
 
 const datagramCount = 50_000;
@@ -106,10 +106,10 @@ console.log(
   `call of 104 bytes and back        ${callUs.toFixed(0)} µs   (raw TCP ${rawUs.toFixed(0)} µs, ratio ${(callUs / rawUs).toFixed(1)})`,
 );
 console.log(`probe, a new connection each      ${(probeUs / 1_000).toFixed(1)} ms`);
-console.log(`stream, both ends one process     ${(heard.bytes / bulkSeconds / 1e6).toFixed(0)} MB/s`);
+console.log(`stream, both ends one process     ${(received.bytes / bulkSeconds / 1e6).toFixed(0)} MB/s`);
 console.log(`posts of 104 bytes                ${(postCount / postsSeconds / 1_000).toFixed(0)} k/s`);
 console.log(
-  `datagrams of 104 bytes            ${(datagramCount / datagramsSeconds / 1_000).toFixed(0)} k/s sent, ${((100 * heard.datagrams) / datagramCount).toFixed(1)} % received`,
+  `datagrams of 104 bytes            ${(datagramCount / datagramsSeconds / 1_000).toFixed(0)} k/s sent, ${((100 * received.datagrams) / datagramCount).toFixed(1)} % received`,
 );
 console.log(`resident memory                   ${(process.memoryUsage.rss() / 1e6).toFixed(0)} MB`);
 await client.close();

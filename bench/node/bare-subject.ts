@@ -95,11 +95,11 @@ export class BareSubject {
           stdio: ["ignore", "ignore", "ignore", "pipe"],
         },
       );
-      const answer = child.stdio[3];
-      if (typeof answer !== "number") throw new Error("no pipe to conmon");
-      const { value } = await Bun.file(answer).stream().getReader().read();
-      const said = new TextDecoder().decode(value);
-      if (!/"data":\s*[1-9]/.test(said)) throw new Error(`conmon: ${said}`);
+      const syncPipe = child.stdio[3];
+      if (typeof syncPipe !== "number") throw new Error("no pipe to conmon");
+      const { value } = await Bun.file(syncPipe).stream().getReader().read();
+      const output = new TextDecoder().decode(value);
+      if (!/"data":\s*[1-9]/.test(output)) throw new Error(`conmon: ${output}`);
       await run([...this.#runc, "start", id]);
     };
   }

@@ -53,8 +53,8 @@ export class DockerSubject {
     await this.#child.exited;
   }
 
-  async cli(...words: readonly string[]): Promise<string> {
-    return run(["docker", "-H", `unix://${this.#socketPath}`, ...words]);
+  async cli(...args: readonly string[]): Promise<string> {
+    return run(["docker", "-H", `unix://${this.#socketPath}`, ...args]);
   }
 
   async runOne(image: string, name: string, command: readonly string[], volume?: string): Promise<void> {

@@ -6,7 +6,7 @@ import { singleContainer } from "../../src/model/template.ts";
 import { processesNaming, until } from "./measure.ts";
 
 /** Number of concurrent requests. */
-const lanes = 8;
+const concurrency = 8;
 const template = singleContainer({ image: "none", command: ["sleep", "infinity"] }, { runtime: "process" });
 
 export async function declareAll(lab: Lab, deployments: number, replicas: number): Promise<void> {
@@ -18,7 +18,7 @@ export async function declareAll(lab: Lab, deployments: number, replicas: number
       await clients[number % clients.length]?.declare(spec, { createOnly: true });
     }
   };
-  await Promise.all(Array.from({ length: lanes }, declareSome));
+  await Promise.all(Array.from({ length: concurrency }, declareSome));
   await until("all replicas run", 300_000, async () => {
     const running = lab.machines.reduce((sum, { name }) => sum + lab.containersOf(name).size, 0);
     await Bun.sleep(500);

@@ -39,7 +39,7 @@ export function processesEndingWith(word: string): readonly number[] {
  * Times container starts. The container opens a FIFO when it starts, so the benchmark uses no CPU for
  * polling.
  */
-export class Beginnings {
+export class StartTimer {
   /** The host directory that is mounted at `target` in the containers. */
   readonly directory: string;
   readonly target = "/begun";
@@ -71,26 +71,26 @@ export class Beginnings {
 }
 
 /** Resolves once `count` processes run `sleep MARK`. */
-export async function programsRun(mark: string, count: number, timeoutMs = 180_000): Promise<void> {
-  const giveUpAt = performance.now() + timeoutMs;
+export async function untilProgramsRun(mark: string, count: number, timeoutMs = 180_000): Promise<void> {
+  const deadline = performance.now() + timeoutMs;
   for (;;) {
     const running = processesEndingWith(mark).filter(
       (pid) => argumentsOf(pid)[0]?.endsWith("sleep") === true,
     );
     if (running.length === count) return;
-    if (performance.now() > giveUpAt)
+    if (performance.now() > deadline)
       throw new Error(`${running.length} of ${count} programs run after ${timeoutMs} ms`);
     await Bun.sleep(20);
   }
 }
 
-export interface Weight {
+export interface MemoryUsage {
   readonly rssMiB: number;
   /** Proportional set size: each shared page is divided among the processes that map it. */
   readonly pssMiB: number;
 }
 
-export function weightOf(pids: readonly number[]): Weight {
+export function memoryUsageOf(pids: readonly number[]): MemoryUsage {
   let rss = 0;
   let pss = 0;
   for (const pid of pids) {
@@ -140,15 +140,15 @@ export async function run(
     stdout: "pipe",
     stderr: "pipe",
   });
-  const [out, complaint, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
-  if (code !== 0) throw new Error(`${command.join(" ")}: exit code ${code}\n${out}${complaint}`);
+  const [out, stderr, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
+  if (code !== 0) throw new Error(`${command.join(" ")}: exit code ${code}\n${out}${stderr}`);
   return out;
 }
 
 export async function until(what: string, timeoutMs: number, holds: () => Promise<boolean>): Promise<void> {
-  const giveUpAt = performance.now() + timeoutMs;
+  const deadline = performance.now() + timeoutMs;
   while (!(await holds())) {
-    if (performance.now() > giveUpAt)
+    if (performance.now() > deadline)
       throw new Error(`timed out after ${timeoutMs} ms waiting until ${what}`);
     await Bun.sleep(2);
   }

@@ -51,8 +51,8 @@ export class MusterSubject {
     await this.#child?.exited;
   }
 
-  async cli(...words: readonly string[]): Promise<string> {
-    return run([this.#binary, ...words], { MUSTER_SOCKET: join(this.directory, "muster.sock") });
+  async cli(...args: readonly string[]): Promise<string> {
+    return run([this.#binary, ...args], { MUSTER_SOCKET: join(this.directory, "muster.sock") });
   }
 
   async runOne(image: string, name: string, command: readonly string[], volume?: string): Promise<void> {
@@ -83,11 +83,11 @@ export class MusterSubject {
 
   async status(): Promise<StatusView | undefined> {
     try {
-      const answer = await fetch("http://muster/v1/status", {
+      const response = await fetch("http://muster/v1/status", {
         unix: join(this.directory, "muster.sock"),
         keepalive: false,
       });
-      const status: StatusView = JSON.parse(await answer.text());
+      const status: StatusView = JSON.parse(await response.text());
       return status;
     } catch {
       return undefined;

@@ -4,7 +4,7 @@ import { decode, encode } from "dns-packet";
 import type { NameQuestion, NameReply, NameServer } from "../../src/ports/name-server.ts";
 import { patienceMs } from "./patience.ts";
 
-export interface NameServerBench {
+export interface NameServerHarness {
   readonly server: NameServer;
   /** Opens the name server as a restarted agent would. */
   reopen(): NameServer;
@@ -44,13 +44,13 @@ export const machineAnswer = "192.0.2.7";
 /** The wait for a response that must not come. */
 const silenceMs = 200;
 
-export function runNameServerSuite(name: string, open: () => Promise<NameServerBench>): void {
+export function runNameServerSuite(name: string, open: () => Promise<NameServerHarness>): void {
   describe(`name server: ${name}`, () => {
-    let bench: NameServerBench;
+    let harness: NameServerHarness;
     beforeEach(async () => {
-      bench = await open();
+      harness = await open();
     });
-    afterEach(() => bench.dispose());
+    afterEach(() => harness.dispose());
 
     const asked: NameQuestion[] = [];
     const reply = async (question: NameQuestion): Promise<NameReply> => {
@@ -62,32 +62,32 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerB
     };
 
     test.each([false, true])("a query carries the client's address (TCP: %p)", async (isStream) => {
-      await bench.server.start(reply);
-      expect(addressIn(await bench.ask(questionFor("web"), isStream, patienceMs))).toBe("10.223.0.7");
-      expect(asked.at(-1)).toMatchObject({ from: bench.address, isStream });
+      await harness.server.start(reply);
+      expect(addressIn(await harness.ask(questionFor("web"), isStream, patienceMs))).toBe("10.223.0.7");
+      expect(asked.at(-1)).toMatchObject({ from: harness.address, isStream });
     });
 
     test.each([false, true])(
       "an external name is forwarded to the host's resolver (TCP: %p)",
       async (isStream) => {
-        await bench.server.start(reply);
-        const answer = await bench.ask(questionFor("example.com"), isStream, patienceMs);
+        await harness.server.start(reply);
+        const answer = await harness.ask(questionFor("example.com"), isStream, patienceMs);
         expect(addressIn(answer)).toBe(machineAnswer);
         expect(decode(Buffer.from(answer ?? [])).id).toBe(4_711);
       },
     );
 
     test("a dropped query gets no response and does not affect the next query", async () => {
-      await bench.server.start(reply);
-      expect(await bench.ask(questionFor("silence"), false, silenceMs)).toBeUndefined();
-      expect(addressIn(await bench.ask(questionFor("web"), false, patienceMs))).toBe("10.223.0.7");
+      await harness.server.start(reply);
+      expect(await harness.ask(questionFor("silence"), false, silenceMs)).toBeUndefined();
+      expect(addressIn(await harness.ask(questionFor("web"), false, patienceMs))).toBe("10.223.0.7");
     });
 
     test("queries sent while the agent is down are answered after it restarts", async () => {
-      await bench.server.start(reply);
-      await bench.server.close();
-      const answers = ["web", "example.com"].map((one) => bench.ask(questionFor(one), false, patienceMs));
-      await bench.reopen().start(reply);
+      await harness.server.start(reply);
+      await harness.server.close();
+      const answers = ["web", "example.com"].map((one) => harness.ask(questionFor(one), false, patienceMs));
+      await harness.reopen().start(reply);
       expect((await Promise.all(answers)).map(addressIn)).toEqual(["10.223.0.7", machineAnswer]);
     });
   });

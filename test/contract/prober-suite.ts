@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { NetworkAction, Prober } from "../../src/ports/prober.ts";
 
 /** Test servers on different ports of one address. */
-export interface ProberBench {
+export interface ProberHarness {
   readonly prober: Prober;
   readonly address: string;
   readonly ports: {
@@ -25,34 +25,34 @@ export function http(port: number, path: string): NetworkAction {
   return { kind: "http", port, path, scheme: "http", headers: {} };
 }
 
-export function runProberSuite(name: string, open: () => Promise<ProberBench>): void {
+export function runProberSuite(name: string, open: () => Promise<ProberHarness>): void {
   describe(`prober: ${name}`, () => {
-    let bench: ProberBench;
+    let harness: ProberHarness;
     beforeEach(async () => {
-      bench = await open();
+      harness = await open();
     });
-    afterEach(() => bench.dispose());
+    afterEach(() => harness.dispose());
 
     const ask = async (action: NetworkAction): Promise<boolean> => {
-      const answer = await bench.prober.probe(action, [bench.address], new AbortController().signal);
+      const answer = await harness.prober.probe(action, [harness.address], new AbortController().signal);
       expect(answer.detail).not.toBe("");
       return answer.isWell;
     };
 
     test("http: 2xx and 3xx are healthy, and redirects are not followed", async () => {
-      expect(await ask(http(bench.ports.http, "/fine"))).toBe(true);
-      expect(await ask(http(bench.ports.http, "/elsewhere"))).toBe(true);
-      expect(await ask(http(bench.ports.http, "/broken"))).toBe(false);
-      expect(await ask(http(bench.ports.closed, "/fine"))).toBe(false);
+      expect(await ask(http(harness.ports.http, "/fine"))).toBe(true);
+      expect(await ask(http(harness.ports.http, "/elsewhere"))).toBe(true);
+      expect(await ask(http(harness.ports.http, "/broken"))).toBe(false);
+      expect(await ask(http(harness.ports.closed, "/fine"))).toBe(false);
     });
 
     test("tcp: a port that accepts connections is healthy", async () => {
-      expect(await ask({ kind: "tcp", port: bench.ports.silent })).toBe(true);
-      expect(await ask({ kind: "tcp", port: bench.ports.closed })).toBe(false);
+      expect(await ask({ kind: "tcp", port: harness.ports.silent })).toBe(true);
+      expect(await ask({ kind: "tcp", port: harness.ports.closed })).toBe(false);
     });
 
     test("grpc: a serving service is healthy", async () => {
-      const { closed, grpc } = bench.ports;
+      const { closed, grpc } = harness.ports;
       expect(await ask({ kind: "grpc", port: grpc, service: "" })).toBe(true);
       expect(await ask({ kind: "grpc", port: grpc, service: "fine" })).toBe(true);
       expect(await ask({ kind: "grpc", port: grpc, service: "ill" })).toBe(false);
@@ -62,14 +62,14 @@ export function runProberSuite(name: string, open: () => Promise<ProberBench>): 
 
     test("the abort signal cancels a probe", async () => {
       const abort = new AbortController();
-      const answer = bench.prober.probe(http(bench.ports.silent, "/"), [bench.address], abort.signal);
+      const answer = harness.prober.probe(http(harness.ports.silent, "/"), [harness.address], abort.signal);
       abort.abort();
       expect((await answer).isWell).toBe(false);
     });
 
     test("a probe without an address fails", async () => {
-      const action: NetworkAction = { kind: "tcp", port: bench.ports.silent };
-      expect((await bench.prober.probe(action, [], new AbortController().signal)).isWell).toBe(false);
+      const action: NetworkAction = { kind: "tcp", port: harness.ports.silent };
+      expect((await harness.prober.probe(action, [], new AbortController().signal)).isWell).toBe(false);
     });
   });
 }

@@ -15,13 +15,13 @@ function withRoom(shares: Readonly<Record<string, number>>, sizes: Readonly<Reco
 }
 
 test("a leader on a nearly full machine logs the reason, then transfers leadership to a voter with free capacity", () => {
-  const bench = running().feed(withRoom({ a: 0.05, b: 0.2, c: 0.5 }));
-  expect(bench.pass(options.balanceMs / 2).took("transfer-leadership")).toEqual([]);
-  expect(bench.pass(longestMs).took("transfer-leadership")[0]).toEqual({
+  const harness = running().feed(withRoom({ a: 0.05, b: 0.2, c: 0.5 }));
+  expect(harness.pass(options.balanceMs / 2).took("transfer-leadership")).toEqual([]);
+  expect(harness.pass(longestMs).took("transfer-leadership")[0]).toEqual({
     kind: "transfer-leadership",
     voter: "c",
   });
-  const told = bench.machine.state?.history.at(-1);
+  const told = harness.machine.state?.history.at(-1);
   expect(told).toMatchObject({ kind: "handing-over", node: "c", cause: "a is nearly full, and c has room" });
 });
 

@@ -7,18 +7,18 @@ import { createRng } from "../rng.ts";
 import { CohortMachine } from "./machine.ts";
 import { defaultCohortOptions as options } from "./options.ts";
 
-import { Bench, running, specOf } from "./testing/bench.ts";
+import { Harness, running, specOf } from "./testing/bench.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
 describe("a new leader", () => {
   test("H4: acts only after its own entry is committed", () => {
-    const bench = new Bench(["a", "b"], specOf(1));
-    bench.holdsLog = true;
-    bench.lead().pass(5_000);
-    expect(bench.effects.map((effect) => effect.kind)).toEqual(["propose"]);
-    bench.commit();
+    const harness = new Harness(["a", "b"], specOf(1));
+    harness.holdsLog = true;
+    harness.lead().pass(5_000);
+    expect(harness.effects.map((effect) => effect.kind)).toEqual(["propose"]);
+    harness.commit();
     expect(
-      bench
+      harness
         .took("call")
         .map((call) => call.to)
         .toSorted(),
@@ -26,81 +26,83 @@ describe("a new leader", () => {
   });
 
   test("H4: ignores reports until then, because an unknown promise may be in an unapplied entry", () => {
-    const bench = running();
-    bench.holdsLog = true;
-    bench.lead().report("b", "g/99", 1, "running");
-    expect(bench.took("ack-report")).toEqual([]);
-    bench.commit().report("b", "g/99", 1, "running");
-    expect(bench.took("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
+    const harness = running();
+    harness.holdsLog = true;
+    harness.lead().report("b", "g/99", 1, "running");
+    expect(harness.took("ack-report")).toEqual([]);
+    harness.commit().report("b", "g/99", 1, "running");
+    expect(harness.took("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
   });
 
   test("queries every replica's node, resends unacknowledged awards and publishes the directory record", () => {
-    const bench = new Bench(["a", "b", "c"], specOf(2), ["a", "b", "c"]).lead().offers({ a: 0, b: 1, c: 1 });
-    bench.effects = [];
-    bench.lead();
-    const kinds = bench.effects.filter((effect) => effect.kind !== "event").map((effect) => effect.kind);
+    const harness = new Harness(["a", "b", "c"], specOf(2), ["a", "b", "c"])
+      .lead()
+      .offers({ a: 0, b: 1, c: 1 });
+    harness.effects = [];
+    harness.lead();
+    const kinds = harness.effects.filter((effect) => effect.kind !== "event").map((effect) => effect.kind);
     expect(kinds).toEqual(["propose", "inquire", "inquire", "award", "award", "publish-charter"]);
   });
 
   test("H17: demotes a voter that lost its log before this member took over", () => {
-    const bench = new Bench(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
-    bench.feed({ kind: "peer-forgot", node: "c" }).lead();
-    expect(bench.took("propose-conf-change").map(({ change }) => change.addLearners)).toEqual([["c"]]);
+    const harness = new Harness(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
+    harness.feed({ kind: "peer-forgot", node: "c" }).lead();
+    expect(harness.took("propose-conf-change").map(({ change }) => change.addLearners)).toEqual([["c"]]);
     // The node has caught up since, and another leader may have promoted it again.
-    const later = new Bench(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
+    const later = new Harness(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
     later.feed({ kind: "peer-forgot", node: "c" }).feed({ kind: "role", role: "follower", term: 2 }).lead();
     expect(later.took("propose-conf-change")).toEqual([]);
   });
 
   test("breaks a promise that a complete response lacks, or releases it if it was releasing", () => {
-    const bench = running();
-    bench.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });
-    bench.lead();
-    for (const { to, inquiry } of bench.took("inquire"))
-      bench.feed({ kind: "report", node: to, reports: [], inquiry });
-    expect(bench.places()).toEqual(["g/1 0@b broken"]);
+    const harness = running();
+    harness.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });
+    harness.lead();
+    for (const { to, inquiry } of harness.took("inquire"))
+      harness.feed({ kind: "report", node: to, reports: [], inquiry });
+    expect(harness.places()).toEqual(["g/1 0@b broken"]);
   });
 
   test("emits nothing and sets no timer for a steady deployment", () => {
-    const bench = running();
-    bench.pass(3_600_000).members();
-    expect(bench.effects).toEqual([]);
-    expect(bench.machine.deadline()).toBeUndefined();
+    const harness = running();
+    harness.pass(3_600_000).members();
+    expect(harness.effects).toEqual([]);
+    expect(harness.machine.deadline()).toBeUndefined();
   });
 });
 
 describe("offers and awards", () => {
   test("a round closes once there are enough slots and two more responses than needed", () => {
-    const bench = new Bench(["a", "b", "c", "e"], specOf(1)).lead();
-    bench.offers({ a: 1 });
-    expect(bench.places()).toEqual([]);
-    bench.now += 1;
-    const again = new Bench(["a", "b", "c", "e"], specOf(1)).lead().offers({ a: 1, b: 1, c: 0 });
+    const harness = new Harness(["a", "b", "c", "e"], specOf(1)).lead();
+    harness.offers({ a: 1 });
+    expect(harness.places()).toEqual([]);
+    harness.now += 1;
+    const again = new Harness(["a", "b", "c", "e"], specOf(1)).lead().offers({ a: 1, b: 1, c: 0 });
     expect(again.places()).toEqual(["g/1 0@a awarded"]);
   });
 
   test("with enough slots, a round waits for unresponsive nodes only until the timeout", () => {
-    const bench = new Bench(["a", "b", "c", "e"], specOf(1)).lead().offers({ b: 1 });
-    bench.pass(options.callTimeoutMs - 1);
-    expect(bench.places()).toEqual([]);
-    expect(bench.pass(1).places()).toEqual(["g/1 0@b awarded"]);
+    const harness = new Harness(["a", "b", "c", "e"], specOf(1)).lead().offers({ b: 1 });
+    harness.pass(options.callTimeoutMs - 1);
+    expect(harness.places()).toEqual([]);
+    expect(harness.pass(1).places()).toEqual(["g/1 0@b awarded"]);
   });
 
   test("the rest of the fleet is queried if the first sample is not enough", () => {
     const nodes = ["a", "b", "c", "d", "e", "f", "h"];
-    const bench = new Bench(nodes, specOf(1)).lead();
-    const first = bench.effects.filter((effect) => effect.kind === "call").length;
+    const harness = new Harness(nodes, specOf(1)).lead();
+    const first = harness.effects.filter((effect) => effect.kind === "call").length;
     expect(first).toBe(5);
-    bench.offers(Object.fromEntries(nodes.map((id) => [id, 0])));
-    expect(bench.effects.filter((effect) => effect.kind === "call").length).toBe(2);
+    harness.offers(Object.fromEntries(nodes.map((id) => [id, 0])));
+    expect(harness.effects.filter((effect) => effect.kind === "call").length).toBe(2);
   });
 
   test("an award is logged before it is sent, and carries everything the node needs", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead();
-    bench.holdsLog = true;
-    bench.offers({ a: 0, b: 1 });
-    expect(bench.effects.some((effect) => effect.kind === "award")).toBe(false);
-    const [award] = bench.commit().took("award");
+    const harness = new Harness(["a", "b"], specOf(1)).lead();
+    harness.holdsLog = true;
+    harness.offers({ a: 0, b: 1 });
+    expect(harness.effects.some((effect) => effect.kind === "award")).toBe(false);
+    const [award] = harness.commit().took("award");
     expect(award).toMatchObject({
       to: "b",
       promises: [
@@ -118,140 +120,143 @@ describe("offers and awards", () => {
   });
 
   test("an unacknowledged award is resent, and broken after the timeout", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
-    expect(bench.took("award").length).toBe(1);
-    bench.pass(options.resendMs);
-    expect(bench.took("award").length).toBe(1);
-    bench.pass(options.awardTimeoutMs);
-    expect(bench.places()).toContain("g/1 0@b broken");
+    const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
+    expect(harness.took("award").length).toBe(1);
+    harness.pass(options.resendMs);
+    expect(harness.took("award").length).toBe(1);
+    harness.pass(options.awardTimeoutMs);
+    expect(harness.places()).toContain("g/1 0@b broken");
   });
 
   test("a refused award goes to the next best offer of the same round", () => {
-    const bench = new Bench(["a", "b", "c"], specOf(1)).lead().offers({ a: 0, b: 1, c: 1 });
+    const harness = new Harness(["a", "b", "c"], specOf(1)).lead().offers({ a: 0, b: 1, c: 1 });
     const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
-    bench.effects = [];
-    bench.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
-    expect(bench.places()).toEqual(["g/2 0@c awarded"]);
-    expect(bench.took("call")).toEqual([]);
+    harness.effects = [];
+    harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
+    expect(harness.places()).toEqual(["g/2 0@c awarded"]);
+    expect(harness.took("call")).toEqual([]);
   });
 
   test("a node that refused is not queried during its backoff", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
+    const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
     const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
-    bench.effects = [];
-    bench.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
-    expect(bench.took("call").map((call) => call.to)).toEqual(["a"]);
-    bench.pass(options.backoffMinMs);
-    expect(bench.took("call").map((call) => call.to)).not.toEqual([]);
+    harness.effects = [];
+    harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
+    expect(harness.took("call").map((call) => call.to)).toEqual(["a"]);
+    harness.pass(options.backoffMinMs);
+    expect(harness.took("call").map((call) => call.to)).not.toEqual([]);
   });
 
   test("a scheduling failure is logged once, retried with backoff and cleared on success", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 0 });
-    const state = () => defined(bench.machine.state, "a state");
+    const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 0 });
+    const state = () => defined(harness.machine.state, "a state");
     expect(state().unplaced.reasons).toEqual(["2 nodes: port 80/tcp is taken by nginx"]);
     let calls = 0;
     for (let second = 0; second < 100; second++) {
-      bench.pass(1_000);
-      calls += bench.effects.filter((effect) => effect.kind === "call").length / 2;
-      bench.offers({ a: 0, b: 0 });
+      harness.pass(1_000);
+      calls += harness.effects.filter((effect) => effect.kind === "call").length / 2;
+      harness.offers({ a: 0, b: 0 });
     }
     expect(calls).toBe(7);
     expect(state().history.filter((event) => event.kind === "unplaceable").length).toBe(1);
-    bench.members({ alive: ["c"] }).offers({ a: 0, b: 0, c: 1 });
-    expect(bench.places()).toEqual(["g/1 0@c awarded"]);
+    harness.members({ alive: ["c"] }).offers({ a: 0, b: 0, c: 1 });
+    expect(harness.places()).toEqual(["g/1 0@c awarded"]);
     expect(state().unplaced.reasons).toEqual([]);
   });
 
   test("cordoned and leaving nodes are not queried, and are listed as the reason", () => {
-    const bench = new Bench(["a", "b", "c"], specOf(1)).members({ closed: ["a", "b"], leaving: ["b", "c"] });
-    bench.lead().pass(options.callTimeoutMs);
-    expect(bench.took("call")).toEqual([]);
-    expect(defined(bench.machine.state, "a state").unplaced.reasons).toEqual([
+    const harness = new Harness(["a", "b", "c"], specOf(1)).members({
+      closed: ["a", "b"],
+      leaving: ["b", "c"],
+    });
+    harness.lead().pass(options.callTimeoutMs);
+    expect(harness.took("call")).toEqual([]);
+    expect(defined(harness.machine.state, "a state").unplaced.reasons).toEqual([
       "3 nodes: is leaving the fleet; takes nothing new until muster node uncordon",
     ]);
   });
 
   test("two of three replicas are awarded when only two fit", () => {
-    const bench = new Bench(["a", "b"], specOf(3)).lead().offers({ a: 1, b: 1 });
-    expect(bench.places()).toEqual(["g/1 0@a awarded", "g/2 1@b awarded"]);
-    expect(defined(bench.machine.state, "a state").unplaced.reasons.length).toBe(1);
+    const harness = new Harness(["a", "b"], specOf(3)).lead().offers({ a: 1, b: 1 });
+    expect(harness.places()).toEqual(["g/1 0@a awarded", "g/2 1@b awarded"]);
+    expect(defined(harness.machine.state, "a state").unplaced.reasons.length).toBe(1);
   });
 
   test("after a dropped proposal, the leader pauses and starts a new round", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead();
-    bench.holdsLog = true;
-    bench.offers({ a: 0, b: 1 }).drop();
-    bench.effects = [];
-    bench.holdsLog = false;
-    bench.pass(options.proposePauseMs);
-    expect(bench.places()).toEqual([]);
-    expect(bench.offers({ a: 0, b: 1 }).places()).toEqual(["g/1 0@b awarded"]);
+    const harness = new Harness(["a", "b"], specOf(1)).lead();
+    harness.holdsLog = true;
+    harness.offers({ a: 0, b: 1 }).drop();
+    harness.effects = [];
+    harness.holdsLog = false;
+    harness.pass(options.proposePauseMs);
+    expect(harness.places()).toEqual([]);
+    expect(harness.offers({ a: 0, b: 1 }).places()).toEqual(["g/1 0@b awarded"]);
   });
 });
 
 describe("node loss", () => {
   test("H5: a suspect node keeps its promises, and a dead node's are broken and rescheduled immediately", () => {
-    const bench = running();
-    expect(bench.members({ suspect: ["c"] }).effects).toEqual([]);
-    bench.holdsLog = true;
-    bench.members({ dead: ["c"] });
-    expect(bench.effects.map((effect) => effect.kind)).toEqual(["propose", "call", "call"]);
-    bench.holdsLog = false;
-    bench.commit().offers({ a: 1, b: 0 });
-    expect(bench.places()).toEqual(["g/1 0@b promised", "g/2 1@c broken", "g/3 1@a awarded"]);
-    const causes = defined(bench.machine.state, "a state").history.map((event) => event.cause);
+    const harness = running();
+    expect(harness.members({ suspect: ["c"] }).effects).toEqual([]);
+    harness.holdsLog = true;
+    harness.members({ dead: ["c"] });
+    expect(harness.effects.map((effect) => effect.kind)).toEqual(["propose", "call", "call"]);
+    harness.holdsLog = false;
+    harness.commit().offers({ a: 1, b: 0 });
+    expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c broken", "g/3 1@a awarded"]);
+    const causes = defined(harness.machine.state, "a state").history.map((event) => event.cause);
     expect(causes).toContain("node node-c is dead");
   });
 
   test("H6: a returning node is told to release its broken promises until they are removed", () => {
-    const bench = running()
+    const harness = running()
       .members({ dead: ["c"] })
       .offers({ a: 1, b: 0 })
       .promiseAll();
-    bench.report("a", "g/3", 1, "running");
-    bench.effects = [];
-    bench.members({ alive: ["c"] });
-    expect(bench.effects.filter((effect) => effect.kind !== "propose-conf-change")).toMatchObject([
+    harness.report("a", "g/3", 1, "running");
+    harness.effects = [];
+    harness.members({ alive: ["c"] });
+    expect(harness.effects.filter((effect) => effect.kind !== "propose-conf-change")).toMatchObject([
       { kind: "inquire", to: "c" },
       { kind: "release", to: "c", promises: ["g/2"] },
     ]);
-    bench.feed({ kind: "release-answer", node: "c", accepted: ["g/2"], unknown: [] });
-    bench.report("c", "g/2", 2, "stopped");
-    expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 1@a promised"]);
+    harness.feed({ kind: "release-answer", node: "c", accepted: ["g/2"], unknown: [] });
+    harness.report("c", "g/2", 2, "stopped");
+    expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 1@a promised"]);
   });
 
   test("H6: a node that still has to stop a broken promise is not asked for offers", () => {
-    const bench = running()
+    const harness = running()
       .members({ dead: ["c"] })
       .offers({ a: 0, b: 0 });
-    bench.members({ alive: ["c"] });
-    bench.effects = [];
-    bench.pass(options.backoffMaxMs);
-    expect(new Set(bench.took("call").map((call) => call.to))).toEqual(new Set(["a", "b"]));
-    bench.feed({ kind: "release-answer", node: "c", accepted: [], unknown: ["g/2"] });
-    expect(bench.took("call").map((call) => call.to)).toContain("c");
+    harness.members({ alive: ["c"] });
+    harness.effects = [];
+    harness.pass(options.backoffMaxMs);
+    expect(new Set(harness.took("call").map((call) => call.to))).toEqual(new Set(["a", "b"]));
+    harness.feed({ kind: "release-answer", node: "c", accepted: [], unknown: ["g/2"] });
+    expect(harness.took("call").map((call) => call.to)).toContain("c");
   });
 
   test("a node unknown to the membership protocol counts as dead after the grace period", () => {
-    const bench = running();
-    bench.feed({
+    const harness = running();
+    harness.feed({
       kind: "members",
       alive: ["a", "b"].map((id) => ({ id, name: id, free: { cpuMillis: 0, memoryBytes: 0 } })),
       suspect: [],
       dead: [],
     });
-    expect(bench.pass(options.unknownGraceMs - 1).places()).toContain("g/2 1@c promised");
-    expect(bench.pass(1).places()).toContain("g/2 1@c broken");
+    expect(harness.pass(options.unknownGraceMs - 1).places()).toContain("g/2 1@c promised");
+    expect(harness.pass(1).places()).toContain("g/2 1@c broken");
   });
 });
 
 describe("a leaving leader", () => {
   test("H14: tries to transfer leadership to each voter in turn, and changes no voters", () => {
-    const bench = running().members({ leaving: ["a"] });
-    expect(bench.took("transfer-leadership")).toEqual([{ kind: "transfer-leadership", voter: "b" }]);
-    expect(bench.pass(options.transferTimeoutMs - 1).effects).toEqual([]);
-    expect(bench.pass(1).took("transfer-leadership")).toMatchObject([{ voter: "c" }]);
-    expect(bench.pass(options.transferTimeoutMs).effects).toMatchObject([
+    const harness = running().members({ leaving: ["a"] });
+    expect(harness.took("transfer-leadership")).toEqual([{ kind: "transfer-leadership", voter: "b" }]);
+    expect(harness.pass(options.transferTimeoutMs - 1).effects).toEqual([]);
+    expect(harness.pass(1).took("transfer-leadership")).toMatchObject([{ voter: "c" }]);
+    expect(harness.pass(options.transferTimeoutMs).effects).toMatchObject([
       { kind: "transfer-leadership", voter: "b" },
     ]);
   });
@@ -262,44 +267,49 @@ describe("a leaving leader", () => {
     const proposed = running().feed({ kind: "peer-forgot", node: "c" });
     expect(proposed.took("propose-conf-change")).toHaveLength(1);
     proposed.members({ leaving: ["a"] });
-    for (const bench of [joint, proposed]) {
-      bench.now += options.transferTimeoutMs + options.confChangeTimeoutMs;
-      expect(bench.feed({ kind: "timeout" }).machine.deadline() ?? Infinity).toBeGreaterThan(bench.now);
+    for (const harness of [joint, proposed]) {
+      harness.now += options.transferTimeoutMs + options.confChangeTimeoutMs;
+      expect(harness.feed({ kind: "timeout" }).machine.deadline() ?? Infinity).toBeGreaterThan(harness.now);
     }
   });
 
   test("H14: removes itself from the group if no other voter is up", () => {
-    const bench = new Bench(["a", "b"], specOf(1)).lead();
-    bench.feed({ kind: "config", voters: ["a"], learners: ["b"], joint: false });
-    bench.feed({ kind: "peer-progress", node: "b", caughtUp: true });
-    bench.effects = [];
-    bench.members({ leaving: ["a"] });
-    expect(bench.effects.map((effect) => effect.kind)).not.toContain("transfer-leadership");
-    expect(bench.took("propose-conf-change")).toMatchObject([{ change: { promote: ["b"], remove: ["a"] } }]);
+    const harness = new Harness(["a", "b"], specOf(1)).lead();
+    harness.feed({ kind: "config", voters: ["a"], learners: ["b"], joint: false });
+    harness.feed({ kind: "peer-progress", node: "b", caughtUp: true });
+    harness.effects = [];
+    harness.members({ leaving: ["a"] });
+    expect(harness.effects.map((effect) => effect.kind)).not.toContain("transfer-leadership");
+    expect(harness.took("propose-conf-change")).toMatchObject([
+      { change: { promote: ["b"], remove: ["a"] } },
+    ]);
   });
 });
 
 describe("reports", () => {
   test("a report is acknowledged once it is logged, and reports that arrive meanwhile form one batch", () => {
-    const bench = running();
-    bench.holdsLog = true;
-    bench.report("b", "g/1", 2, "backoff").report("b", "g/1", 3, "starting").report("c", "g/2", 2, "backoff");
-    bench.report("b", "g/1", 4, "running");
-    expect(bench.effects.map((effect) => effect.kind)).toEqual(["propose"]);
-    bench.commit();
-    const acks = bench.took("ack-report").map(({ to, acked }) => [to, acked]);
+    const harness = running();
+    harness.holdsLog = true;
+    harness
+      .report("b", "g/1", 2, "backoff")
+      .report("b", "g/1", 3, "starting")
+      .report("c", "g/2", 2, "backoff");
+    harness.report("b", "g/1", 4, "running");
+    expect(harness.effects.map((effect) => effect.kind)).toEqual(["propose"]);
+    harness.commit();
+    const acks = harness.took("ack-report").map(({ to, acked }) => [to, acked]);
     expect(acks).toEqual([
       ["b", [{ promise: "g/1", seq: 2 }]],
       ["b", [{ promise: "g/1", seq: 4 }]],
       ["c", [{ promise: "g/2", seq: 2 }]],
     ]);
-    expect(bench.machine.state?.promises.get("g/1")).toMatchObject({ phase: "running", seq: 4 });
+    expect(harness.machine.state?.promises.get("g/1")).toMatchObject({ phase: "running", seq: 4 });
   });
 
   test("a report with nothing to log is acknowledged immediately, and an unknown promise is to be released", () => {
-    const bench = running().report("b", "g/1", 9, "running").report("b", "g/77", 1, "running");
-    bench.report("b", "g/78", 1, "stopped");
-    expect(bench.took("ack-report")).toMatchObject([
+    const harness = running().report("b", "g/1", 9, "running").report("b", "g/77", 1, "running");
+    harness.report("b", "g/78", 1, "stopped");
+    expect(harness.took("ack-report")).toMatchObject([
       { acked: [{ promise: "g/1", seq: 9 }], unknown: [] },
       { acked: [], unknown: ["g/77"] },
       { acked: [{ promise: "g/78", seq: 1 }], unknown: [] },
@@ -311,30 +321,30 @@ describe("requests", () => {
   const scale = (replicas: number) => ({ kind: "scale", replicas }) as const;
 
   test("the log records which container of a running replica is unready, and its first reason", () => {
-    const bench = running();
+    const harness = running();
     const told = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
       const containers = wellness.map(([ready, message], index) => ({
         ...{ name: `c${index}`, isInit: false, phase: "running" as const, ready, restarts: 0 },
         ...(message === undefined ? {} : { message }),
       }));
       const well = { promise: "g/1", seq, phase: "running" as const, ready: false, restarts: 0, sinceMs: 1 };
-      bench.feed({ kind: "report", node: "b", reports: [{ ...well, message: "c0: cold", containers }] });
-      const promise = defined(bench.machine.state?.promises.get("g/1"), "the promise");
+      harness.feed({ kind: "report", node: "b", reports: [{ ...well, message: "c0: cold", containers }] });
+      const promise = defined(harness.machine.state?.promises.get("g/1"), "the promise");
       return promise.containers.map(({ ready }) => ready);
     };
     expect(told(2, [[false, "cold"], [false]])).toEqual([false, false]);
     expect(told(3, [[false, "cold"], [true]])).toEqual([false, true]);
     expect(told(4, [[true], [false, "cold"]])).toEqual([true, false]);
-    const index = bench.machine.state?.index;
+    const index = harness.machine.state?.index;
     told(5, [[true], [false, "still cold"]]);
-    expect(bench.machine.state?.index).toBe(defined(index, "an index"));
+    expect(harness.machine.state?.index).toBe(defined(index, "an index"));
   });
 
   test("only the leader accepts requests, and followers name the leader", () => {
-    const bench = new Bench(["a", "b"], specOf(1));
-    bench.feed({ kind: "role", role: "follower", steward: "b", term: 1 });
-    bench.feed({ kind: "request", requestId: "r", change: scale(2) });
-    expect(bench.took("reply")).toMatchObject([
+    const harness = new Harness(["a", "b"], specOf(1));
+    harness.feed({ kind: "role", role: "follower", steward: "b", term: 1 });
+    harness.feed({ kind: "request", requestId: "r", change: scale(2) });
+    expect(harness.took("reply")).toMatchObject([
       {
         outcome: { ok: false, error: { code: "no-steward", message: "the leader of shop/web is node-b" } },
       },
@@ -342,36 +352,36 @@ describe("requests", () => {
   });
 
   test("a refusal keeps its suggested commands as data", () => {
-    const bench = running();
-    bench.feed({ kind: "request", requestId: "r", change: { kind: "undo", to: 9 } });
+    const harness = running();
+    harness.feed({ kind: "request", requestId: "r", change: { kind: "undo", to: 9 } });
     const helps = [{ kind: "list-versions", deployment: "shop/web" }];
-    expect(bench.took("reply")).toMatchObject([{ outcome: { error: { helps } } }]);
+    expect(harness.took("reply")).toMatchObject([{ outcome: { error: { helps } } }]);
   });
 
   test("the history names the caller of a request", () => {
-    const bench = running();
-    bench.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 0 }, by: "ann" });
-    const history = bench.took("event").map(({ event }) => event);
+    const harness = running();
+    harness.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 0 }, by: "ann" });
+    const history = harness.took("event").map(({ event }) => event);
     expect(history.filter(({ actor, by }) => actor !== "user" && by !== undefined)).toEqual([]);
     expect(history.find(({ kind }) => kind === "scaled")).toMatchObject({ actor: "user", by: "ann" });
   });
 
   test("a change that a machine does not support is refused, and the error names the machine", () => {
     using _field = simulateNewHostnameField();
-    const bench = running();
-    const { spec: before } = defined(bench.machine.state, "a state");
+    const harness = running();
+    const { spec: before } = defined(harness.machine.state, "a state");
     const spec = { ...before, template: { ...before.template, hostname: "web" } };
     const change = { kind: "declare", spec, templateHash: "new", createOnly: false } as const;
     const known = { id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } };
     const told = (protocol: number, hasLeft = false) => {
-      bench.feed({
+      harness.feed({
         kind: "members",
         alive: [known],
         suspect: [],
         dead: [{ id: "z", name: "old", protocol, hasLeft }],
       });
-      bench.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change });
-      return bench.took("reply")[0]?.outcome;
+      harness.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change });
+      return harness.took("reply")[0]?.outcome;
     };
     expect(told(nextVersion - 1)).toEqual({
       ok: false,
@@ -386,30 +396,30 @@ describe("requests", () => {
   });
 
   test("H3: a repeated request gets the same response and is applied once", () => {
-    const bench = running();
-    bench.feed({ kind: "request", requestId: "r", change: scale(3) });
-    bench.feed({ kind: "request", requestId: "r", change: scale(3) });
-    const replies = bench.took("reply");
+    const harness = running();
+    harness.feed({ kind: "request", requestId: "r", change: scale(3) });
+    harness.feed({ kind: "request", requestId: "r", change: scale(3) });
+    const replies = harness.took("reply");
     expect(replies.length).toBe(2);
     expect(replies[0]).toEqual(defined(replies[1], "the second reply"));
-    expect(bench.machine.state?.specVersion).toBe(2);
+    expect(harness.machine.state?.specVersion).toBe(2);
   });
 
   test("a deposed leader fails its pending requests", () => {
-    const bench = running();
-    bench.holdsLog = true;
-    bench.feed({ kind: "request", requestId: "r", change: scale(3) });
-    bench.feed({ kind: "role", role: "follower", term: 9 });
-    expect(bench.took("reply")).toMatchObject([
+    const harness = running();
+    harness.holdsLog = true;
+    harness.feed({ kind: "request", requestId: "r", change: scale(3) });
+    harness.feed({ kind: "role", role: "follower", term: 9 });
+    expect(harness.took("reply")).toMatchObject([
       { requestId: "r", outcome: { ok: false, error: { code: "no-steward" } } },
     ]);
   });
 
   test("the response notes which node losses are not tolerated", () => {
     const notes = (nodes: NodeId[], voters: NodeId[]): unknown => {
-      const bench = new Bench(nodes, specOf(0), voters).lead();
-      bench.feed({ kind: "request", requestId: "founding", change: scale(0) });
-      const [reply] = bench.took("reply");
+      const harness = new Harness(nodes, specOf(0), voters).lead();
+      harness.feed({ kind: "request", requestId: "founding", change: scale(0) });
+      const [reply] = harness.took("reply");
       return reply?.outcome.ok === true ? reply.outcome.value.notes : undefined;
     };
     expect(notes(["a"], ["a"])).toEqual(["one node: no loss is tolerated"]);
@@ -421,18 +431,18 @@ describe("requests", () => {
   });
 
   test("H7: delete publishes a tombstone immediately, releases all replicas and retires after `lingerMs`", () => {
-    const bench = running();
-    bench.feed({ kind: "request", requestId: "del", change: { kind: "delete" } });
-    const kinds = bench.effects
+    const harness = running();
+    harness.feed({ kind: "request", requestId: "del", change: { kind: "delete" } });
+    const kinds = harness.effects
       .map((effect) => effect.kind)
       .filter((kind) => kind !== "event" && kind !== "propose");
     expect(kinds).toEqual(["reply", "publish-charter", "release", "release"]);
-    expect(bench.took("publish-charter")).toMatchObject([{ charter: { version: 3, deleted: true } }]);
-    bench.report("b", "g/1", 5, "stopped").members({ dead: ["c"] });
-    expect(bench.machine.state?.status).toBe("deleted");
-    expect(bench.pass(options.lingerMs - 1).took("retire")).toEqual([]);
-    expect(bench.pass(1).took("retire").length).toBe(1);
-    expect(bench.machine.deadline()).toBeUndefined();
+    expect(harness.took("publish-charter")).toMatchObject([{ charter: { version: 3, deleted: true } }]);
+    harness.report("b", "g/1", 5, "stopped").members({ dead: ["c"] });
+    expect(harness.machine.state?.status).toBe("deleted");
+    expect(harness.pass(options.lingerMs - 1).took("retire")).toEqual([]);
+    expect(harness.pass(1).took("retire").length).toBe(1);
+    expect(harness.machine.deadline()).toBeUndefined();
   });
 });
 

@@ -2,77 +2,77 @@ import { describe, expect, test } from "bun:test";
 import { leaseMs } from "../../model/lease.ts";
 import { singleContainer } from "../../model/template.ts";
 import { supervisorDefaults } from "./options.ts";
-import { Bench } from "./testing/bench.ts";
+import { Harness } from "./testing/bench.ts";
 
 const { leaseAskMs, leaseEndMs, leaseWordMs } = supervisorDefaults;
 
-function exclusive(): Bench {
-  return new Bench(singleContainer({ image: "web" }), { guarantee: "exclusive" });
+function exclusive(): Harness {
+  return new Harness(singleContainer({ image: "web" }), { guarantee: "exclusive" });
 }
 
 /** Returns a harness with a running instance whose lease starts at time 0. */
-function running(): Bench {
-  const bench = exclusive().settle().feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle();
-  expect(bench.said).toEqual(["ensure-image main", "attach", "create main", "start main"]);
-  return bench;
+function running(): Harness {
+  const harness = exclusive().settle().feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle();
+  expect(harness.said).toEqual(["ensure-image main", "attach", "create main", "start main"]);
+  return harness;
 }
 
 describe("K12: an exclusive instance", () => {
   test("pulls its image and creates its network without a lease, but needs one to start", () => {
-    const bench = exclusive().settle();
-    expect(bench.said).toEqual(["ensure-image main", "attach"]);
-    bench.at(leaseWordMs);
-    expect(bench.report.message).toContain("waits for its lease");
+    const harness = exclusive().settle();
+    expect(harness.said).toEqual(["ensure-image main", "attach"]);
+    harness.at(leaseWordMs);
+    expect(harness.report.message).toContain("waits for its lease");
     // A lease counts from the time of the request, so this one has almost expired.
-    bench.at(leaseMs).feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs });
-    expect(bench.said).toEqual([]);
-    bench.feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs + 1 }).settle();
-    expect(bench.said).toEqual(["create main", "start main"]);
-    expect(bench.report.message).toBeUndefined();
+    harness.at(leaseMs).feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs });
+    expect(harness.said).toEqual([]);
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: leaseEndMs + 1 }).settle();
+    expect(harness.said).toEqual(["create main", "start main"]);
+    expect(harness.report.message).toBeUndefined();
   });
 
   test("keeps running while its lease is renewed", () => {
-    const bench = running();
+    const harness = running();
     for (let now = leaseAskMs; now < 10 * leaseMs; now += leaseAskMs) {
-      bench.at(now);
-      expect(bench.asked).toEqual([now]);
-      bench.feed({ kind: "leased", promise: "g/1", askedAt: now });
+      harness.at(now);
+      expect(harness.asked).toEqual([now]);
+      harness.feed({ kind: "leased", promise: "g/1", askedAt: now });
     }
-    expect(bench.phases).toEqual(["main running ready"]);
+    expect(harness.phases).toEqual(["main running ready"]);
   });
 
   test("is stopped before its lease expires, is killed at expiry, and restarts with the next lease", () => {
-    const bench = running();
-    bench.at(leaseMs - leaseEndMs - 1);
-    expect(bench.said).toEqual([]);
-    bench.at(leaseMs - leaseEndMs).settle();
-    expect(bench.said).toEqual(["stop main"]);
-    bench.at(leaseMs).settle();
-    expect(bench.said).toEqual(["kill main"]);
-    bench.ended("main", 137);
-    expect(bench.report.message).toContain("its lease ended");
-    bench.at(3 * leaseMs).settle();
-    expect(bench.said).toEqual([]);
-    bench.feed({ kind: "leased", promise: "g/1", askedAt: 3 * leaseMs }).settle();
-    expect(bench.said).toEqual(["create main", "start main"]);
+    const harness = running();
+    harness.at(leaseMs - leaseEndMs - 1);
+    expect(harness.said).toEqual([]);
+    harness.at(leaseMs - leaseEndMs).settle();
+    expect(harness.said).toEqual(["stop main"]);
+    harness.at(leaseMs).settle();
+    expect(harness.said).toEqual(["kill main"]);
+    harness.ended("main", 137);
+    expect(harness.report.message).toContain("its lease ended");
+    harness.at(3 * leaseMs).settle();
+    expect(harness.said).toEqual([]);
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: 3 * leaseMs }).settle();
+    expect(harness.said).toEqual(["create main", "start main"]);
   });
 
   test("keeps running after an agent restart for as long as the previous agent's lease could last", () => {
-    const bench = running();
-    bench.at(1_000).restart([bench.observed("main", "running")]);
-    expect(bench.asked).toEqual([1_000]);
-    bench.at(1_000 + leaseMs - leaseEndMs - 1);
-    expect(bench.said).toEqual([]);
-    bench.at(1_000 + leaseMs - leaseEndMs);
-    expect(bench.said).toEqual(["stop main"]);
+    const harness = running();
+    harness.at(1_000).restart([harness.observed("main", "running")]);
+    expect(harness.asked).toEqual([1_000]);
+    harness.at(1_000 + leaseMs - leaseEndMs - 1);
+    expect(harness.said).toEqual([]);
+    harness.at(1_000 + leaseMs - leaseEndMs);
+    expect(harness.said).toEqual(["stop main"]);
   });
 
   test("requests no lease after it has completed", () => {
     const job = singleContainer({ image: "job" }, { restart: "never" });
-    const bench = new Bench(job, { guarantee: "exclusive" }).settle();
-    bench.feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle().ended("main", 0);
-    expect(bench.asked).toEqual([0]);
-    bench.at(leaseAskMs).at(leaseMs);
-    expect(bench.asked).toEqual([]);
+    const harness = new Harness(job, { guarantee: "exclusive" }).settle();
+    harness.feed({ kind: "leased", promise: "g/1", askedAt: 0 }).settle().ended("main", 0);
+    expect(harness.asked).toEqual([0]);
+    harness.at(leaseAskMs).at(leaseMs);
+    expect(harness.asked).toEqual([]);
   });
 });

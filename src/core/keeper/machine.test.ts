@@ -19,7 +19,7 @@ const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, vote
 const web = simulatedTerms(1, 0, "always");
 
 /** Drives a supervisor with a fake clock. `effects` holds the effects of the last input. */
-class Bench {
+class Harness {
   readonly machine = new SupervisorMachine(supervisorDefaults);
   readonly disk = new Map<string, PromiseTableRecord>();
   now = 0;
@@ -130,91 +130,92 @@ const endpoint = { id: endpointIdOf(web), networkNamespace: "/netns/1" };
 
 describe("starting", () => {
   test("runs the steps in order, after the promise is persisted", () => {
-    const bench = new Bench().admit(web);
-    expect(bench.kinds[0]).toBe("persist");
-    expect(bench.kinds.toSorted()).toEqual(["admission", "persist", "step"]);
-    expect(bench.steps).toEqual(["ensure-image 0"]);
-    expect(bench.done("ensure-image").steps).toEqual(["attach"]);
-    expect(bench.done("attach").steps).toEqual(["create 0"]);
-    expect(bench.done("create").steps).toEqual(["start 0"]);
-    bench.done("start");
-    expect(bench.kinds).toEqual(["persist", "report"]);
-    expect(bench.reports).toEqual(["running 0"]);
+    const harness = new Harness().admit(web);
+    expect(harness.kinds[0]).toBe("persist");
+    expect(harness.kinds.toSorted()).toEqual(["admission", "persist", "step"]);
+    expect(harness.steps).toEqual(["ensure-image 0"]);
+    expect(harness.done("ensure-image").steps).toEqual(["attach"]);
+    expect(harness.done("attach").steps).toEqual(["create 0"]);
+    expect(harness.done("create").steps).toEqual(["start 0"]);
+    harness.done("start");
+    expect(harness.kinds).toEqual(["persist", "report"]);
+    expect(harness.reports).toEqual(["running 0"]);
   });
 
   test("a duplicate award gets a second response but starts only once", () => {
-    const bench = new Bench().admit(web).admit(web);
-    expect(bench.kinds).toEqual(["persist", "admission"]);
-    expect(bench.machine.entries().length).toBe(1);
+    const harness = new Harness().admit(web).admit(web);
+    expect(harness.kinds).toEqual(["persist", "admission"]);
+    expect(harness.machine.entries().length).toBe(1);
   });
 
   test("a slow start is reported", () => {
-    const bench = new Bench().admit(web);
-    expect(bench.machine.deadline()).toBe(250);
-    expect(bench.at(249).reports).toEqual([]);
-    expect(bench.at(250).reports).toEqual(["starting 0"]);
+    const harness = new Harness().admit(web);
+    expect(harness.machine.deadline()).toBe(250);
+    expect(harness.at(249).reports).toEqual([]);
+    expect(harness.at(250).reports).toEqual(["starting 0"]);
   });
 
   test("concurrent pulls, starts and stops are limited, and the oldest promise goes first", () => {
     const many = Array.from({ length: 20 }, (_, i) => simulatedTerms(i, i, "always"));
-    const bench = new Bench().admit(...many);
-    expect(bench.steps.length).toBe(supervisorDefaults.stepsMax);
-    bench.done("ensure-image", "g/0");
+    const harness = new Harness().admit(...many);
+    expect(harness.steps.length).toBe(supervisorDefaults.stepsMax);
+    harness.done("ensure-image", "g/0");
     // The finished pull frees capacity for another pull, and its promise continues in the start lane.
-    expect(bench.steps).toEqual(["attach", "ensure-image 0"]);
-    bench.feed({ kind: "stop-all", reason: "leaving" });
-    expect(bench.kinds.filter((kind) => kind === "abort").length).toBe(supervisorDefaults.stepsMax);
+    expect(harness.steps).toEqual(["attach", "ensure-image 0"]);
+    harness.feed({ kind: "stop-all", reason: "leaving" });
+    expect(harness.kinds.filter((kind) => kind === "abort").length).toBe(supervisorDefaults.stepsMax);
   });
 
   test("a slot's next promise waits until the previous one has stopped", () => {
     const next = simulatedTerms(2, 0, "always");
-    const bench = new Bench().admit(web).up().release();
-    bench.admit(next);
-    expect(bench.steps).toEqual([]);
-    expect(bench.reports).toEqual([
+    const harness = new Harness().admit(web).up().release();
+    harness.admit(next);
+    expect(harness.steps).toEqual([]);
+    expect(harness.reports).toEqual([
       `admitted 0 waiting for the previous replica (${web.id}) to stop on this node`,
     ]);
-    bench.done("stop").ended(0, 143).done("remove");
-    expect(bench.steps).toEqual(["detach"]);
-    bench.done("detach");
-    expect(bench.steps).toEqual(["ensure-image 0"]);
+    harness.done("stop").ended(0, 143).done("remove");
+    expect(harness.steps).toEqual(["detach"]);
+    harness.done("detach");
+    expect(harness.steps).toEqual(["ensure-image 0"]);
   });
 });
 
 test("an address that an endpoint gets later is reported, and reported again on request", () => {
-  const bench = new Bench().admit(web).up();
-  const reports = () => bench.effects.flatMap((effect) => (effect.kind === "report" ? [effect.report] : []));
-  const before = defined(bench.machine.get(web.id), "its entry").report.seq;
-  while (!bench.kinds.includes("observe")) bench.at(defined(bench.machine.deadline(), "a deadline"));
+  const harness = new Harness().admit(web).up();
+  const reports = () =>
+    harness.effects.flatMap((effect) => (effect.kind === "report" ? [effect.report] : []));
+  const before = defined(harness.machine.get(web.id), "its entry").report.seq;
+  while (!harness.kinds.includes("observe")) harness.at(defined(harness.machine.deadline(), "a deadline"));
   const { observation } = defined(
-    bench.effects.find((effect) => effect.kind === "observe"),
+    harness.effects.find((effect) => effect.kind === "observe"),
     "an observation",
   );
   const network = { ipv4: "10.208.4.2" };
   const endpoints = [{ ...endpoint, network }];
-  bench.feed({ kind: "observed", observation, containers: [container(0, "running")], endpoints });
+  harness.feed({ kind: "observed", observation, containers: [container(0, "running")], endpoints });
   expect(reports()).toMatchObject([{ phase: "running", seq: before + 1, network }]);
-  bench.feed({ kind: "inquired", group: "g", isAnew: true });
+  harness.feed({ kind: "inquired", group: "g", isAnew: true });
   expect(reports()).toMatchObject([{ phase: "running", seq: before + 2, network }]);
 });
 
 test("host ports that the node chose are reported, also after an agent restart", () => {
   const chosenPorts = [{ container: 80, protocol: "tcp", published: 20_123 }] as const;
-  const bench = new Bench().admit(web).done("ensure-image");
-  bench.feed({
+  const harness = new Harness().admit(web).done("ensure-image");
+  harness.feed({
     kind: "step-done",
     promise: web.id,
     step: "attach",
     networkNamespace: "/netns/1",
     chosenPorts,
   });
-  bench.done("create").done("start");
-  const said = ({ effects }: Bench) =>
+  harness.done("create").done("start");
+  const said = ({ effects }: Harness) =>
     effects.flatMap((effect) => (effect.kind === "report" ? [effect.report] : []));
-  expect(said(bench)).toMatchObject([{ phase: "running", chosenPorts }]);
+  expect(said(harness)).toMatchObject([{ phase: "running", chosenPorts }]);
   const moved = [{ ...chosenPorts[0], published: 20_124 }];
-  const next = new Bench({
-    records: [...bench.disk.values()],
+  const next = new Harness({
+    records: [...harness.disk.values()],
     containers: [container(0, "running")],
     endpoints: [{ ...endpoint, chosenPorts: moved }],
   });
@@ -223,35 +224,35 @@ test("host ports that the node chose are reported, also after an agent restart",
 
 describe("restarts", () => {
   /** Makes the running attempt exit, and returns the delay until the next one starts. */
-  const delayAfterEnd = (bench: Bench, attempt: number): number => {
-    const before = bench.now;
-    bench.ended(attempt, 1);
-    while (bench.steps.length === 0) bench.at(defined(bench.machine.deadline(), "a deadline"));
-    expect(bench.steps).toEqual([`create ${attempt + 1}`]);
-    bench.done("create").done("start");
-    return bench.now - before;
+  const delayAfterEnd = (harness: Harness, attempt: number): number => {
+    const before = harness.now;
+    harness.ended(attempt, 1);
+    while (harness.steps.length === 0) harness.at(defined(harness.machine.deadline(), "a deadline"));
+    expect(harness.steps).toEqual([`create ${attempt + 1}`]);
+    harness.done("create").done("start");
+    return harness.now - before;
   };
 
   test("the first is immediate, then the backoff doubles from 1 s to 60 s", () => {
-    const bench = new Bench().admit(web).up();
-    const delays = Array.from({ length: 9 }, (_, attempt) => delayAfterEnd(bench, attempt) / 1_000);
+    const harness = new Harness().admit(web).up();
+    const delays = Array.from({ length: 9 }, (_, attempt) => delayAfterEnd(harness, attempt) / 1_000);
     expect(delays).toEqual([0, 1, 2, 4, 8, 16, 32, 60, 60]);
   });
 
   test("a long run resets the backoff", () => {
-    const bench = new Bench().admit(web).up();
-    delayAfterEnd(bench, 0);
-    expect(delayAfterEnd(bench, 1)).toBe(1_000);
-    bench.now += 60_000;
-    expect(delayAfterEnd(bench, 2)).toBe(0);
+    const harness = new Harness().admit(web).up();
+    delayAfterEnd(harness, 0);
+    expect(delayAfterEnd(harness, 1)).toBe(1_000);
+    harness.now += 60_000;
+    expect(delayAfterEnd(harness, 2)).toBe(0);
   });
 
   test("the first restart produces one report, which has the exit code", () => {
-    const bench = new Bench().admit(web).up();
-    expect(bench.ended(0, 3).reports).toEqual([]);
-    bench.done("create").done("start");
-    expect(bench.reports).toEqual(["running 1"]);
-    expect(bench.machine.get(web.id)?.report.exitCode).toBe(3);
+    const harness = new Harness().admit(web).up();
+    expect(harness.ended(0, 3).reports).toEqual([]);
+    harness.done("create").done("start");
+    expect(harness.reports).toEqual(["running 1"]);
+    expect(harness.machine.get(web.id)?.report.exitCode).toBe(3);
   });
 
   test("a replica completes under `never`, and under `on-failure` after exit code 0", () => {
@@ -261,11 +262,11 @@ describe("restarts", () => {
       ["on-failure", 0],
     ] as const) {
       const terms = simulatedTerms(1, 0, policy);
-      const bench = new Bench().admit(terms).up().ended(0, exitCode, terms);
-      expect(bench.steps).toEqual([]);
-      expect(bench.reports).toEqual([`completed 0 exited with ${exitCode}`]);
+      const harness = new Harness().admit(terms).up().ended(0, exitCode, terms);
+      expect(harness.steps).toEqual([]);
+      expect(harness.reports).toEqual([`completed 0 exited with ${exitCode}`]);
     }
-    const failing = new Bench()
+    const failing = new Harness()
       .admit(simulatedTerms(1, 0, "on-failure"))
       .up()
       .ended(0, 1);
@@ -273,122 +274,122 @@ describe("restarts", () => {
   });
 
   test("the previous container is kept until its replacement is created", () => {
-    const bench = new Bench().admit(web).up().ended(0, 1);
+    const harness = new Harness().admit(web).up().ended(0, 1);
     const replaced = (): string | undefined =>
-      bench.effects.find((effect) => effect.kind === "step")?.container?.replaces;
+      harness.effects.find((effect) => effect.kind === "step")?.container?.replaces;
     expect(replaced()).toBe(container(0, "exited").id);
     // The previous container is still listed, because only it has logs.
-    expect(bench.machine.get(web.id)?.containers[0]?.id).toBe(container(0, "exited").id);
-    bench.fail("create").at(1_000);
-    expect(bench.steps).toEqual(["remove 1"]);
-    expect(bench.done("remove").steps).toEqual(["create 2"]);
+    expect(harness.machine.get(web.id)?.containers[0]?.id).toBe(container(0, "exited").id);
+    harness.fail("create").at(1_000);
+    expect(harness.steps).toEqual(["remove 1"]);
+    expect(harness.done("remove").steps).toEqual(["create 2"]);
     expect(replaced()).toBe(container(0, "exited").id);
-    bench.fail("create").release();
-    expect(bench.steps).toEqual(["remove 2"]);
-    expect(bench.done("remove").steps).toEqual(["remove 0"]);
-    expect(bench.done("remove").steps).toEqual(["detach"]);
+    harness.fail("create").release();
+    expect(harness.steps).toEqual(["remove 2"]);
+    expect(harness.done("remove").steps).toEqual(["remove 0"]);
+    expect(harness.done("remove").steps).toEqual(["detach"]);
   });
 
   test("an exit counts once, even if it is reported twice or before the start completes", () => {
-    const bench = new Bench().admit(web).done("ensure-image").done("attach").done("create");
-    expect(bench.ended(0, 1).steps).toEqual([]);
-    expect(bench.done("start").steps).toEqual(["create 1"]);
-    expect(bench.ended(0, 1).steps).toEqual([]);
-    bench.done("create").done("start");
-    expect(bench.reports).toEqual(["running 1"]);
+    const harness = new Harness().admit(web).done("ensure-image").done("attach").done("create");
+    expect(harness.ended(0, 1).steps).toEqual([]);
+    expect(harness.done("start").steps).toEqual(["create 1"]);
+    expect(harness.ended(0, 1).steps).toEqual([]);
+    harness.done("create").done("start");
+    expect(harness.reports).toEqual(["running 1"]);
   });
 });
 
 describe("failures", () => {
   test("are retried with backoff, and the report has the reason", () => {
-    const bench = new Bench().admit(web).fail("ensure-image", { message: "no route" });
-    expect(bench.reports).toEqual(["backoff 0 cannot get the image: no route"]);
-    expect(bench.at(999).steps).toEqual([]);
-    expect(bench.at(1_000).steps).toEqual(["ensure-image 0"]);
-    bench.fail("ensure-image");
-    expect(bench.at(2_999).steps).toEqual([]);
-    expect(bench.at(3_000).steps.length).toBe(1);
+    const harness = new Harness().admit(web).fail("ensure-image", { message: "no route" });
+    expect(harness.reports).toEqual(["backoff 0 cannot get the image: no route"]);
+    expect(harness.at(999).steps).toEqual([]);
+    expect(harness.at(1_000).steps).toEqual(["ensure-image 0"]);
+    harness.fail("ensure-image");
+    expect(harness.at(2_999).steps).toEqual([]);
+    expect(harness.at(3_000).steps.length).toBe(1);
   });
 
   test("that are permanent are retried after a long delay", () => {
-    const bench = new Bench().admit(web).fail("ensure-image", { permanent: true });
-    expect(bench.at(29_999).steps).toEqual([]);
-    expect(bench.at(30_000).steps.length).toBe(1);
+    const harness = new Harness().admit(web).fail("ensure-image", { permanent: true });
+    expect(harness.at(29_999).steps).toEqual([]);
+    expect(harness.at(30_000).steps.length).toBe(1);
   });
 
   test("caused by the machine return the promise after a few attempts, with the reason", () => {
-    const bench = new Bench().admit(web).done("ensure-image").done("attach");
+    const harness = new Harness().admit(web).done("ensure-image").done("attach");
     const error = { owner: "machine", message: "no space left on device" } as const;
     for (const tries of [1, 2]) {
-      bench.fail("create", error);
-      expect(bench.machine.get(web.id)?.desired).toBe("running");
-      bench.at(bench.now + 1_000 * tries).done("remove");
+      harness.fail("create", error);
+      expect(harness.machine.get(web.id)?.desired).toBe("running");
+      harness.at(harness.now + 1_000 * tries).done("remove");
     }
-    bench.fail("create", error).done("remove").done("detach");
+    harness.fail("create", error).done("remove").done("detach");
     const reason = "this machine cannot run it: no space left on device";
-    expect(bench.machine.get(web.id)).toMatchObject({ report: { phase: "stopped", message: reason } });
-    expect(bench.machine.released().has(web.id)).toBe(true);
+    expect(harness.machine.get(web.id)).toMatchObject({ report: { phase: "stopped", message: reason } });
+    expect(harness.machine.released().has(web.id)).toBe(true);
   });
 
   test("remove a possibly half-created container, and its id is not reused", () => {
-    const bench = new Bench().admit(web).done("ensure-image").done("attach").fail("create");
-    expect(bench.at(1_000).steps).toEqual(["remove 0"]);
-    expect(bench.done("remove").steps).toEqual(["create 1"]);
+    const harness = new Harness().admit(web).done("ensure-image").done("attach").fail("create");
+    expect(harness.at(1_000).steps).toEqual(["remove 0"]);
+    expect(harness.done("remove").steps).toEqual(["create 1"]);
   });
 
   test("recreate a container that has disappeared", () => {
-    const bench = new Bench().admit(web).up();
-    bench.at(defined(bench.machine.deadline(), "the next resend or observation"));
-    while (!bench.kinds.includes("observe")) bench.at(defined(bench.machine.deadline(), "a deadline"));
+    const harness = new Harness().admit(web).up();
+    harness.at(defined(harness.machine.deadline(), "the next resend or observation"));
+    while (!harness.kinds.includes("observe")) harness.at(defined(harness.machine.deadline(), "a deadline"));
     const observe = defined(
-      bench.effects.find((effect) => effect.kind === "observe"),
+      harness.effects.find((effect) => effect.kind === "observe"),
       "an observation",
     );
-    bench.feed({ kind: "observed", observation: observe.observation, containers: [] });
-    expect(bench.steps).toEqual(["create 1"]);
+    harness.feed({ kind: "observed", observation: observe.observation, containers: [] });
+    expect(harness.steps).toEqual(["create 1"]);
   });
 });
 
 describe("release", () => {
   test("stops, waits, kills, removes and detaches, then drops the promise after the ack", () => {
-    const bench = new Bench().admit(web).up().release();
-    expect(bench.steps).toEqual(["stop 0"]);
-    expect(bench.reports).toEqual(["stopping 0"]);
-    bench.done("stop");
-    expect(bench.at(999).steps).toEqual([]);
-    expect(bench.at(1_000).steps).toEqual(["kill 0"]);
-    bench.done("kill");
-    expect(bench.at(2_999).steps).toEqual([]);
-    expect(bench.at(3_000).steps).toEqual(["remove 0"]);
-    expect(bench.done("remove").steps).toEqual(["detach"]);
-    expect(bench.done("detach").reports).toEqual(["stopped 0"]);
-    expect(bench.machine.summary()).toEqual([]);
-    const { seq } = defined(bench.machine.get(web.id), "the promise").report;
-    bench.feed({ kind: "acked", acks: [{ promise: web.id, seq: seq - 1 }] });
-    expect(bench.machine.get(web.id)).toBeDefined();
-    bench.feed({ kind: "acked", acks: [{ promise: web.id, seq }] });
-    expect(bench.machine.get(web.id)).toBeUndefined();
-    expect(bench.disk.get(web.id)?.kind).toBe("tombstone");
-    bench.admit(web);
-    expect(bench.effects).toEqual([{ kind: "admission", admitted: [], refused: [web.id] }]);
+    const harness = new Harness().admit(web).up().release();
+    expect(harness.steps).toEqual(["stop 0"]);
+    expect(harness.reports).toEqual(["stopping 0"]);
+    harness.done("stop");
+    expect(harness.at(999).steps).toEqual([]);
+    expect(harness.at(1_000).steps).toEqual(["kill 0"]);
+    harness.done("kill");
+    expect(harness.at(2_999).steps).toEqual([]);
+    expect(harness.at(3_000).steps).toEqual(["remove 0"]);
+    expect(harness.done("remove").steps).toEqual(["detach"]);
+    expect(harness.done("detach").reports).toEqual(["stopped 0"]);
+    expect(harness.machine.summary()).toEqual([]);
+    const { seq } = defined(harness.machine.get(web.id), "the promise").report;
+    harness.feed({ kind: "acked", acks: [{ promise: web.id, seq: seq - 1 }] });
+    expect(harness.machine.get(web.id)).toBeDefined();
+    harness.feed({ kind: "acked", acks: [{ promise: web.id, seq }] });
+    expect(harness.machine.get(web.id)).toBeUndefined();
+    expect(harness.disk.get(web.id)?.kind).toBe("tombstone");
+    harness.admit(web);
+    expect(harness.effects).toEqual([{ kind: "admission", admitted: [], refused: [web.id] }]);
   });
 
   test("does not kill a container that exits in time", () => {
-    const bench = new Bench().admit(web).up().release().done("stop").ended(0, 0);
-    expect(bench.steps).toEqual(["remove 0"]);
+    const harness = new Harness().admit(web).up().release().done("stop").ended(0, 0);
+    expect(harness.steps).toEqual(["remove 0"]);
   });
 
   test("aborts a pull in progress and has nothing to stop", () => {
-    const bench = new Bench().admit(web).release();
-    expect(bench.kinds).toContain("abort");
-    expect(bench.fail("ensure-image").reports).toEqual(["stopped 0"]);
+    const harness = new Harness().admit(web).release();
+    expect(harness.kinds).toContain("abort");
+    expect(harness.fail("ensure-image").reports).toEqual(["stopped 0"]);
   });
 
   test("of an unknown promise is confirmed, and a late award is refused even after a restart", () => {
-    const bench = new Bench().release();
-    expect(bench.reports).toEqual(["stopped 0 not in this node's book"]);
-    expect(bench.kinds).toEqual(["persist", "report"]);
-    const again = new Bench({ records: [...bench.disk.values()] }).admit(web);
+    const harness = new Harness().release();
+    expect(harness.reports).toEqual(["stopped 0 not in this node's book"]);
+    expect(harness.kinds).toEqual(["persist", "report"]);
+    const again = new Harness({ records: [...harness.disk.values()] }).admit(web);
     expect(again.effects).toEqual([{ kind: "admission", admitted: [], refused: [web.id] }]);
     again.at(supervisorDefaults.forgetAfterMs);
     expect(again.disk.size).toBe(0);
@@ -396,70 +397,70 @@ describe("release", () => {
   });
 
   test("drops a stopped promise after an hour without an ack", () => {
-    const bench = new Bench().admit(web).release().fail("ensure-image");
-    bench.at(supervisorDefaults.forgetAfterMs);
-    expect(bench.machine.entries()).toEqual([]);
+    const harness = new Harness().admit(web).release().fail("ensure-image");
+    harness.at(supervisorDefaults.forgetAfterMs);
+    expect(harness.machine.entries()).toEqual([]);
   });
 
   test("a different promise that reuses a known id is refused", () => {
-    const bench = new Bench().admit(web).up().admit(web);
-    expect(bench.effects).toContainEqual({ kind: "admission", admitted: [web.id], refused: [] });
-    bench.admit({ ...web, replica: web.replica + 1 });
-    expect(bench.effects).toContainEqual({ kind: "admission", admitted: [], refused: [web.id] });
-    expect(bench.machine.get(web.id)?.terms.replica).toBe(web.replica);
+    const harness = new Harness().admit(web).up().admit(web);
+    expect(harness.effects).toContainEqual({ kind: "admission", admitted: [web.id], refused: [] });
+    harness.admit({ ...web, replica: web.replica + 1 });
+    expect(harness.effects).toContainEqual({ kind: "admission", admitted: [], refused: [web.id] });
+    expect(harness.machine.get(web.id)?.terms.replica).toBe(web.replica);
   });
 
   test("a leaving node stops all replicas and admits no new ones", () => {
-    const bench = new Bench().admit(web).up().feed({ kind: "stop-all", reason: "the node leaves" });
-    expect(bench.steps).toEqual(["stop 0"]);
-    bench.admit(simulatedTerms(2, 1, "always"));
-    expect(bench.effects).toEqual([{ kind: "admission", admitted: [], refused: ["g/2"] }]);
+    const harness = new Harness().admit(web).up().feed({ kind: "stop-all", reason: "the node leaves" });
+    expect(harness.steps).toEqual(["stop 0"]);
+    harness.admit(simulatedTerms(2, 1, "always"));
+    expect(harness.effects).toEqual([{ kind: "admission", admitted: [], refused: ["g/2"] }]);
   });
 });
 
 describe("reports", () => {
   test("from a rolled-back promise table are numbered higher than those the cohort has seen", () => {
-    const bench = new Bench().admit(web);
-    const records = [...bench.disk.values()];
-    const heard = new Bench({ records }).machine.get(web.id)?.report.seq ?? 0;
-    const again = new Bench({ records, wallMs: 1_060_000 });
+    const harness = new Harness().admit(web);
+    const records = [...harness.disk.values()];
+    const heard = new Harness({ records }).machine.get(web.id)?.report.seq ?? 0;
+    const again = new Harness({ records, wallMs: 1_060_000 });
     expect(defined(again.machine.get(web.id), "the promise").report.seq).toBeGreaterThan(heard);
   });
 
   test("are resent with backoff until they are acked", () => {
-    const bench = new Bench().admit(web).up();
+    const harness = new Harness().admit(web).up();
     const times: number[] = [];
     for (let i = 0; i < 6; i++) {
-      bench.at(defined(bench.machine.deadline(), "a deadline"));
-      if (bench.reports.length > 0) times.push(bench.now / 1_000);
+      harness.at(defined(harness.machine.deadline(), "a deadline"));
+      if (harness.reports.length > 0) times.push(harness.now / 1_000);
     }
     expect(times).toEqual([1, 3, 7, 15, 31]);
     // After the ack, only the observation in flight is pending.
-    bench.feed({ kind: "acked", acks: [{ promise: web.id, seq: 2 }] });
-    expect(bench.machine.deadline()).toBeUndefined();
+    harness.feed({ kind: "acked", acks: [{ promise: web.id, seq: 2 }] });
+    expect(harness.machine.deadline()).toBeUndefined();
   });
 
   test("go to a new cohort, not to a deposed one", () => {
-    const bench = new Bench().admit(web).up();
+    const harness = new Harness().admit(web).up();
     const later: CohortRef = { ...cohort, epoch: 2, voters: ["n2"] };
-    expect(bench.feed({ kind: "cohort-changed", cohort: later }).reports).toEqual(["running 0"]);
-    expect(bench.feed({ kind: "cohort-changed", cohort }).effects).toEqual([]);
-    expect(bench.machine.get(web.id)?.cohort).toEqual(later);
-    expect(bench.feed({ kind: "inquired", group: "g", isAnew: false }).reports).toEqual(["running 0"]);
-    expect(bench.feed({ kind: "inquired", group: "another", isAnew: false }).reports).toEqual([]);
+    expect(harness.feed({ kind: "cohort-changed", cohort: later }).reports).toEqual(["running 0"]);
+    expect(harness.feed({ kind: "cohort-changed", cohort }).effects).toEqual([]);
+    expect(harness.machine.get(web.id)?.cohort).toEqual(later);
+    expect(harness.feed({ kind: "inquired", group: "g", isAnew: false }).reports).toEqual(["running 0"]);
+    expect(harness.feed({ kind: "inquired", group: "another", isAnew: false }).reports).toEqual([]);
   });
 });
 
 test("the later of two cohort updates from one leader wins, in any order of arrival", () => {
-  const bench = new Bench().admit(web).up();
+  const harness = new Harness().admit(web).up();
   const at = (asOf: number, disk: string): CohortRef => ({
     ...cohort,
     asOf,
     place: { on: [`disk=${disk}`] },
   });
   const hear = (word: CohortRef) => {
-    bench.feed({ kind: "cohort-changed", cohort: word });
-    return bench.machine.get(web.id)?.cohort.place?.on;
+    harness.feed({ kind: "cohort-changed", cohort: word });
+    return harness.machine.get(web.id)?.cohort.place?.on;
   };
   expect(hear(at(5, "ssd"))).toEqual(["disk=ssd"]);
   expect(hear(at(9, "ssd"))).toEqual(["disk=ssd"]);
@@ -468,58 +469,58 @@ test("the later of two cohort updates from one leader wins, in any order of arri
 });
 
 test("promises are transferred to the cohort that succeeds their own", () => {
-  const bench = new Bench().admit(web).up();
+  const harness = new Harness().admit(web).up();
   const next: CohortRef = { ...cohort, group: "next", voters: ["n2"], groupsBefore: ["g"] };
   const deposed: CohortRef = { ...next, epoch: 0 };
-  expect(bench.feed({ kind: "cohort-changed", cohort: deposed }).reports).toEqual([]);
-  expect(bench.feed({ kind: "cohort-changed", cohort: next }).reports).toEqual(["running 0"]);
-  expect(bench.machine.get(web.id)).toMatchObject({ terms: { id: web.id, group: "next" }, cohort: next });
-  expect(bench.steps).toEqual([]);
+  expect(harness.feed({ kind: "cohort-changed", cohort: deposed }).reports).toEqual([]);
+  expect(harness.feed({ kind: "cohort-changed", cohort: next }).reports).toEqual(["running 0"]);
+  expect(harness.machine.get(web.id)).toMatchObject({ terms: { id: web.id, group: "next" }, cohort: next });
+  expect(harness.steps).toEqual([]);
 });
 
 describe("a restarted agent", () => {
   const after = (
-    bench: Bench,
+    harness: Harness,
     containers: ObservedContainer[],
     endpoints: ObservedEndpoint[] = [endpoint],
-  ): Bench => new Bench({ records: [...bench.disk.values()], containers, endpoints });
+  ): Harness => new Harness({ records: [...harness.disk.values()], containers, endpoints });
 
   test("leaves running containers alone", () => {
-    const bench = after(new Bench().admit(web).up(), [container(0, "running")]);
-    expect(bench.steps).toEqual([]);
-    expect(bench.reports).toEqual(["running 0"]);
+    const harness = after(new Harness().admit(web).up(), [container(0, "running")]);
+    expect(harness.steps).toEqual([]);
+    expect(harness.reports).toEqual(["running 0"]);
   });
 
   test("counts a start that the previous agent did not record", () => {
-    const bench = after(new Bench().admit(web).done("ensure-image").done("attach").done("create"), [
+    const harness = after(new Harness().admit(web).done("ensure-image").done("attach").done("create"), [
       container(0, "running"),
     ]);
-    expect(bench.reports).toEqual(["running 0"]);
-    expect(bench.ended(0, 1).done("ensure-image").done("create").done("start").reports).toEqual([
+    expect(harness.reports).toEqual(["running 0"]);
+    expect(harness.ended(0, 1).done("ensure-image").done("create").done("start").reports).toEqual([
       "running 1",
     ]);
   });
 
   test("restarts a container that exited while the agent was down", () => {
-    const bench = after(new Bench().admit(web).up(), [container(0, "exited", { exitCode: 1 })]);
-    expect(bench.steps).toEqual(["ensure-image 0"]);
-    expect(bench.done("ensure-image").steps).toEqual(["create 1"]);
+    const harness = after(new Harness().admit(web).up(), [container(0, "exited", { exitCode: 1 })]);
+    expect(harness.steps).toEqual(["ensure-image 0"]);
+    expect(harness.done("ensure-image").steps).toEqual(["create 1"]);
   });
 
   test("recreates a half-created container, even if it must run only once", () => {
     const once = simulatedTerms(1, 0, "never");
     const halfMade = { ...container(0, "unknown", {}, once), isUnbegun: true };
-    const bench = after(new Bench().admit(once).done("ensure-image").done("attach"), [halfMade]);
+    const harness = after(new Harness().admit(once).done("ensure-image").done("attach"), [halfMade]);
     // The process that was creating the container may still be running.
-    expect(bench.steps).toEqual(["remove 0"]);
-    expect(bench.done("remove").done("ensure-image").steps).toEqual(["create 1"]);
-    expect(bench.done("create").done("start").reports).toEqual(["running 0"]);
+    expect(harness.steps).toEqual(["remove 0"]);
+    expect(harness.done("remove").done("ensure-image").steps).toEqual(["create 1"]);
+    expect(harness.done("create").done("start").reports).toEqual(["running 0"]);
   });
 
   test("keeps the output of the run that a half-created container was going to replace", () => {
-    const bench = new Bench().admit(web).up().ended(0, 1);
+    const harness = new Harness().admit(web).up().ended(0, 1);
     const halfMade = { ...container(1, "unknown"), isUnbegun: true };
-    const next = after(bench, [container(0, "exited", { exitCode: 1 }), halfMade]);
+    const next = after(harness, [container(0, "exited", { exitCode: 1 }), halfMade]);
     expect(next.steps).toEqual(["remove 1"]);
     expect(next.done("remove").done("ensure-image").steps).toEqual(["create 2"]);
     const create = next.effects.find((effect) => effect.kind === "step" && effect.step === "create");
@@ -527,60 +528,60 @@ describe("a restarted agent", () => {
   });
 
   test("starts a missing container with a new id and a new network", () => {
-    const bench = after(new Bench().admit(web).up(), [], []);
-    bench.done("remove").done("ensure-image");
-    expect(bench.steps).toEqual(["attach"]);
+    const harness = after(new Harness().admit(web).up(), [], []);
+    harness.done("remove").done("ensure-image");
+    expect(harness.steps).toEqual(["attach"]);
   });
 
   test("does not rerun a container that must run only once", () => {
     const once = simulatedTerms(1, 0, "never");
-    const bench = after(new Bench().admit(once).up(), []);
-    expect(bench.machine.get(once.id)?.report.phase).toBe("completed");
-    expect(bench.steps).toEqual([]);
+    const harness = after(new Harness().admit(once).up(), []);
+    expect(harness.machine.get(once.id)?.report.phase).toBe("completed");
+    expect(harness.steps).toEqual([]);
   });
 
   test("continues a release", () => {
-    const bench = after(new Bench().admit(web).up().release(), [container(0, "running")]);
-    expect(bench.steps).toEqual(["stop 0"]);
+    const harness = after(new Harness().admit(web).up().release(), [container(0, "running")]);
+    expect(harness.steps).toEqual(["stop 0"]);
   });
 
   test("removes containers without a promise, and leaves foreign containers alone", () => {
     const other = simulatedTerms(9, 0, "always");
     const stranger: ObservedContainer = { id: "theirs", labels: {}, phase: "running" };
     const stray = { id: endpointIdOf(other), networkNamespace: "/netns/9" };
-    const bench = new Bench({
+    const harness = new Harness({
       containers: [container(0, "running", {}, other), stranger],
       endpoints: [stray],
     });
-    const swept = bench.effects.flatMap((effect) => (effect.kind === "sweep" ? [effect.target.id] : []));
+    const swept = harness.effects.flatMap((effect) => (effect.kind === "sweep" ? [effect.target.id] : []));
     expect(swept).toEqual([containerIdOf(other, 0, 0), endpointIdOf(other)]);
   });
 
   test("removes resources that a step of the previous agent created late", () => {
     const other = simulatedTerms(9, 1, "always");
-    const bench = after(new Bench().admit(web).up(), [container(0, "running")]);
-    while (!bench.kinds.includes("observe")) bench.at(defined(bench.machine.deadline(), "a deadline"));
+    const harness = after(new Harness().admit(web).up(), [container(0, "running")]);
+    while (!harness.kinds.includes("observe")) harness.at(defined(harness.machine.deadline(), "a deadline"));
     const { observation } = defined(
-      bench.effects.find((effect) => effect.kind === "observe"),
+      harness.effects.find((effect) => effect.kind === "observe"),
       "an observation",
     );
     const late = { id: endpointIdOf(other), networkNamespace: "/netns/9" };
     const containers = [container(0, "running"), container(1, "created"), container(3, "exited", {}, other)];
-    bench.feed({ kind: "observed", observation, containers, endpoints: [endpoint, late] });
-    const swept = bench.effects.flatMap((effect) => (effect.kind === "sweep" ? [effect.target.id] : []));
+    harness.feed({ kind: "observed", observation, containers, endpoints: [endpoint, late] });
+    const swept = harness.effects.flatMap((effect) => (effect.kind === "sweep" ? [effect.target.id] : []));
     expect(swept).toEqual([containerIdOf(web, 0, 1), containerIdOf(other, 0, 3), endpointIdOf(other)]);
-    expect(bench.steps).toEqual([]);
+    expect(harness.steps).toEqual([]);
     // A failed sweep is retried automatically.
     const target = { what: "container", id: containerIdOf(web, 0, 1) } as const;
     const error = { code: "failed", message: "busy", permanent: false, owner: "machine" } as const;
-    bench.feed({ kind: "sweep-ended", target, error });
-    const failedAt = bench.now;
-    while (!bench.kinds.includes("sweep")) bench.at(defined(bench.machine.deadline(), "a deadline"));
-    expect(bench.now - failedAt).toBe(1_000);
+    harness.feed({ kind: "sweep-ended", target, error });
+    const failedAt = harness.now;
+    while (!harness.kinds.includes("sweep")) harness.at(defined(harness.machine.deadline(), "a deadline"));
+    expect(harness.now - failedAt).toBe(1_000);
   });
 
   test("handles exits that arrive before the initial container list", () => {
-    const before = new Bench().admit(web).up();
+    const before = new Harness().admit(web).up();
     const machine = new SupervisorMachine(supervisorDefaults);
     expect(
       machine.step({ kind: "container-ended", status: container(0, "exited", { exitCode: 1 }) }, 0),

@@ -1,32 +1,32 @@
 import { expect, test } from "bun:test";
-import { Bench } from "./testing/bench.ts";
+import { Harness } from "./testing/bench.ts";
 import { containerOf, probeOf, replicaOf } from "./testing/simulated-terms.ts";
 
 const ports = [{ container: 80, protocol: "tcp" }] as const;
-const successor = (more: Parameters<typeof containerOf>[1] = { ports }): Bench =>
-  new Bench(replicaOf([containerOf("app", more)]), { portWaitMs: 30_000 }).settle();
+const successor = (more: Parameters<typeof containerOf>[1] = { ports }): Harness =>
+  new Harness(replicaOf([containerOf("app", more)]), { portWaitMs: 30_000 }).settle();
 
 test("a replacement replica is ready once its port is open, also after an agent restart", () => {
-  const bench = successor().probed("app", "port", false);
-  expect(bench.report).toMatchObject({ ready: false, message: "waiting up to 30 s for port 80 to open" });
-  bench.restart([bench.observed("app", "running")]);
-  expect([bench.said, bench.report.ready]).toEqual([["probe port app"], false]);
-  bench.probed("app", "port", true);
-  expect([bench.report.ready, bench.report.message]).toEqual([true, undefined]);
-  expect(bench.at(20_000).said).toEqual([]);
+  const harness = successor().probed("app", "port", false);
+  expect(harness.report).toMatchObject({ ready: false, message: "waiting up to 30 s for port 80 to open" });
+  harness.restart([harness.observed("app", "running")]);
+  expect([harness.said, harness.report.ready]).toEqual([["probe port app"], false]);
+  harness.probed("app", "port", true);
+  expect([harness.report.ready, harness.report.message]).toEqual([true, undefined]);
+  expect(harness.at(20_000).said).toEqual([]);
 });
 
 test("a port that never opens is awaited only once, and is reported until it opens", () => {
-  const bench = successor().probed("app", "port", false);
+  const harness = successor().probed("app", "port", false);
   const silent = { ready: true, message: "nothing is listening on port 80; treated as ready anyway" };
-  expect(bench.at(29_999).probed("app", "port", false).report.ready).toBe(false);
-  expect(bench.at(30_200).probed("app", "port", false).report).toMatchObject(silent);
-  expect(bench.ended("app", 1).settle().report).toMatchObject({ ...silent, restarts: 1 });
-  expect(bench.probed("app", "port", true, 1).report.message).toBeUndefined();
+  expect(harness.at(29_999).probed("app", "port", false).report.ready).toBe(false);
+  expect(harness.at(30_200).probed("app", "port", false).report).toMatchObject(silent);
+  expect(harness.ended("app", 1).settle().report).toMatchObject({ ...silent, restarts: 1 });
+  expect(harness.probed("app", "port", true, 1).report.message).toBeUndefined();
 });
 
 test("no port is awaited for a first replica, without a TCP port, or with a readiness probe", () => {
-  expect(new Bench(replicaOf([containerOf("app", { ports })])).settle().report.ready).toBe(true);
+  expect(new Harness(replicaOf([containerOf("app", { ports })])).settle().report.ready).toBe(true);
   expect(successor({ ports: [{ container: 53, protocol: "udp" }] }).report.ready).toBe(true);
   const probed = successor({ ports, probes: { readiness: probeOf() } });
   expect(probed.probed("app", "readiness", true).report.ready).toBe(true);

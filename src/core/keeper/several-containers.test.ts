@@ -6,7 +6,7 @@ import { SupervisorMachine } from "./machine.ts";
 import type { SupervisorEffect, SupervisorInput } from "./messages.ts";
 import { supervisorDefaults } from "./options.ts";
 import { probeOf as probeOfCheck } from "../../model/container/health-check.ts";
-import { Bench, cohort } from "./testing/bench.ts";
+import { Harness, cohort } from "./testing/bench.ts";
 import { containerOf, probeOf, replicaOf, simulatedTerms } from "./testing/simulated-terms.ts";
 
 const [app, proxy] = [containerOf("app"), containerOf("proxy")];
@@ -15,71 +15,75 @@ const fetcher = containerOf("fetch");
 describe("starting a replica with several containers", () => {
   test("pulls images in parallel, creates the network, runs init containers in turn, then starts the others", () => {
     const initContainers = [fetcher, containerOf("unpack")];
-    const bench = new Bench(replicaOf([app, proxy], { initContainers }));
-    expect(bench.said).toEqual(["fetch", "unpack", "app", "proxy"].map((name) => `ensure-image ${name}`));
-    expect(bench.settle().said).toEqual(["attach", "create fetch", "start fetch"]);
-    expect(bench.ended("fetch", 0).settle().said).toEqual(["create unpack", "start unpack"]);
-    expect(bench.phases).toEqual(["fetch completed", "unpack running", "app waiting", "proxy waiting"]);
-    expect(bench.ended("unpack", 0).settle().said).toEqual([
+    const harness = new Harness(replicaOf([app, proxy], { initContainers }));
+    expect(harness.said).toEqual(["fetch", "unpack", "app", "proxy"].map((name) => `ensure-image ${name}`));
+    expect(harness.settle().said).toEqual(["attach", "create fetch", "start fetch"]);
+    expect(harness.ended("fetch", 0).settle().said).toEqual(["create unpack", "start unpack"]);
+    expect(harness.phases).toEqual(["fetch completed", "unpack running", "app waiting", "proxy waiting"]);
+    expect(harness.ended("unpack", 0).settle().said).toEqual([
       "create app",
       "start app",
       "create proxy",
       "start proxy",
     ]);
-    expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
+    expect(harness.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
   });
 
   test("a failed init container is retried with backoff and blocks the other containers", () => {
-    const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
-    void bench.said;
-    expect(bench.ended("fetch", 1).settle().said).toEqual(["create fetch", "start fetch"]);
-    bench.ended("fetch", 1, 1).settle();
-    expect(bench.report).toMatchObject({ phase: "backoff", message: "fetch: exited with 1", exitCode: 1 });
-    expect(bench.said).toEqual([]);
-    expect(bench.at(1_000).settle().said).toEqual(["create fetch", "start fetch"]);
-    expect(bench.ended("fetch", 0, 2).settle().said).toEqual(["create app", "start app"]);
-    expect(bench.report.message).toBeUndefined();
+    const harness = new Harness(replicaOf([app], { initContainers: [fetcher] })).settle();
+    void harness.said;
+    expect(harness.ended("fetch", 1).settle().said).toEqual(["create fetch", "start fetch"]);
+    harness.ended("fetch", 1, 1).settle();
+    expect(harness.report).toMatchObject({ phase: "backoff", message: "fetch: exited with 1", exitCode: 1 });
+    expect(harness.said).toEqual([]);
+    expect(harness.at(1_000).settle().said).toEqual(["create fetch", "start fetch"]);
+    expect(harness.ended("fetch", 0, 2).settle().said).toEqual(["create app", "start app"]);
+    expect(harness.report.message).toBeUndefined();
   });
 
   test("under `never`, a failed init container completes the replica", () => {
-    const bench = new Bench(replicaOf([app], { initContainers: [fetcher], restart: "never" })).settle();
-    bench.ended("fetch", 3).settle();
-    expect(bench.report).toMatchObject({ phase: "completed", message: "fetch: exited with 3", exitCode: 3 });
+    const harness = new Harness(replicaOf([app], { initContainers: [fetcher], restart: "never" })).settle();
+    harness.ended("fetch", 3).settle();
+    expect(harness.report).toMatchObject({
+      phase: "completed",
+      message: "fetch: exited with 3",
+      exitCode: 3,
+    });
   });
 
   test("a restart affects only the container that exited", () => {
-    const bench = new Bench(replicaOf([app, proxy])).settle();
-    void bench.said;
-    expect(bench.ended("app", 1).settle().said).toEqual(["create app", "start app"]);
-    expect(bench.report).toMatchObject({ phase: "running", restarts: 1 });
-    expect(bench.report.containers.map(({ restarts }) => restarts)).toEqual([1, 0]);
+    const harness = new Harness(replicaOf([app, proxy])).settle();
+    void harness.said;
+    expect(harness.ended("app", 1).settle().said).toEqual(["create app", "start app"]);
+    expect(harness.report).toMatchObject({ phase: "running", restarts: 1 });
+    expect(harness.report.containers.map(({ restarts }) => restarts)).toEqual([1, 0]);
   });
 
   test("a replica is completed when all its containers have completed", () => {
-    const bench = new Bench(replicaOf([app, proxy], { restart: "on-failure" })).settle();
-    bench.ended("app", 0).settle();
-    expect(bench.report).toMatchObject({ phase: "running", ready: true });
-    bench.ended("proxy", 0).settle();
-    expect(bench.report.phase).toBe("completed");
+    const harness = new Harness(replicaOf([app, proxy], { restart: "on-failure" })).settle();
+    harness.ended("app", 0).settle();
+    expect(harness.report).toMatchObject({ phase: "running", ready: true });
+    harness.ended("proxy", 0).settle();
+    expect(harness.report.phase).toBe("completed");
   });
 
   test("restarts stop at `restartLimit` until a user requests a restart", () => {
-    const bench = new Bench(replicaOf([app], { restart: "on-failure", restartLimit: 2 })).settle();
+    const harness = new Harness(replicaOf([app], { restart: "on-failure", restartLimit: 2 })).settle();
     let attempt = 0;
     const failing = (): string[] => {
       const runs: string[] = [];
-      for (let round = 0; round < 9 && bench.report.phase !== "completed"; round += 1) {
-        bench.ended("app", 1, attempt).settle();
-        runs.push(bench.at(bench.now + 60_000).settle().report.phase);
+      for (let round = 0; round < 9 && harness.report.phase !== "completed"; round += 1) {
+        harness.ended("app", 1, attempt).settle();
+        runs.push(harness.at(harness.now + 60_000).settle().report.phase);
         attempt += 1;
       }
       return runs;
     };
     expect(failing()).toEqual(["running", "running", "completed"]);
-    expect(bench.report.containers[0]).toMatchObject({ exitCode: 1, restarts: 2 });
-    expect(bench.report.containers[0]?.message).toContain("restartLimit is 2");
-    bench.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
-    expect(bench.report.phase).toBe("running");
+    expect(harness.report.containers[0]).toMatchObject({ exitCode: 1, restarts: 2 });
+    expect(harness.report.containers[0]?.message).toContain("restartLimit is 2");
+    harness.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
+    expect(harness.report.phase).toBe("running");
     expect(failing()).toEqual(["running", "running", "completed"]);
   });
 
@@ -87,122 +91,124 @@ describe("starting a replica with several containers", () => {
     for (let seed = 1; seed <= 200; seed += 1) {
       const rng = createRng(seed);
       const [restart, restartLimit] = [rng.int(2) === 0 ? "always" : "on-failure", 1 + rng.int(4)] as const;
-      const bench = new Bench(replicaOf([app], { restart, restartLimit })).settle();
+      const harness = new Harness(replicaOf([app], { restart, restartLimit })).settle();
       let left = restartLimit;
       for (let attempt = 0; attempt < 20; attempt += 1) {
         const exitCode = rng.int(3) === 0 ? 0 : 1;
-        bench.ended("app", exitCode, attempt).settle();
-        bench.at(bench.now + 60_000).settle();
+        harness.ended("app", exitCode, attempt).settle();
+        harness.at(harness.now + 60_000).settle();
         const isOver = left === 0 || (restart === "on-failure" && exitCode === 0);
-        expect([seed, attempt, bench.report.phase]).toEqual([
+        expect([seed, attempt, harness.report.phase]).toEqual([
           seed,
           attempt,
           isOver ? "completed" : "running",
         ]);
         left -= 1;
         if (!isOver) continue;
-        bench.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
+        harness.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
         left = restartLimit;
       }
     }
   });
 
   test("a container with `pull: always` restarts without pulling again", () => {
-    const bench = new Bench(replicaOf([containerOf("app", { pull: "always" })])).settle();
-    void bench.said;
+    const harness = new Harness(replicaOf([containerOf("app", { pull: "always" })])).settle();
+    void harness.said;
     const again = ["create app", "start app"];
-    expect(bench.ended("app", 1).settle().said).toEqual(again);
+    expect(harness.ended("app", 1).settle().said).toEqual(again);
   });
 });
 
 describe("stopping a replica", () => {
   test("stops containers in reverse order, each after its hook, and removes the network last", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
-    const bench = new Bench(replicaOf([containerOf("app", { preStop }), proxy])).settle();
-    void bench.said;
-    expect(bench.release().said).toEqual(["stop proxy"]);
-    expect(bench.settle().said).toEqual([]);
-    bench.ended("proxy", 143);
-    expect(bench.said).toEqual(["pre-stop app", "remove proxy"]);
-    expect(bench.settle().said).toEqual(["stop app"]);
-    expect(bench.ended("app", 143).settle().said).toEqual(["remove app", "detach"]);
-    expect(bench.report).toMatchObject({ phase: "stopped", ready: false });
+    const harness = new Harness(replicaOf([containerOf("app", { preStop }), proxy])).settle();
+    void harness.said;
+    expect(harness.release().said).toEqual(["stop proxy"]);
+    expect(harness.settle().said).toEqual([]);
+    harness.ended("proxy", 143);
+    expect(harness.said).toEqual(["pre-stop app", "remove proxy"]);
+    expect(harness.settle().said).toEqual(["stop app"]);
+    expect(harness.ended("app", 143).settle().said).toEqual(["remove app", "detach"]);
+    expect(harness.report).toMatchObject({ phase: "stopped", ready: false });
   });
 
   test("counts the hook's time towards the stop timeout, but gives the signal a grace period", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const template = replicaOf([containerOf("app", { preStop })], { stopTimeoutMs: 5_000 });
-    const bench = new Bench(template).settle();
-    void bench.release().said;
-    bench.now = 4_000;
-    expect(bench.settle().said).toEqual(["stop app"]);
-    expect(bench.at(5_999).said).toEqual([]);
-    expect(bench.at(6_000).said).toEqual(["kill app"]);
+    const harness = new Harness(template).settle();
+    void harness.release().said;
+    harness.now = 4_000;
+    expect(harness.settle().said).toEqual(["stop app"]);
+    expect(harness.at(5_999).said).toEqual([]);
+    expect(harness.at(6_000).said).toEqual(["kill app"]);
   });
 
   test("continues if a hook fails", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
-    const bench = new Bench(replicaOf([containerOf("app", { preStop })])).settle();
-    void bench.release().said;
+    const harness = new Harness(replicaOf([containerOf("app", { preStop })])).settle();
+    void harness.release().said;
     const error = { code: "failed", message: "no such program", permanent: false, owner: "spec" } as const;
-    bench.feed({ kind: "step-failed", promise: "g/1", step: "pre-stop", container: "app", error });
-    expect(bench.said).toEqual(["stop app"]);
+    harness.feed({ kind: "step-failed", promise: "g/1", step: "pre-stop", container: "app", error });
+    expect(harness.said).toEqual(["stop app"]);
   });
 });
 
 describe("probes", () => {
-  const withProbes = (probes: Parameters<typeof containerOf>[1], more = {}): Bench =>
-    new Bench(replicaOf([containerOf("app", probes), proxy], more)).settle();
+  const withProbes = (probes: Parameters<typeof containerOf>[1], more = {}): Harness =>
+    new Harness(replicaOf([containerOf("app", probes), proxy], more)).settle();
 
   test("a readiness probe sets readiness and never restarts the container", () => {
-    const bench = withProbes({ probes: { readiness: probeOf({ failureThreshold: 2 }) } });
-    expect(bench.report).toMatchObject({ phase: "running", ready: false });
-    void bench.said;
-    bench.probed("app", "readiness", true);
-    expect(bench.report.ready).toBe(true);
+    const harness = withProbes({ probes: { readiness: probeOf({ failureThreshold: 2 }) } });
+    expect(harness.report).toMatchObject({ phase: "running", ready: false });
+    void harness.said;
+    harness.probed("app", "readiness", true);
+    expect(harness.report.ready).toBe(true);
     for (const at of [1_000, 2_000]) {
-      expect(bench.at(at).said).toEqual(["probe readiness app"]);
-      expect(bench.report.ready).toBe(true);
-      bench.probed("app", "readiness", false);
+      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      expect(harness.report.ready).toBe(true);
+      harness.probed("app", "readiness", false);
     }
-    expect(bench.report).toMatchObject({
+    expect(harness.report).toMatchObject({
       phase: "running",
       ready: false,
       message: "app: readiness probe failed: refused",
     });
-    expect(bench.at(3_000).said).toEqual(["probe readiness app"]);
-    bench.probed("app", "readiness", true);
-    expect(bench.report).toMatchObject({ ready: true, restarts: 0 });
-    expect(bench.report.message).toBeUndefined();
+    expect(harness.at(3_000).said).toEqual(["probe readiness app"]);
+    harness.probed("app", "readiness", true);
+    expect(harness.report).toMatchObject({ ready: true, restarts: 0 });
+    expect(harness.report.message).toBeUndefined();
   });
 
   test("other probes wait for the startup probe", () => {
-    const bench = withProbes({ probes: { startup: probeOf(), liveness: probeOf({ initialDelayMs: 500 }) } });
-    expect(bench.report.ready).toBe(false);
-    expect(bench.said).toContain("probe startup app");
-    bench.probed("app", "startup", false);
-    expect(bench.at(1_000).said).toEqual(["probe startup app"]);
-    bench.probed("app", "startup", true);
-    expect(bench.said).toEqual(["probe liveness app"]);
-    expect(bench.report.ready).toBe(true);
-    bench.probed("app", "liveness", true);
-    expect(bench.at(2_000).said).toEqual(["probe liveness app"]);
+    const harness = withProbes({
+      probes: { startup: probeOf(), liveness: probeOf({ initialDelayMs: 500 }) },
+    });
+    expect(harness.report.ready).toBe(false);
+    expect(harness.said).toContain("probe startup app");
+    harness.probed("app", "startup", false);
+    expect(harness.at(1_000).said).toEqual(["probe startup app"]);
+    harness.probed("app", "startup", true);
+    expect(harness.said).toEqual(["probe liveness app"]);
+    expect(harness.report.ready).toBe(true);
+    harness.probed("app", "liveness", true);
+    expect(harness.at(2_000).said).toEqual(["probe liveness app"]);
   });
 
   test("a failed liveness probe restarts only that container", () => {
-    const bench = withProbes({ probes: { liveness: probeOf({ failureThreshold: 1 }) } });
-    void bench.said;
-    bench.probed("app", "liveness", false);
-    expect(bench.said).toEqual(["stop app"]);
-    expect(bench.phases).toEqual(["app stopping", "proxy running ready"]);
-    bench.settle();
-    expect(bench.at(1_000).said).toEqual(["kill app"]);
-    bench.settle().ended("app", 137).settle();
-    expect(bench.said).toEqual(["create app", "start app", "probe liveness app"]);
-    expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 1, exitCode: 137 });
+    const harness = withProbes({ probes: { liveness: probeOf({ failureThreshold: 1 }) } });
+    void harness.said;
+    harness.probed("app", "liveness", false);
+    expect(harness.said).toEqual(["stop app"]);
+    expect(harness.phases).toEqual(["app stopping", "proxy running ready"]);
+    harness.settle();
+    expect(harness.at(1_000).said).toEqual(["kill app"]);
+    harness.settle().ended("app", 137).settle();
+    expect(harness.said).toEqual(["create app", "start app", "probe liveness app"]);
+    expect(harness.report).toMatchObject({ phase: "running", ready: true, restarts: 1, exitCode: 137 });
     // A probe result for the previous run is ignored.
-    bench.probed("app", "liveness", false, 0);
-    expect(bench.said).toEqual([]);
+    harness.probed("app", "liveness", false, 0);
+    expect(harness.said).toEqual([]);
   });
 
   test("a stop caused by a failed probe counts as a failure, even with exit code 0", () => {
@@ -211,30 +217,30 @@ describe("probes", () => {
       ["never", "completed"],
     ] as const) {
       const liveness = probeOf({ failureThreshold: 1 });
-      const bench = new Bench(
+      const harness = new Harness(
         replicaOf([containerOf("app", { probes: { liveness } })], { restart }),
       ).settle();
-      bench.probed("app", "liveness", false).settle().ended("app", 0).settle();
-      expect(bench.report.phase).toBe(phase);
+      harness.probed("app", "liveness", false).settle().ended("app", 0).settle();
+      expect(harness.report.phase).toBe(phase);
     }
   });
 
   test("the image's health check runs if the template asks for it, also after an agent restart", () => {
     const asking = replicaOf([containerOf("app", { probes: { asksImage: true } })]);
-    expect(new Bench(asking).settle().report.ready).toBe(true);
-    const bench = new Bench(asking);
-    bench.imageProbe = probeOf({ periodMs: 30_000 });
-    expect(bench.settle().report).toMatchObject({ phase: "running", ready: false });
-    bench.restart([bench.observed("app", "running")]);
-    expect(bench.said).toEqual(["probe readiness app"]);
-    expect(bench.report.ready).toBe(false);
-    bench.probed("app", "readiness", true);
-    expect(bench.report.ready).toBe(true);
+    expect(new Harness(asking).settle().report.ready).toBe(true);
+    const harness = new Harness(asking);
+    harness.imageProbe = probeOf({ periodMs: 30_000 });
+    expect(harness.settle().report).toMatchObject({ phase: "running", ready: false });
+    harness.restart([harness.observed("app", "running")]);
+    expect(harness.said).toEqual(["probe readiness app"]);
+    expect(harness.report.ready).toBe(false);
+    harness.probed("app", "readiness", true);
+    expect(harness.report.ready).toBe(true);
   });
 
   test("a container that is not ready is probed at intervals equal to its uptime, up to 5 s", () => {
-    const bench = withProbes({ probes: { readiness: probeOf({ periodMs: 30_000 }) } });
-    void bench.probed("app", "readiness", false).said;
+    const harness = withProbes({ probes: { readiness: probeOf({ periodMs: 30_000 }) } });
+    void harness.probed("app", "readiness", false).said;
     for (const [before, at] of [
       [999, 1_000],
       [1_999, 2_000],
@@ -242,30 +248,30 @@ describe("probes", () => {
       [7_999, 8_000],
       [12_999, 13_000],
     ] as const) {
-      expect(bench.at(before).said).toEqual([]);
-      expect(bench.at(at).said).toEqual(["probe readiness app"]);
-      bench.probed("app", "readiness", at === 13_000);
+      expect(harness.at(before).said).toEqual([]);
+      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      harness.probed("app", "readiness", at === 13_000);
     }
     // The next probe was scheduled before the successful result arrived.
-    expect(bench.at(18_000).said).toEqual(["probe readiness app"]);
-    bench.probed("app", "readiness", true);
-    expect(bench.at(47_999).said).toEqual([]);
-    expect(bench.at(48_000).said).toEqual(["probe readiness app"]);
+    expect(harness.at(18_000).said).toEqual(["probe readiness app"]);
+    harness.probed("app", "readiness", true);
+    expect(harness.at(47_999).said).toEqual([]);
+    expect(harness.at(48_000).said).toEqual(["probe readiness app"]);
   });
 
   test("a health check waits its full interval after each result, however long the check took", () => {
     const check = { command: ["check"], intervalMs: 2_000 };
     expect(probeOfCheck(check)).toMatchObject({ periodMs: 2_000, timeoutMs: 30_000 });
     const readiness = probeOfCheck({ ...check, timeoutMs: 20_000 });
-    const bench = withProbes({ probes: { readiness } });
-    expect(bench.at(1_000).said).toContain("probe readiness app");
-    expect(bench.at(9_000).probed("app", "readiness", true).report.ready).toBe(true);
+    const harness = withProbes({ probes: { readiness } });
+    expect(harness.at(1_000).said).toContain("probe readiness app");
+    expect(harness.at(9_000).probed("app", "readiness", true).report.ready).toBe(true);
     for (const at of [11_000, 13_000, 15_000]) {
-      expect(bench.at(at - 1).said).toEqual([]);
-      expect(bench.at(at).said).toEqual(["probe readiness app"]);
-      bench.probed("app", "readiness", false);
+      expect(harness.at(at - 1).said).toEqual([]);
+      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      harness.probed("app", "readiness", false);
     }
-    expect(bench.report.ready).toBe(false);
+    expect(harness.report.ready).toBe(false);
   });
 
   test("concurrent probes are limited to `probesMax`", () => {
@@ -298,31 +304,34 @@ describe("probes", () => {
 describe("a restarted agent", () => {
   test("adopts every container with its recorded probe results", () => {
     const probes = { startup: probeOf(), readiness: probeOf() };
-    const bench = new Bench(replicaOf([containerOf("app", { probes }), proxy])).settle();
-    bench.probed("app", "startup", true).probed("app", "readiness", true);
-    bench.restart([bench.observed("app", "running"), bench.observed("proxy", "running")]);
-    expect(bench.said).toEqual(["probe readiness app"]);
-    expect(bench.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
+    const harness = new Harness(replicaOf([containerOf("app", { probes }), proxy])).settle();
+    harness.probed("app", "startup", true).probed("app", "readiness", true);
+    harness.restart([harness.observed("app", "running"), harness.observed("proxy", "running")]);
+    expect(harness.said).toEqual(["probe readiness app"]);
+    expect(harness.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
   });
 
   test("starts only the containers that are not running", () => {
-    const bench = new Bench(replicaOf([app, proxy])).settle();
-    bench.restart([bench.observed("app", "running"), bench.observed("proxy", "exited", 0, 1)]).settle();
-    expect(bench.said).toEqual(["ensure-image proxy", "create proxy", "start proxy"]);
+    const harness = new Harness(replicaOf([app, proxy])).settle();
+    harness.restart([harness.observed("app", "running"), harness.observed("proxy", "exited", 0, 1)]).settle();
+    expect(harness.said).toEqual(["ensure-image proxy", "create proxy", "start proxy"]);
   });
 
   test("reruns init containers only if the network is new", () => {
-    const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
-    bench.ended("fetch", 0).settle();
-    const found = [bench.observed("fetch", "exited", 0, 0), bench.observed("app", "unknown")];
-    expect(bench.restart(found).settle().said).toEqual([
+    const harness = new Harness(replicaOf([app], { initContainers: [fetcher] })).settle();
+    harness.ended("fetch", 0).settle();
+    const found = [harness.observed("fetch", "exited", 0, 0), harness.observed("app", "unknown")];
+    expect(harness.restart(found).settle().said).toEqual([
       "remove app",
       "ensure-image app",
       "create app",
       "start app",
     ]);
-    bench.restart([bench.observed("fetch", "exited", 0, 0), bench.observed("app", "unknown", 1)], false);
-    expect(bench.settle().said).toEqual([
+    harness.restart(
+      [harness.observed("fetch", "exited", 0, 0), harness.observed("app", "unknown", 1)],
+      false,
+    );
+    expect(harness.settle().said).toEqual([
       "remove app",
       "ensure-image app",
       "attach",
@@ -330,57 +339,60 @@ describe("a restarted agent", () => {
       "create fetch",
       "start fetch",
     ]);
-    expect(bench.ended("fetch", 0, 1).settle().said).toEqual(["create app", "start app"]);
+    expect(harness.ended("fetch", 0, 1).settle().said).toEqual(["create app", "start app"]);
   });
 
   test("ignores an init container's success from an earlier network", () => {
-    const bench = new Bench(replicaOf([app], { initContainers: [fetcher] })).settle();
-    bench.ended("fetch", 0).settle();
-    const old = bench.observed("fetch", "exited", 0, 0);
+    const harness = new Harness(replicaOf([app], { initContainers: [fetcher] })).settle();
+    harness.ended("fetch", 0).settle();
+    const old = harness.observed("fetch", "exited", 0, 0);
     // The first restarted agent creates the network and then dies.
-    bench.restart([old, bench.observed("app", "unknown")], false).settle();
-    bench.restart([old]).settle();
-    expect(bench.said.filter((line) => !line.startsWith("ensure"))).toEqual(["create fetch", "start fetch"]);
+    harness.restart([old, harness.observed("app", "unknown")], false).settle();
+    harness.restart([old]).settle();
+    expect(harness.said.filter((line) => !line.startsWith("ensure"))).toEqual([
+      "create fetch",
+      "start fetch",
+    ]);
   });
 
   test("probes a container again that the previous agent was stopping", () => {
-    const bench = new Bench(
+    const harness = new Harness(
       replicaOf([containerOf("app", { probes: { liveness: probeOf({ failureThreshold: 1 }) } })]),
     ).settle();
-    bench.probed("app", "liveness", false).restart([bench.observed("app", "running")]);
-    expect(bench.said).toEqual(["probe liveness app"]);
-    expect(bench.report.ready).toBe(true);
-    bench.probed("app", "liveness", false);
-    expect(bench.said).toEqual(["stop app"]);
+    harness.probed("app", "liveness", false).restart([harness.observed("app", "running")]);
+    expect(harness.said).toEqual(["probe liveness app"]);
+    expect(harness.report.ready).toBe(true);
+    harness.probed("app", "liveness", false);
+    expect(harness.said).toEqual(["stop app"]);
   });
 
   test("on release, removes a possibly running container before it stops the earlier ones", () => {
-    const bench = new Bench(replicaOf([app, proxy])).settle();
-    bench.restart([bench.observed("app", "running"), bench.observed("proxy", "unknown")]);
-    void bench.said;
-    bench.release();
-    expect(bench.said).toEqual([]);
-    expect(bench.settle().said).toEqual(["stop app"]);
+    const harness = new Harness(replicaOf([app, proxy])).settle();
+    harness.restart([harness.observed("app", "running"), harness.observed("proxy", "unknown")]);
+    void harness.said;
+    harness.release();
+    expect(harness.said).toEqual([]);
+    expect(harness.settle().said).toEqual(["stop app"]);
   });
 
   test("removes a container without a monitor before applying the restart policy, even under `never`", () => {
-    const bench = new Bench(replicaOf([app], { restart: "never" })).settle();
-    bench.restart([bench.observed("app", "unknown")]);
-    expect(bench.said).toEqual(["remove app"]);
-    expect(bench.report.phase).toBe("starting");
-    bench.settle();
-    expect(bench.report.phase).toBe("completed");
-    expect(bench.said).toEqual([]);
+    const harness = new Harness(replicaOf([app], { restart: "never" })).settle();
+    harness.restart([harness.observed("app", "unknown")]);
+    expect(harness.said).toEqual(["remove app"]);
+    expect(harness.report.phase).toBe("starting");
+    harness.settle();
+    expect(harness.report.phase).toBe("completed");
+    expect(harness.said).toEqual([]);
   });
 
   test("stops containers whose network is gone when another container has to start", () => {
-    const bench = new Bench(replicaOf([app, proxy])).settle();
-    bench.restart([bench.observed("app", "running"), bench.observed("proxy", "running")], false);
-    expect(bench.said).toEqual([]);
-    bench.ended("proxy", 1);
-    expect(bench.said).toEqual(["stop app", "ensure-image proxy"]);
-    bench.settle().ended("app", 143).settle();
-    expect(bench.said.filter((line) => !line.startsWith("ensure"))).toEqual([
+    const harness = new Harness(replicaOf([app, proxy])).settle();
+    harness.restart([harness.observed("app", "running"), harness.observed("proxy", "running")], false);
+    expect(harness.said).toEqual([]);
+    harness.ended("proxy", 1);
+    expect(harness.said).toEqual(["stop app", "ensure-image proxy"]);
+    harness.settle().ended("app", 143).settle();
+    expect(harness.said.filter((line) => !line.startsWith("ensure"))).toEqual([
       "attach",
       "create app",
       "start app",
@@ -399,45 +411,47 @@ describe("a restart requested by a user", () => {
   });
 
   test("restarts running containers regardless of their exit code", () => {
-    const bench = new Bench(replicaOf([app, proxy], { initContainers: [fetcher], restart: "on-failure" }));
-    bench.settle().ended("fetch", 0).settle();
-    expect(bench.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
-    expect(bench.said.length).toBeGreaterThan(0);
-    expect(bench.feed(asked("app")).said).toEqual(["stop app"]);
-    bench.settle().ended("app", 0).settle();
-    expect(bench.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
-    expect(bench.report.restarts).toBe(1);
-    bench.feed(asked());
-    expect(bench.said.filter((line) => line.startsWith("stop"))).toEqual(["stop app", "stop proxy"]);
+    const harness = new Harness(
+      replicaOf([app, proxy], { initContainers: [fetcher], restart: "on-failure" }),
+    );
+    harness.settle().ended("fetch", 0).settle();
+    expect(harness.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
+    expect(harness.said.length).toBeGreaterThan(0);
+    expect(harness.feed(asked("app")).said).toEqual(["stop app"]);
+    harness.settle().ended("app", 0).settle();
+    expect(harness.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
+    expect(harness.report.restarts).toBe(1);
+    harness.feed(asked());
+    expect(harness.said.filter((line) => line.startsWith("stop"))).toEqual(["stop app", "stop proxy"]);
   });
 
   test("reruns a completed container", () => {
-    const bench = new Bench(replicaOf([app], { restart: "on-failure" }));
-    bench.settle().ended("app", 0).settle();
-    expect(bench.phases).toEqual(["app completed"]);
-    bench.feed(asked()).settle();
-    expect(bench.phases).toEqual(["app running ready"]);
-    bench.ended("app", 0, 1).settle();
-    expect(bench.phases).toEqual(["app completed"]);
+    const harness = new Harness(replicaOf([app], { restart: "on-failure" }));
+    harness.settle().ended("app", 0).settle();
+    expect(harness.phases).toEqual(["app completed"]);
+    harness.feed(asked()).settle();
+    expect(harness.phases).toEqual(["app running ready"]);
+    harness.ended("app", 0, 1).settle();
+    expect(harness.phases).toEqual(["app completed"]);
   });
 
   test("skips a pending backoff", () => {
-    const bench = new Bench(replicaOf([app]));
-    bench.settle();
-    for (const attempt of [0, 1, 2]) bench.ended("app", 1, attempt).settle();
-    expect(bench.phases).toEqual(["app backoff"]);
-    bench.feed(asked()).settle();
-    expect(bench.phases).toEqual(["app running ready"]);
+    const harness = new Harness(replicaOf([app]));
+    harness.settle();
+    for (const attempt of [0, 1, 2]) harness.ended("app", 1, attempt).settle();
+    expect(harness.phases).toEqual(["app backoff"]);
+    harness.feed(asked()).settle();
+    expect(harness.phases).toEqual(["app running ready"]);
   });
 
   test("is ignored for an unknown or released promise", () => {
-    const bench = new Bench(replicaOf([app]));
-    bench.settle();
-    bench.feed({ kind: "restart", promise: "g/9", cause: "asked for" });
-    expect(bench.phases).toEqual(["app running ready"]);
-    bench.release().settle().ended("app", 0).settle();
-    const before = bench.said.length;
+    const harness = new Harness(replicaOf([app]));
+    harness.settle();
+    harness.feed({ kind: "restart", promise: "g/9", cause: "asked for" });
+    expect(harness.phases).toEqual(["app running ready"]);
+    harness.release().settle().ended("app", 0).settle();
+    const before = harness.said.length;
     expect(before).toBeGreaterThan(0);
-    expect(bench.feed(asked()).said).toEqual([]);
+    expect(harness.feed(asked()).said).toEqual([]);
   });
 });

@@ -16,7 +16,7 @@ function record(id: string, incarnation = 0, status: MemberRecord["status"] = "a
 }
 
 /** Test harness: a machine with the peers Anna and Bert, and a virtual clock. */
-class Bench {
+class Harness {
   readonly machine = new MembershipMachine(
     { id: self, name: "self", addresses: ["self:1"], meta, rng: createRng(1) },
     membershipDefaults,
@@ -85,12 +85,12 @@ function events(effects: readonly MembershipEffect[]): MembershipEvent[] {
 
 describe("probing", () => {
   test("a failed probe escalates from a ping to indirect pings and a stream probe, then to suspicion and death", () => {
-    const bench = new Bench().measure();
+    const harness = new Harness().measure();
     const effects = Array.from({ length: 2_500 }, () => {
-      const due = bench.pass(1);
+      const due = harness.pass(1);
       for (const effect of due)
         if (effect.kind === "stream-probe")
-          bench.step({ kind: "stream-probe-result", member: effect.member, outcome: "timeout" });
+          harness.step({ kind: "stream-probe-result", member: effect.member, outcome: "timeout" });
       return due;
     }).flat();
     const kinds = effects.map((effect) => (effect.kind === "send" ? effect.message.kind : effect.kind));
@@ -102,15 +102,15 @@ describe("probing", () => {
   });
 
   test("a response to the stream probe counts as an ack", () => {
-    const bench = new Bench([anna]);
+    const harness = new Harness([anna]);
     for (let i = 0; i < 20; i++) {
-      for (const effect of bench.pass(100)) {
+      for (const effect of harness.pass(100)) {
         if (effect.kind === "stream-probe") {
-          bench.step({ kind: "stream-probe-result", member: effect.member, outcome: "answered" });
+          harness.step({ kind: "stream-probe-result", member: effect.member, outcome: "answered" });
         }
       }
     }
-    expect(bench.status(anna)).toBe("alive");
+    expect(harness.status(anna)).toBe("alive");
   });
 
   test.each([
@@ -118,19 +118,19 @@ describe("probing", () => {
     ["refused", "member-refused"],
     ["timeout", "member-suspected"],
   ] as const)("the probe waits for a busy driver to report the stream outcome %s", (outcome, verdict) => {
-    const bench = new Bench([anna]).measure();
-    while (!bench.pass(1).some(({ kind }) => kind === "stream-probe"));
+    const harness = new Harness([anna]).measure();
+    while (!harness.pass(1).some(({ kind }) => kind === "stream-probe"));
     // The probe would normally end after 120 ms.
-    expect(events(bench.pass(250))).toEqual([]);
+    expect(events(harness.pass(250))).toEqual([]);
     const effects = [
-      ...bench.step({ kind: "stream-probe-result", member: anna, outcome }),
-      ...bench.pass(10),
+      ...harness.step({ kind: "stream-probe-result", member: anna, outcome }),
+      ...harness.pass(10),
     ];
     expect(events(effects).map(({ kind }) => kind)).toEqual([verdict]);
   });
 
   test("a member that acks only indirectly is routed through the relay until a direct ack arrives, however late", () => {
-    const bench = new Bench();
+    const harness = new Harness();
     let lastSequence = 0;
     const told: string[] = [];
     const note = (effects: readonly MembershipEffect[]): void => {
@@ -139,26 +139,26 @@ describe("probing", () => {
           told.push(effect.event.kind);
     };
     const probeThroughAnna = (): void => {
-      for (const { to, message } of sent(bench.pass(20))) {
+      for (const { to, message } of sent(harness.pass(20))) {
         if (message.kind === "ping" && to === "a:1")
-          bench.hear(anna, { kind: "ack", sequence: message.sequence });
+          harness.hear(anna, { kind: "ack", sequence: message.sequence });
         if (message.kind !== "ping-req" || message.target !== bert) continue;
         lastSequence = message.sequence;
-        note(bench.hear(anna, { kind: "ack", sequence: lastSequence }));
+        note(harness.hear(anna, { kind: "ack", sequence: lastSequence }));
       }
     };
     for (let i = 0; i < 100; i++) probeThroughAnna();
-    expect(bench.status(bert)).toBe("alive");
-    expect(bench.machine.through(bert)?.id).toBe(anna);
-    expect(bench.machine.through(anna)).toBeUndefined();
+    expect(harness.status(bert)).toBe("alive");
+    expect(harness.machine.through(bert)?.id).toBe(anna);
+    expect(harness.machine.through(anna)).toBeUndefined();
     expect(told).toEqual(["member-cut-off"]);
-    note(bench.hear(bert, { kind: "ack", sequence: lastSequence }));
+    note(harness.hear(bert, { kind: "ack", sequence: lastSequence }));
     expect(told).toEqual(["member-cut-off", "member-reached"]);
-    expect(bench.machine.through(bert)).toBeUndefined();
+    expect(harness.machine.through(bert)).toBeUndefined();
   });
 
   test("a relay forwards the ack, or sends a nack in time", () => {
-    const bench = new Bench();
+    const harness = new Harness();
     const request = {
       kind: "ping-req",
       target: bert,
@@ -167,24 +167,24 @@ describe("probing", () => {
       pingTimeoutMs: 80,
     } as const;
     const ping = defined(
-      sent(bench.hear(anna, request)).find(({ to, message }) => to === "b:1" && message.kind === "ping"),
+      sent(harness.hear(anna, request)).find(({ to, message }) => to === "b:1" && message.kind === "ping"),
       "a ping to Bert",
     );
     const sequence = ping.message.kind === "ping" ? ping.message.sequence : 0;
-    const passedOn = sent(bench.hear(bert, { kind: "ack", sequence }));
+    const passedOn = sent(harness.hear(bert, { kind: "ack", sequence }));
     expect(
       passedOn.map(({ to, message }) => [to, message.kind === "ack" && message.sequence]),
     ).toContainEqual(["a:1", 77]);
 
-    bench.hear(anna, { ...request, sequence: 78 });
-    const late = sent(bench.pass(70)).filter(({ message }) => message.kind === "nack");
+    harness.hear(anna, { ...request, sequence: 78 });
+    const late = sent(harness.pass(70)).filter(({ message }) => message.kind === "nack");
     expect(late.map(({ to, message }) => [to, message.kind === "nack" && message.sequence])).toEqual([
       ["a:1", 78],
     ]);
   });
 
   test("a ping meant for another member is not answered", () => {
-    const effects = new Bench().hear(anna, { kind: "ping", target: bert, sequence: 1 });
+    const effects = new Harness().hear(anna, { kind: "ping", target: bert, sequence: 1 });
     expect(sent(effects).some(({ message }) => message.kind === "ack")).toBe(false);
     expect(events(effects).map(({ kind }) => kind)).toEqual(["message-rejected"]);
   });
@@ -192,72 +192,72 @@ describe("probing", () => {
 
 describe("refuting", () => {
   test("the ack to a ping already refutes a suspicion of this node", () => {
-    const bench = new Bench();
+    const harness = new Harness();
     const accusation = { kind: "suspect", id: self, incarnation: 4, accuser: anna, evidence: 0 } as const;
-    const effects = bench.hear(anna, { kind: "ping", target: self, sequence: 9 }, [accusation]);
+    const effects = harness.hear(anna, { kind: "ping", target: self, sequence: 9 }, [accusation]);
     const ack = defined(
       sent(effects).find(({ message }) => message.kind === "ack"),
       "an ack",
     );
     const own = ack.message.updates.find((update) => update.kind === "alive" && update.record.id === self);
     expect(own).toMatchObject({ record: { incarnation: 5 } });
-    expect(bench.machine.healthScore).toBe(1);
+    expect(harness.machine.healthScore).toBe(1);
   });
 
   test("a ping to a suspect includes the suspicion (Lifeguard's buddy system)", () => {
-    const bench = new Bench();
-    bench.hear(bert, { kind: "gossip" }, [
+    const harness = new Harness();
+    harness.hear(bert, { kind: "gossip" }, [
       { kind: "suspect", id: anna, incarnation: 0, accuser: bert, evidence: 0 },
     ]);
     const ping = defined(
-      sent(bench.pass(450)).find(({ to, message }) => to === "a:1" && message.kind === "ping"),
+      sent(harness.pass(450)).find(({ to, message }) => to === "a:1" && message.kind === "ping"),
       "a ping to Anna",
     );
     expect(ping.message.updates[0]).toMatchObject({ kind: "suspect", id: anna });
   });
 
   test("only a greater incarnation refutes", () => {
-    const bench = new Bench();
-    bench.hear(bert, { kind: "gossip" }, [
+    const harness = new Harness();
+    harness.hear(bert, { kind: "gossip" }, [
       { kind: "suspect", id: anna, incarnation: 0, accuser: bert, evidence: 0 },
     ]);
-    bench.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 0) }]);
-    expect(bench.status(anna)).toBe("suspect");
-    const effects = bench.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 1) }]);
-    expect(bench.status(anna)).toBe("alive");
+    harness.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 0) }]);
+    expect(harness.status(anna)).toBe("suspect");
+    const effects = harness.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 1) }]);
+    expect(harness.status(anna)).toBe("alive");
     expect(events(effects).map(({ kind }) => kind)).toEqual(["member-refuted"]);
   });
 
   test("a node raises its incarnation above that of its earlier run", () => {
-    const bench = new Bench();
+    const harness = new Harness();
     const from = { id: anna, address: "a:1" };
     const members = [{ record: { ...record(self, 6), addresses: ["old:1"] }, evidence: 0, goneForMs: 0 }];
-    bench.step({ kind: "push-pull-response", state: { from, members } });
-    expect(bench.machine.self.incarnation).toBe(7);
-    expect(bench.machine.self.addresses).toEqual(["self:1"]);
+    harness.step({ kind: "push-pull-response", state: { from, members } });
+    expect(harness.machine.self.incarnation).toBe(7);
+    expect(harness.machine.self.addresses).toEqual(["self:1"]);
   });
 });
 
 describe("a pause of the local node", () => {
   test("raises no suspicion, extends existing ones and worsens local health", () => {
-    const bench = new Bench();
-    bench.hear(bert, { kind: "gossip" }, [
+    const harness = new Harness();
+    harness.hear(bert, { kind: "gossip" }, [
       { kind: "suspect", id: anna, incarnation: 0, accuser: bert, evidence: 0 },
     ]);
-    bench.now += 5_000;
-    const effects = bench.step({ kind: "timeout" });
+    harness.now += 5_000;
+    const effects = harness.step({ kind: "timeout" });
     expect(events(effects).map(({ kind }) => kind)).toEqual(["self-paused"]);
-    expect(bench.status(anna)).toBe("suspect");
-    expect(bench.status(bert)).toBe("alive");
-    expect(bench.machine.healthScore).toBe(1);
-    bench.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 1) }]);
-    expect(bench.status(anna)).toBe("alive");
+    expect(harness.status(anna)).toBe("suspect");
+    expect(harness.status(bert)).toBe("alive");
+    expect(harness.machine.healthScore).toBe(1);
+    harness.hear(anna, { kind: "gossip" }, [{ kind: "alive", record: record(anna, 1) }]);
+    expect(harness.status(anna)).toBe("alive");
   });
 
   test("goes unnoticed if no timer was due", () => {
-    const bench = new Bench([]);
-    bench.now += 3_600_000;
-    expect(events(bench.step({ kind: "update-meta", meta }))).toEqual([]);
+    const harness = new Harness([]);
+    harness.now += 3_600_000;
+    expect(events(harness.step({ kind: "update-meta", meta }))).toEqual([]);
   });
 });
 
@@ -268,23 +268,23 @@ describe("push/pull", () => {
   };
 
   test("a death in the remote state is not accepted; the member is notified and probed", () => {
-    const bench = new Bench();
-    const effects = bench.step({ kind: "push-pull-response", state });
-    expect(bench.status(bert)).toBe("alive");
+    const harness = new Harness();
+    const effects = harness.step({ kind: "push-pull-response", state });
+    expect(harness.status(bert)).toBe("alive");
     const [first] = sent(effects);
     expect([first?.to, first?.message.updates[0]]).toMatchObject(["b:1", { kind: "dead", id: bert }]);
   });
 
   test("the death of an unknown member is recorded without an event", () => {
-    const bench = new Bench([anna]);
-    const effects = bench.step({ kind: "push-pull-response", state });
-    expect(bench.status(bert)).toBe("dead");
+    const harness = new Harness([anna]);
+    const effects = harness.step({ kind: "push-pull-response", state });
+    expect(harness.status(bert)).toBe("dead");
     expect(events(effects)).toEqual([]);
   });
 
   test("every request gets a reply, whatever its sender", () => {
-    const bench = new Bench();
-    const replies = bench
+    const harness = new Harness();
+    const replies = harness
       .step({
         kind: "push-pull-request",
         requestId: 5,
@@ -296,15 +296,15 @@ describe("push/pull", () => {
 });
 
 test("an update is gossiped immediately if the gossip interval has passed", () => {
-  const bench = new Bench();
-  bench.pass(50);
+  const harness = new Harness();
+  harness.pass(50);
   for (let i = 0; i < 30; i++) {
-    for (const { to, message } of sent(bench.pass(100))) {
+    for (const { to, message } of sent(harness.pass(100))) {
       if (message.kind === "ping")
-        bench.hear(to.startsWith("a") ? anna : bert, { kind: "ack", sequence: message.sequence });
+        harness.hear(to.startsWith("a") ? anna : bert, { kind: "ack", sequence: message.sequence });
     }
   }
-  const effects = sent(bench.step({ kind: "update-meta", meta: { ...meta, freeCpuMillis: 2 } }));
+  const effects = sent(harness.step({ kind: "update-meta", meta: { ...meta, freeCpuMillis: 2 } }));
   expect(effects.map(({ to, message }) => [to, message.kind]).toSorted()).toEqual([
     ["a:1", "gossip"],
     ["b:1", "gossip"],
@@ -312,21 +312,24 @@ test("an update is gossiped immediately if the gossip interval has passed", () =
 });
 
 test("M11: a banned member cannot be revived by gossip and is not pinged again", () => {
-  const bench = new Bench().measure();
-  bench.pass(2_500);
-  expect(bench.status(bert)).toBe("dead");
-  expect(events(bench.step({ kind: "shut-out", ids: [bert] })).map(({ kind }) => kind)).toEqual([
+  const harness = new Harness().measure();
+  harness.pass(2_500);
+  expect(harness.status(bert)).toBe("dead");
+  expect(events(harness.step({ kind: "shut-out", ids: [bert] })).map(({ kind }) => kind)).toEqual([
     "member-left",
   ]);
-  bench.hear(anna, { kind: "gossip" }, [
+  harness.hear(anna, { kind: "gossip" }, [
     { kind: "alive", record: record(anna, 9) },
     { kind: "alive", record: record(bert, 9) },
   ]);
   const told = { record: record(bert, 10), evidence: 0, goneForMs: 0 };
-  bench.step({ kind: "push-pull-response", state: { from: { id: anna, address: "a:1" }, members: [told] } });
-  const effects = bench.hear(bert, { kind: "ping", target: self, sequence: 1 });
-  expect([bench.status(anna), bench.status(bert)]).toEqual(["alive", "left"]);
-  const later = [...effects, ...bench.pass(4_000_000)];
+  harness.step({
+    kind: "push-pull-response",
+    state: { from: { id: anna, address: "a:1" }, members: [told] },
+  });
+  const effects = harness.hear(bert, { kind: "ping", target: self, sequence: 1 });
+  expect([harness.status(anna), harness.status(bert)]).toEqual(["alive", "left"]);
+  const later = [...effects, ...harness.pass(4_000_000)];
   expect(sent(later).filter(({ to }) => to === "b:1")).toEqual([]);
-  expect(bench.status(bert)).toBeUndefined();
+  expect(harness.status(bert)).toBeUndefined();
 });

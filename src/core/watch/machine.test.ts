@@ -41,7 +41,7 @@ const unknown: Finding = { charter: undefined, isMajority: true };
  * A watch machine with one reader, a directory that responds immediately, and members that serve the
  * histories.
  */
-class Bench {
+class Harness {
   readonly #machine = new WatchMachine(0);
   #now = 0;
   #lines: WatchLine[] = [];
@@ -98,31 +98,31 @@ class Bench {
   }
 }
 
-const having = (version: string) => new Bench({ have: { deployment: { [name]: version } } });
+const having = (version: string) => new Harness({ have: { deployment: { [name]: version } } });
 
 describe("states", () => {
   test("a change of only the leader or index is not sent, and a short election marks nothing as unsure", () => {
-    const bench = new Bench().tell("n1", statusUpdate());
-    expect(bench.run()).toEqual([`1.1.5-${a}-d5`, "synced"]);
-    bench.feed({ kind: "source-lost", node: "n1" });
-    expect(bench.run(1_500)).toEqual([]);
-    expect(bench.tell("n2", statusUpdate({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
+    const harness = new Harness().tell("n1", statusUpdate());
+    expect(harness.run()).toEqual([`1.1.5-${a}-d5`, "synced"]);
+    harness.feed({ kind: "source-lost", node: "n1" });
+    expect(harness.run(1_500)).toEqual([]);
+    expect(harness.tell("n2", statusUpdate({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
   });
 
   test("W2: a state older than the reader's or the node's is held back and marked as unsure", () => {
-    const bench = having(`1.1.9-${a}-d9`).tell("n1", statusUpdate());
-    expect(bench.run()).toEqual([`synced ${name}`]);
-    expect(bench.tell("n2", statusUpdate({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
-    bench.feed({ kind: "source-lost", node: "n2" });
-    expect(bench.run(5_000)).toEqual([`synced ${name}`]);
+    const harness = having(`1.1.9-${a}-d9`).tell("n1", statusUpdate());
+    expect(harness.run()).toEqual([`synced ${name}`]);
+    expect(harness.tell("n2", statusUpdate({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
+    harness.feed({ kind: "source-lost", node: "n2" });
+    expect(harness.run(5_000)).toEqual([`synced ${name}`]);
   });
 
   test("W2: an earlier lineage is sent only if a majority of directory nodes confirms it", () => {
-    const bench = having(`1.2.3-${b}-d3`).tell("n1", statusUpdate());
-    bench.finding = charter(a, 1, false, false);
-    expect(bench.run(5_000)).toEqual([`synced ${name}`]);
-    bench.finding = charter(a, 1, false);
-    expect(bench.run(20_000)).toEqual([`1.1.5-${a}-d5`, "synced"]);
+    const harness = having(`1.2.3-${b}-d3`).tell("n1", statusUpdate());
+    harness.finding = charter(a, 1, false, false);
+    expect(harness.run(5_000)).toEqual([`synced ${name}`]);
+    harness.finding = charter(a, 1, false);
+    expect(harness.run(20_000)).toEqual([`1.1.5-${a}-d5`, "synced"]);
   });
 
   test.each([
@@ -138,59 +138,63 @@ describe("states", () => {
     ["a deployment's own tombstone ends it without a majority", charter(a, 2, true, false), true],
     ["the tombstone of a later deployment ends an earlier one", charter(b, 3, true, false), true],
   ])("W3: %s", (_what, finding, isGone) => {
-    const bench = having(`2.2.5-${a}-d5`);
-    bench.finding = finding;
-    expect(bench.run(2 * watchTimes.forgetMs)).toEqual(isGone ? ["gone", "synced"] : [`synced ${name}`]);
+    const harness = having(`2.2.5-${a}-d5`);
+    harness.finding = finding;
+    expect(harness.run(2 * watchTimes.forgetMs)).toEqual(isGone ? ["gone", "synced"] : [`synced ${name}`]);
   });
 
   test("W3: a deletion is sent only after the tombstone, and a deposed leader cannot undo it", () => {
-    const bench = new Bench().tell("n1", statusUpdate());
-    bench.run();
-    expect(bench.tell("n1", statusUpdate({ index: 8, status: "deleted" })).run()).toEqual([]);
-    bench.finding = charter(a, 1, true);
-    expect(bench.run(1_500)).toEqual(["gone"]);
-    expect(bench.tell("n2", statusUpdate()).run(5_000)).toEqual([]);
-    expect(bench.tell("n1", statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
+    const harness = new Harness().tell("n1", statusUpdate());
+    harness.run();
+    expect(harness.tell("n1", statusUpdate({ index: 8, status: "deleted" })).run()).toEqual([]);
+    harness.finding = charter(a, 1, true);
+    expect(harness.run(1_500)).toEqual(["gone"]);
+    expect(harness.tell("n2", statusUpdate()).run(5_000)).toEqual([]);
+    expect(harness.tell("n1", statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
       `2.2.5-${b}-d5`,
     ]);
   });
 
   test("names that only a reader knows are looked up at a limited rate and delay no deletion", () => {
     const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
-    const bench = new Bench({ have: { deployment: Object.fromEntries(claimed) } });
-    bench.tell("n1", statusUpdate()).run(50);
-    bench.finding = charter(a, 1, true);
-    bench.tell("n1", statusUpdate({ index: 8, status: "deleted" }));
-    bench.feed({ kind: "source-lost", node: "n1" });
-    expect(bench.run(50)).toEqual(["gone"]);
-    bench.run(800);
-    expect(bench.asked.length).toBeLessThan(300);
-    bench.run(10_000);
-    expect(new Set(bench.asked).size).toBe(claimed.length + 1);
+    const harness = new Harness({ have: { deployment: Object.fromEntries(claimed) } });
+    harness.tell("n1", statusUpdate()).run(50);
+    harness.finding = charter(a, 1, true);
+    harness.tell("n1", statusUpdate({ index: 8, status: "deleted" }));
+    harness.feed({ kind: "source-lost", node: "n1" });
+    expect(harness.run(50)).toEqual(["gone"]);
+    harness.run(800);
+    expect(harness.asked.length).toBeLessThan(300);
+    harness.run(10_000);
+    expect(new Set(harness.asked).size).toBe(claimed.length + 1);
   });
 
   test("W4: a deployment that only the directory knows is marked as unsure", () => {
-    const bench = new Bench();
-    bench.finding = charter(a, 1, false);
-    bench.feed({ kind: "census", names: [name] });
-    expect(bench.run()).toEqual([`synced ${name}`]);
+    const harness = new Harness();
+    harness.finding = charter(a, 1, false);
+    harness.feed({ kind: "census", names: [name] });
+    expect(harness.run()).toEqual([`synced ${name}`]);
   });
 
   test("`synced` waits one second for an unresponsive node, but states from other nodes do not wait", () => {
-    const bench = new Bench().tell("n1", statusUpdate());
-    bench.feed({ kind: "source", node: "n2", stage: "awaited", bulletins: [], withdrawn: [] });
-    expect([bench.run(50), bench.run(900), bench.run(200)]).toEqual([[`1.1.5-${a}-d5`], [], ["synced"]]);
+    const harness = new Harness().tell("n1", statusUpdate());
+    harness.feed({ kind: "source", node: "n2", stage: "awaited", bulletins: [], withdrawn: [] });
+    expect([harness.run(50), harness.run(900), harness.run(200)]).toEqual([
+      [`1.1.5-${a}-d5`],
+      [],
+      ["synced"],
+    ]);
   });
 
   test("W6: a slow reader gets the newest state, and nothing is fetched for it meanwhile", () => {
-    const bench = new Bench({ kinds: ["deployment", "event"] });
-    bench.isSlow = true;
-    expect(bench.run()).toEqual(["synced"]);
+    const harness = new Harness({ kinds: ["deployment", "event"] });
+    harness.isSlow = true;
+    expect(harness.run()).toEqual(["synced"]);
     for (let index = 1; index <= 50; index++)
-      bench.tell("n1", statusUpdate({ index, historyCount: index })).run();
-    expect(bench.reads).toEqual([]);
-    bench.feed({ kind: "ready", reader: 1 });
-    expect(bench.run()).toEqual([`1.1.50-${a}-d50`]);
+      harness.tell("n1", statusUpdate({ index, historyCount: index })).run();
+    expect(harness.reads).toEqual([]);
+    harness.feed({ kind: "ready", reader: 1 });
+    expect(harness.run()).toEqual([`1.1.50-${a}-d50`]);
   });
 });
 
@@ -249,9 +253,9 @@ describe("W5: histories", () => {
   });
 
   test("a long history is sent in batches, each line once", () => {
-    const bench = new Bench({ kinds: ["event"] });
-    bench.histories.set(a, history([a], 1_500, times(1_000, "ready")));
-    const lines = bench.tell("n1", statusUpdate({ historyCount: 1_500 })).run();
+    const harness = new Harness({ kinds: ["event"] });
+    harness.histories.set(a, history([a], 1_500, times(1_000, "ready")));
+    const lines = harness.tell("n1", statusUpdate({ historyCount: 1_500 })).run();
     expect(lines).toEqual([...Array.from({ length: 1_000 }, (_, at) => `${a}.${501 + at}`), "synced"]);
   });
 
@@ -267,9 +271,11 @@ describe("W5: histories", () => {
   test("a deleted deployment's last lines precede those of its successor, or are reported as missed", () => {
     const next = statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
     const linesWith = (...statusUpdates: readonly StatusUpdate[]) => {
-      const bench = new Bench({ kinds: ["event"], have: { event: { [name]: `${a}.1` } } });
-      bench.histories.set(a, history([a], 2, ["declared", "deleted"])).set(b, history([b], 1, ["declared"]));
-      return bench.tell("n1", ...statusUpdates).run();
+      const harness = new Harness({ kinds: ["event"], have: { event: { [name]: `${a}.1` } } });
+      harness.histories
+        .set(a, history([a], 2, ["declared", "deleted"]))
+        .set(b, history([b], 1, ["declared"]));
+      return harness.tell("n1", ...statusUpdates).run();
     };
     const ended = statusUpdate({ status: "deleted", historyCount: 2 });
     expect(linesWith(next, ended)).toEqual([`${a}.2.end`, `${a}.2.end-${b}.1`, "synced"]);
@@ -280,15 +286,15 @@ describe("W5: histories", () => {
     [`${a}.2.end`, ["gone"]],
     [`${a}.1`, ["missed", "gone"]],
   ])("the bookmark %s of a deleted deployment is closed once no member can remain", (version, expected) => {
-    const bench = new Bench({ kinds: ["event"], have: { event: { [name]: version } } });
-    bench.finding = charter(a, 1, true);
-    expect([bench.run(watchTimes.forgetMs - 1_000), bench.run(3_000)]).toEqual([["synced"], expected]);
+    const harness = new Harness({ kinds: ["event"], have: { event: { [name]: version } } });
+    harness.finding = charter(a, 1, true);
+    expect([harness.run(watchTimes.forgetMs - 1_000), harness.run(3_000)]).toEqual([["synced"], expected]);
   });
 
   test("a history is marked as unsure until a member serves it", () => {
-    const bench = new Bench({ kinds: ["event"] }).tell("n1", statusUpdate({ historyCount: 1 }));
-    expect(bench.run()).toEqual([`synced ${name}`]);
-    bench.histories.set(a, history([a], 1, ["declared"]));
-    expect(bench.run(2_000)).toEqual([`${a}.1`, "synced"]);
+    const harness = new Harness({ kinds: ["event"] }).tell("n1", statusUpdate({ historyCount: 1 }));
+    expect(harness.run()).toEqual([`synced ${name}`]);
+    harness.histories.set(a, history([a], 1, ["declared"]));
+    expect(harness.run(2_000)).toEqual([`${a}.1`, "synced"]);
   });
 });

@@ -16,7 +16,7 @@ function run(id: string, cpuMillis: number, replica = 0): ContainerUsageView {
   return { ...place, ...rest, id, cpuMicros: cpuMillis * 10_000, memoryBytes: 4_096 };
 }
 
-function bench() {
+function harness() {
   const rings = new UsageRings();
   return {
     record(step: number, containers: readonly ContainerUsageView[]): void {
@@ -29,7 +29,7 @@ function bench() {
 }
 
 test("a restart, a decreasing counter and a missed sample leave gaps", () => {
-  const { record, read } = bench();
+  const { record, read } = harness();
   record(0, [run("a", 100)]);
   record(1, [run("a", 130)]);
   record(2, [run("b", 500)]);
@@ -47,14 +47,14 @@ test("a restart, a decreasing counter and a missed sample leave gaps", () => {
 });
 
 test("two runs of the same container and replica are summed", () => {
-  const { record, read } = bench();
+  const { record, read } = harness();
   record(0, [run("old", 0), run("new", 0)]);
   record(1, [run("old", 1), run("new", 2)]);
   expect(read(1, { steps: 1 }).containers).toMatchObject([{ cpuMillis: [3], memoryBytes: [8_192] }]);
 });
 
 test("a crash loop uses one ring, and a stopped replica keeps its samples for an hour", () => {
-  const { record, read } = bench();
+  const { record, read } = harness();
   record(0, [run("ended", 0, 1)]);
   for (let step = 1; step < pastSteps; step++) record(step, [run(`run ${step}`, 1)]);
   expect(read(pastSteps - 1).containers.map(({ replica }) => replica)).toEqual([1, 0]);
@@ -63,7 +63,7 @@ test("a crash loop uses one ring, and a stopped replica keeps its samples for an
 });
 
 test("samples from the previous hour do not reappear in a gap", () => {
-  const { record, read } = bench();
+  const { record, read } = harness();
   for (let step = 0; step < pastSteps; step++) record(step, [run("a", step)]);
   record(pastSteps + 2, [run("a", 0)]);
   const [one] = read(pastSteps + 3).containers;
@@ -74,7 +74,7 @@ test("samples from the previous hour do not reappear in a gap", () => {
 });
 
 test("memory and response size are bounded, and running containers have priority", () => {
-  const { record, read } = bench();
+  const { record, read } = harness();
   const runs = (from: number, length: number) =>
     Array.from({ length }, (_, index) => run(`${from + index}`, 0, from + index));
   record(0, runs(0, ringsMax));

@@ -3,7 +3,7 @@
  * patterns to this release's messages, so a failure here must be fixed in the producer, not in the patterns.
  */
 import { expect, test } from "bun:test";
-import { Bench } from "../../core/keeper/testing/bench.ts";
+import { Harness } from "../../core/keeper/testing/bench.ts";
 import {
   containerOf,
   probeOf,
@@ -109,17 +109,17 @@ test.each<[StepName, readonly StepName[]]>([
   ["create", ["ensure-image", "attach"]],
   ["start", ["ensure-image", "attach", "create"]],
 ])("a failure to %s a container hides the runtime's error", (step, earlier) => {
-  const bench = new Bench(replicaOf([containerOf("app")]));
+  const harness = new Harness(replicaOf([containerOf("app")]));
   const target = (name: StepName) => ({
     promise: "g/1",
     step: name,
     ...(name === "attach" ? {} : { container: "app" }),
   });
   for (const name of earlier)
-    bench.feed({ kind: "step-done", ...target(name), networkNamespace: "/netns/1" });
+    harness.feed({ kind: "step-done", ...target(name), networkNamespace: "/netns/1" });
   const error = { code: "failed", message: "bad argument hunter2", permanent: true, owner: "spec" } as const;
-  bench.feed({ kind: "step-failed", ...target(step), error });
-  expect(shown(bench.report.message)).toBe(`cannot ${step} the container: muster-withheld`);
+  harness.feed({ kind: "step-failed", ...target(step), error });
+  expect(shown(harness.report.message)).toBe(`cannot ${step} the container: muster-withheld`);
 });
 
 test.each([
@@ -134,15 +134,15 @@ test.each([
   ["muster-withheld", () => Promise.reject(new Error("cannot run hunter2"))],
 ])("a failed probe hides what it quotes: %s", async (expected, exec) => {
   const probes = new InstanceProbes({ clock, runtime: { exec } } as unknown as InstanceProbesPorts);
-  const bench = new Bench(
+  const harness = new Harness(
     replicaOf([containerOf("app", { probes: { readiness: probeOf({ failureThreshold: 1 }) } })]),
   ).settle();
-  const containerId = bench.observed("app", "running").id;
+  const containerId = harness.observed("app", "running").id;
   const answer = await probes.probe(
     { kind: "exec", command: ["check"] },
     { containerId, endpointId: "e", timeoutMs: 1 },
   );
-  bench.feed({
+  harness.feed({
     kind: "probed",
     promise: "g/1",
     container: "app",
@@ -150,6 +150,6 @@ test.each([
     purpose: "readiness",
     ...answer,
   });
-  expect(bench.report.message).toContain("hunter2");
-  expect(shown(bench.report.message)).toBe(`readiness probe failed: ${expected}`);
+  expect(harness.report.message).toContain("hunter2");
+  expect(shown(harness.report.message)).toBe(`readiness probe failed: ${expected}`);
 });

@@ -25,7 +25,7 @@ test("red is not sent if colours are off", () => {
   expect([paint(true).includes("31m"), paint(false).includes("31m")]).toEqual([true, false]);
 });
 
-function bench(write: () => Promise<void> = () => Promise.resolve()) {
+function harness(write: () => Promise<void> = () => Promise.resolve()) {
   const keys = new TransformStream<Uint8Array, Uint8Array>();
   const typing = keys.writable.getWriter();
   const seen = { sent: "", isRaw: false, count: 0, ends: [] as unknown[] };
@@ -66,7 +66,7 @@ function bench(write: () => Promise<void> = () => Promise.resolve()) {
 
 test("a blocked connection gets only the newest frame when it unblocks", async () => {
   const drained = Promise.withResolvers<void>();
-  const { tty, flood, frames } = bench(() => drained.promise);
+  const { tty, flood, frames } = harness(() => drained.promise);
   tty.open();
   await flood();
   drained.resolve();
@@ -75,7 +75,7 @@ test("a blocked connection gets only the newest frame when it unblocks", async (
 });
 
 test("a slow terminal gets at most two unconfirmed frames", async () => {
-  const { tty, flood, frames, confirm } = bench();
+  const { tty, flood, frames, confirm } = harness();
   tty.open();
   await turn();
   await confirm();
@@ -85,14 +85,14 @@ test("a slow terminal gets at most two unconfirmed frames", async () => {
 });
 
 test("a terminal that never confirms gets every frame", async () => {
-  const { tty, flood, frames } = bench();
+  const { tty, flood, frames } = harness();
   tty.open();
   await flood();
   expect(frames().at(-1)).toBe("frame 100");
 });
 
 test("a drawing error closes the dashboard, and the terminal is restored after its last receipt", async () => {
-  const { tty, seen, confirm } = bench();
+  const { tty, seen, confirm } = harness();
   const close = tty.open();
   await turn();
   seen.count = -1;

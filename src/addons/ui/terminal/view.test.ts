@@ -63,7 +63,7 @@ const usual = [
   deployment("mailer", ["n3"], failing("exited with 1")),
 ];
 
-class Bench {
+class Harness {
   readonly #state = new DashboardState();
   readonly effects: Effect[] = [];
   size: Size = { columns: 80, rows: 24 };
@@ -126,8 +126,8 @@ class Bench {
 }
 
 test("a problem is listed first with its hint, and the other deployments form a matrix", () => {
-  const bench = new Bench(usual);
-  expect(bench.lines.slice(0, 12)).toEqual([
+  const harness = new Harness(usual);
+  expect(harness.lines.slice(0, 12)).toEqual([
     "One of three deployments needs attention.  4 replicas run on 3 nodes      via n1",
     "",
     "  DEPLOYMENT  RUNS     CPU    MEMORY    n1    n2    n3",
@@ -141,32 +141,32 @@ test("a problem is listed first with its hint, and the other deployments form a 
     "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
     "  0  n3  restarting    6m  3 restarts  exited with 1",
   ]);
-  expect(bench.atCursor).toStartWith("! mailer");
+  expect(harness.atCursor).toStartWith("! mailer");
 });
 
 test("the selection follows its deployment when rows are reordered", () => {
-  const bench = new Bench(usual).press("down").hear(deployment("a", ["n1"], failing("new")));
-  expect(bench.atCursor).toStartWith("  api");
-  expect(bench.hear({ deployment: "default/api", gone: true }).atCursor).toStartWith("! a ");
+  const harness = new Harness(usual).press("down").hear(deployment("a", ["n1"], failing("new")));
+  expect(harness.atCursor).toStartWith("  api");
+  expect(harness.hear({ deployment: "default/api", gone: true }).atCursor).toStartWith("! a ");
 });
 
 test("a change needs one confirmation with y, and applies exactly what was shown", () => {
-  const bench = new Bench(usual).press("G", "+", "+");
-  expect(bench.atCursor).toStartWith("Scale web from 3 to 5 replicas?");
-  bench.hear({ deployment: "default/web", gone: true }).press("y");
-  expect(bench.press("r", "enter", "-", "q", "+", "-", "y").lines.at(-1)).toBe("Nothing was changed.");
-  expect(step(bench.press("r").state, { kind: "paste", text: "y" }, bench.size).effect).toBeUndefined();
-  expect(bench.press("y").effects).toMatchObject([
+  const harness = new Harness(usual).press("G", "+", "+");
+  expect(harness.atCursor).toStartWith("Scale web from 3 to 5 replicas?");
+  harness.hear({ deployment: "default/web", gone: true }).press("y");
+  expect(harness.press("r", "enter", "-", "q", "+", "-", "y").lines.at(-1)).toBe("Nothing was changed.");
+  expect(step(harness.press("r").state, { kind: "paste", text: "y" }, harness.size).effect).toBeUndefined();
+  expect(harness.press("y").effects).toMatchObject([
     { kind: "scale", label: "web", to: 5 },
     { kind: "restart", label: "mailer" },
   ]);
 });
 
 test("a shell opens in the selected replica, and an unavailable action explains why", () => {
-  const bench = new Bench(usual);
-  expect(bench.press("s").lines.at(-1)).toBe("! No replica of mailer is running; press l for the logs.");
-  expect(bench.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
-  const viewer = new Bench(usual, { self: { caller: "eve", role: "viewer", node: "n1" } });
+  const harness = new Harness(usual);
+  expect(harness.press("s").lines.at(-1)).toBe("! No replica of mailer is running; press l for the logs.");
+  expect(harness.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
+  const viewer = new Harness(usual, { self: { caller: "eve", role: "viewer", node: "n1" } });
   for (const key of ["r", "s", "+", "-"])
     expect(viewer.press(key).lines.at(-1)).toEndWith("requires the editor role, but eve is a viewer.");
   expect(viewer.press("y").effects).toEqual([]);
@@ -174,67 +174,67 @@ test("a shell opens in the selected replica, and an unavailable action explains 
 });
 
 test("while no node responds, the last state is dimmed and actions are disabled", () => {
-  const bench = new Bench(usual, { silence: { forMs: 7_000, reason: "no agent answers" } });
-  expect(bench.lines[0]).toStartWith("! No node has responded for 7s.");
-  const styles = frameOf(bench.state, bench.size)
+  const harness = new Harness(usual, { silence: { forMs: 7_000, reason: "no agent answers" } });
+  expect(harness.lines[0]).toStartWith("! No node has responded for 7s.");
+  const styles = frameOf(harness.state, harness.size)
     .lines.slice(2, 12)
     .flat()
     .map(({ style }) => style);
   expect(new Set(styles)).toEqual(new Set(["dim"]));
-  expect(bench.press("r", "y").effects).toEqual([]);
+  expect(harness.press("r", "y").effects).toEqual([]);
 });
 
 test("an empty fleet and a filter without matches each show a message", () => {
-  expect(new Bench(three).press("l", "s", "r", "enter", "down").text).toMatch(
+  expect(new Harness(three).press("l", "s", "r", "enter", "down").text).toMatch(
     /^Nothing is deployed yet\.[^]*muster run/,
   );
-  const bench = new Bench(usual);
-  expect(bench.press("/", "q", "q").text).toContain('No deployment has "qq"');
-  expect(bench.press("erase-line", "w", "enter").atCursor).toStartWith("  web");
-  expect(bench.text).not.toContain("api");
-  expect(bench.press("escape").text).toContain("api");
-  expect(bench.atCursor).toStartWith("  web");
+  const harness = new Harness(usual);
+  expect(harness.press("/", "q", "q").text).toContain('No deployment has "qq"');
+  expect(harness.press("erase-line", "w", "enter").atCursor).toStartWith("  web");
+  expect(harness.text).not.toContain("api");
+  expect(harness.press("escape").text).toContain("api");
+  expect(harness.atCursor).toStartWith("  web");
 });
 
 const manyMachines = Array.from({ length: 32 }, (_, at) => machine(`n${at + 1}`));
 
 test("with 500 deployments on 32 nodes, every row and node can be reached", () => {
-  const bench = new Bench([
+  const harness = new Harness([
     ...manyMachines,
     ...Array.from({ length: 500 }, (_, at) => deployment(`d${at}`, [`n${(at % 32) + 1}`])),
   ]);
-  expect(bench.press("G").atCursor).toMatch(/^ {2}d499 .* n20$/);
-  expect(bench.text).toMatch(/500 of 500 +m shows voters and leaders/);
-  expect(bench.press("m", ...manyMachines.map(() => "right")).lines[2]).toEndWith("n31  n32");
-  expect(bench.press("n", "G").text).toContain("n32");
-  expect(bench.press("p", "G").text).toContain("d499/0");
-  bench.size = { columns: 200, rows: 50 };
-  expect(bench.press("escape").lines[2]).toMatch(/ n1 +n2 .* n32$/);
+  expect(harness.press("G").atCursor).toMatch(/^ {2}d499 .* n20$/);
+  expect(harness.text).toMatch(/500 of 500 +m shows voters and leaders/);
+  expect(harness.press("m", ...manyMachines.map(() => "right")).lines[2]).toEndWith("n31  n32");
+  expect(harness.press("n", "G").text).toContain("n32");
+  expect(harness.press("p", "G").text).toContain("d499/0");
+  harness.size = { columns: 200, rows: 50 };
+  expect(harness.press("escape").lines[2]).toMatch(/ n1 +n2 .* n32$/);
 });
 
 const numbered = (from: number, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `line ${from + at}.`);
 
 test("a log follows its end, pauses when scrolled, and is bounded", () => {
-  const bench = new Bench(usual).press("l").log(numbered(0, 100));
-  expect(bench.atCursor).toEndWith("line 99.");
-  const before = bench.press("page-up").lines.slice(3, 22);
-  expect(bench.log(numbered(100, 50), 100).lines.slice(3, 22)).toEqual(before);
-  expect(bench.press("G").log(numbered(150, logLinesMax), 150).atCursor).toEndWith("line 10149.");
-  expect(bench.press("g").lines[3]).toEndWith("line 150.");
-  expect(bench.press("e").state.logs).toMatchObject({ source: { isEnded: true }, entries: [] });
+  const harness = new Harness(usual).press("l").log(numbered(0, 100));
+  expect(harness.atCursor).toEndWith("line 99.");
+  const before = harness.press("page-up").lines.slice(3, 22);
+  expect(harness.log(numbered(100, 50), 100).lines.slice(3, 22)).toEqual(before);
+  expect(harness.press("G").log(numbered(150, logLinesMax), 150).atCursor).toEndWith("line 10149.");
+  expect(harness.press("g").lines[3]).toEndWith("line 150.");
+  expect(harness.press("e").state.logs).toMatchObject({ source: { isEnded: true }, entries: [] });
 });
 
 test("a search starts at the newest match, even deep inside a long line", () => {
   const long = `${"x".repeat(3_000)} Refused ${"y".repeat(250_000)}`;
-  const bench = new Bench(usual)
+  const harness = new Harness(usual)
     .press("l")
     .log(["first (refused", ...numbered(0, 50), long, ...numbered(50, 50)]);
-  expect(bench.press("/", ..."refused", "enter").text).toMatch(/2 of 2[^]*Refused/);
-  expect(bench.press("n").atCursor).toEndWith("> first (refused");
-  expect(bench.press("f").text).toMatch(/249009 more characters/);
-  expect(bench.press("g").text).not.toContain("line 0.");
-  expect(bench.press("/", "(", "R").text).toContain("not found");
+  expect(harness.press("/", ..."refused", "enter").text).toMatch(/2 of 2[^]*Refused/);
+  expect(harness.press("n").atCursor).toEndWith("> first (refused");
+  expect(harness.press("f").text).toMatch(/249009 more characters/);
+  expect(harness.press("g").text).not.toContain("line 0.");
+  expect(harness.press("/", "(", "R").text).toContain("not found");
 });
 
 const hostile = "\u001b[2J\u001b]0;x\u0007\u009b1m\r\n<b>日本語</b> \u202eשלום 👩‍👩‍👧 e\u0301";
@@ -259,10 +259,10 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
     fc.property(
       fc.array(fc.tuple(fc.constantFrom(...keys), size), { minLength: 10, maxLength: 30 }),
       (moves) => {
-        const bench = new Bench(lines);
+        const harness = new Harness(lines);
         for (const [at, [key, now]] of moves.entries()) {
-          bench.size = now;
-          const frame = frameOf(bench.press(key).log([hostile.repeat(9), ""], 2 * at).state, now);
+          harness.size = now;
+          const frame = frameOf(harness.press(key).log([hostile.repeat(9), ""], 2 * at).state, now);
           const shown = frame.lines.map((line) => cut(line, now.columns));
           expect(shown).toHaveLength(now.rows);
           expect(Math.max(...shown.map(widthOf))).toBeLessThanOrEqual(now.columns);
@@ -275,9 +275,9 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
 });
 
 test("line mode prints the fleet once, and then only changes", () => {
-  const bench = new Bench(usual);
+  const harness = new Harness(usual);
   const teller = new Teller();
-  const news = (...lines: readonly WatchLine[]) => teller.news(bench.hear(...lines).state.fleet);
+  const news = (...lines: readonly WatchLine[]) => teller.news(harness.hear(...lines).state.fleet);
   expect(news().slice(0, 6)).toEqual([
     "One of three deployments needs attention.",
     "Connected to n1.",
@@ -295,7 +295,7 @@ test("line mode prints the fleet once, and then only changes", () => {
     "api was deleted.",
   ]);
   expect(news(machine("n2", "dead"))).toContain("Node n2 is dead.");
-  const silent = { ...bench.state.fleet, silence: { forMs: 0, reason: "it is off" } };
+  const silent = { ...harness.state.fleet, silence: { forMs: 0, reason: "it is off" } };
   expect([teller.news(silent), teller.news(silent), news()]).toEqual([
     ["No node responds: it is off. Retrying."],
     [],
@@ -304,14 +304,14 @@ test("line mode prints the fleet once, and then only changes", () => {
 });
 
 test("line mode describes a job by its runs, and prints each failed run", () => {
-  const bench = new Bench(usual);
+  const harness = new Harness(usual);
   const teller = new Teller();
   const after = (number: number, result: "ok" | "failed"): string => {
     const line = deployment("report", []);
     if (!("deployment" in line && "is" in line)) throw new Error("no deployment");
     const counts = { tries: 1, completed: 0, completions: 1, nodes: [], nodeNames: [] };
     const job = { last: { number, result, cause: "schedule" as const, dueMs: nowMs, ...counts } };
-    return teller.news(bench.hear({ ...line, is: { ...line.is, job } }).state.fleet).join("\n");
+    return teller.news(harness.hear({ ...line, is: { ...line.is, job } }).state.fleet).join("\n");
   };
   expect(after(1, "ok")).toContain("report: run 1 ok; leader n1");
   expect(after(2, "failed")).toContain("report needs attention: run 2 failed");
@@ -323,25 +323,25 @@ test("a job between its runs shows its schedule, its next run and its results", 
   const last = { ...plain, number: 2, dueMs: nowMs - 600_000, result: "ok" };
   const failed = { ...plain, number: 1, dueMs: nowMs - 1_200_000, result: "failed", reason: "exited with 7" };
   const plan = { schedule: "*/10 * * * *", timeZone: "Europe/Berlin", nextDueMs: nowMs + 300_000 };
-  const bench = new Bench([
+  const harness = new Harness([
     ...three,
     deployment("copy", [], {}, { job: { ...plan, last, recent: [last, failed] } }),
   ]);
-  expect(bench.text).toMatch(/copy +job /);
-  expect(bench.text).toContain(
+  expect(harness.text).toMatch(/copy +job /);
+  expect(harness.text).toContain(
     [
       "schedule */10 * * * * (Europe/Berlin); next run in 5m",
       "  run 2  10m ago  ok",
       "  run 1  20m ago  failed: exited with 7",
     ].join("\n"),
   );
-  expect(bench.press("enter").text).toContain("copy  runs on a schedule");
+  expect(harness.press("enter").text).toContain("copy  runs on a schedule");
 });
 
 test("a deployment with a volume names the node that it depends on", () => {
   const homes = ["n2", "n3"].map((node, replica) => ({ replica, node, nodeName: node }));
-  const bench = new Bench([...three, deployment("db", ["n2"], {}, { homes })]);
-  expect(bench.lines).toContain("its data is only on n2, so it cannot run without n2");
+  const harness = new Harness([...three, deployment("db", ["n2"], {}, { homes })]);
+  expect(harness.lines).toContain("its data is only on n2, so it cannot run without n2");
 });
 
 test("each problem that the replicas report is shown once, with its hint", () => {
@@ -349,8 +349,8 @@ test("each problem that the replicas report is shown once, with its hint", () =>
     { id: "mail", message: "mail is refused", next: "renew the key", sinceMs: 1 },
     { id: "queue", message: "the queue is full", sinceMs: 2 },
   ];
-  const bench = new Bench([...three, deployment("web", ["n1", "n2"], { problems })]);
-  expect(bench.text).toContain(
+  const harness = new Harness([...three, deployment("web", ["n1", "n2"], { problems })]);
+  expect(harness.text).toContain(
     "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ press l for its logs\nleader n1",
   );
 });
@@ -358,7 +358,7 @@ test("each problem that the replicas report is shown once, with its hint", () =>
 test("a replica that ended without an exit code is shown as failed", () => {
   const ended = { phase: "completed", ready: false, restarts: 0 };
   const containers = [{ ...ended, name: "main", isInit: false }];
-  const bench = new Bench([...three, deployment("once", ["n1"], { ...ended, containers })]);
-  expect(bench.text).toContain("needs attention");
-  expect(bench.text).not.toContain("completed");
+  const harness = new Harness([...three, deployment("once", ["n1"], { ...ended, containers })]);
+  expect(harness.text).toContain("needs attention");
+  expect(harness.text).not.toContain("completed");
 });

@@ -1,29 +1,29 @@
 import { expect, test } from "bun:test";
 import { defaultCohortOptions as options } from "../options.ts";
-import { running, type Bench } from "../testing/bench.ts";
+import { running, type Harness } from "../testing/bench.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 /** This deployment's staggered delay lies between `balanceMs` and this time. */
 const turn = 3.5 * options.balanceMs;
 const longest = 5 * options.balanceMs;
 
-function holderAnswers(bench: Bench, hasData: boolean): Bench {
-  for (const { promise } of bench.took("ask-unnamed-data"))
-    bench.feed({ kind: "unnamed-data-answer", promise, hasData });
-  return bench;
+function holderAnswers(harness: Harness, hasData: boolean): Harness {
+  for (const { promise } of harness.took("ask-unnamed-data"))
+    harness.feed({ kind: "unnamed-data-answer", promise, hasData });
+  return harness;
 }
 
 test("a replica moves to a less busy node, starts there first, and then stays", () => {
-  const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
-  expect(bench.pass(options.balanceMs - 1).places()).toEqual(whole);
-  expect(holderAnswers(bench.pass(turn), false).places()).toEqual([...whole, "g/3 2@a awarded"]);
-  expect(bench.took("call")).toEqual([]);
-  bench.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3" }] });
-  bench.report("a", "g/3", 1, "running").report("c", "g/2", 2, "stopped");
-  expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
-  bench.members({ promises: { a: 1, b: 2, c: 8 } }).pass(longest);
+  const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
+  expect(harness.pass(options.balanceMs - 1).places()).toEqual(whole);
+  expect(holderAnswers(harness.pass(turn), false).places()).toEqual([...whole, "g/3 2@a awarded"]);
+  expect(harness.took("call")).toEqual([]);
+  harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3" }] });
+  harness.report("a", "g/3", 1, "running").report("c", "g/2", 2, "stopped");
+  expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
+  harness.members({ promises: { a: 1, b: 2, c: 8 } }).pass(longest);
   // Node c now has no replica of this deployment, so another move would only repeat the first.
-  expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
+  expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
 });
 
 test.each<[string, Record<string, number>]>([
@@ -34,25 +34,25 @@ test.each<[string, Record<string, number>]>([
 });
 
 test("an imbalance that resolves in time moves nothing", () => {
-  const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
-  bench.pass(options.balanceMs - 1).members({ promises: { a: 5, b: 5, c: 5 } });
-  expect(bench.pass(longest).places()).toEqual(whole);
+  const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
+  harness.pass(options.balanceMs - 1).members({ promises: { a: 5, b: 5, c: 5 } });
+  expect(harness.pass(longest).places()).toEqual(whole);
 });
 
 test("a replica stays while its node is unresponsive, and permanently if it has unnamed data", () => {
-  const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
-  expect(bench.pass(longest).places()).toEqual(whole);
-  expect(holderAnswers(bench, true).pass(longest).places()).toEqual(whole);
-  expect(bench.took("ask-unnamed-data")).toEqual([]);
+  const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
+  expect(harness.pass(longest).places()).toEqual(whole);
+  expect(holderAnswers(harness, true).pass(longest).places()).toEqual(whole);
+  expect(harness.took("ask-unnamed-data")).toEqual([]);
 });
 
 test("a node that refuses the move is avoided, and the replica stays", () => {
-  const bench = running()
+  const harness = running()
     .members({ promises: { a: 0, b: 9, c: 9 } })
     .pass(longest);
-  holderAnswers(bench, false);
+  holderAnswers(harness, false);
   const refusal = { node: "a", reason: "policy", detail: "refuses the image" } as const;
-  bench.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3", refusal }] });
-  bench.offers({ a: 0, b: 0, c: 1 }).pass(longest);
-  expect(bench.places().filter((place) => place.endsWith("promised"))).toEqual(whole);
+  harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3", refusal }] });
+  harness.offers({ a: 0, b: 0, c: 1 }).pass(longest);
+  expect(harness.places().filter((place) => place.endsWith("promised"))).toEqual(whole);
 });

@@ -1,21 +1,23 @@
 import { expect, test } from "bun:test";
 import { defaultCohortOptions as options } from "../options.ts";
-import { Bench, specOf } from "../testing/bench.ts";
+import { Harness, specOf } from "../testing/bench.ts";
 
 const marks = (disk: string) => ({ labels: { disk }, taints: [] });
 
 /** Sets up one replica that cannot be scheduled on any node. */
-function unplaced(place: { readonly on: readonly string[] }): Bench {
-  const bench = new Bench(["a", "b"], { ...specOf(1), place }).lead().members({ marks: { b: marks("hdd") } });
-  for (let calls = 0; calls < 6; calls += 1) bench.offers({ a: 0, b: 0 }).pass(options.backoffMaxMs / 4);
-  bench.offers({ a: 0, b: 0 });
-  expect(bench.pass(10).took("call")).toEqual([]);
-  return bench;
+function unplaced(place: { readonly on: readonly string[] }): Harness {
+  const harness = new Harness(["a", "b"], { ...specOf(1), place })
+    .lead()
+    .members({ marks: { b: marks("hdd") } });
+  for (let calls = 0; calls < 6; calls += 1) harness.offers({ a: 0, b: 0 }).pass(options.backoffMaxMs / 4);
+  harness.offers({ a: 0, b: 0 });
+  expect(harness.pass(10).took("call")).toEqual([]);
+  return harness;
 }
 
 test("scheduling is retried immediately when a node's labels change", () => {
-  const bench = unplaced({ on: ["disk=ssd"] }).members({ marks: { b: marks("ssd") } });
-  expect(bench.took("call").map(({ to }) => to)).toContain("b");
+  const harness = unplaced({ on: ["disk=ssd"] }).members({ marks: { b: marks("ssd") } });
+  expect(harness.took("call").map(({ to }) => to)).toContain("b");
 });
 
 test("a deployment with an affinity rule retries when a node starts another replica", () => {

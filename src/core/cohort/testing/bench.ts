@@ -27,7 +27,7 @@ export function specOf(replicas: number, image = "web:1", ports: readonly PortSp
 }
 
 /** Drives the state machine of node "a". Proposals commit immediately unless `holdsLog` is set. */
-export class Bench {
+export class Harness {
   readonly machine: CohortMachine;
   now: Instant = 0;
   holdsLog = false;
@@ -201,10 +201,10 @@ export class Bench {
 }
 
 /** Returns a harness with three nodes and two running replicas: g/1 on b and g/2 on c. */
-export function running(spec = specOf(2)): Bench {
-  const bench = new Bench(["a", "b", "c"], spec, ["a", "b", "c"]).lead();
-  bench.offers({ a: 0, b: 1, c: 1 }).promiseAll();
-  bench.report("b", "g/1", 1, "running").report("c", "g/2", 1, "running");
-  bench.effects = [];
-  return bench;
+export function running(spec = specOf(2)): Harness {
+  const harness = new Harness(["a", "b", "c"], spec, ["a", "b", "c"]).lead();
+  harness.offers({ a: 0, b: 1, c: 1 }).promiseAll();
+  harness.report("b", "g/1", 1, "running").report("c", "g/2", 1, "running");
+  harness.effects = [];
+  return harness;
 }

@@ -8,7 +8,7 @@ import { singleContainer } from "../../../model/template.ts";
 import { readyWithinMsDefault, type UpdatePolicy } from "../../../model/update.ts";
 import type { UserChange } from "../commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
-import { Bench, specOf } from "../testing/bench.ts";
+import { Harness, specOf } from "../testing/bench.ts";
 
 const secret = (version: number): ConfigCopy => ({
   name: "pw",
@@ -23,38 +23,43 @@ function specWith(image: string, update: UpdatePolicy = {}): DeploymentSpec {
   return { ...specOf(1), template, update: { order: "stop-first", ...update } };
 }
 
-const stateOf = ({ machine }: Bench) => defined(machine.state, "a state");
-const failureOf = (bench: Bench) => stateOf(bench).rollout?.failure?.cause;
-const newestOf = (bench: Bench) => defined([...stateOf(bench).promises.values()].at(-1), "a promise");
+const stateOf = ({ machine }: Harness) => defined(machine.state, "a state");
+const failureOf = (harness: Harness) => stateOf(harness).rollout?.failure?.cause;
+const newestOf = (harness: Harness) => defined([...stateOf(harness).promises.values()].at(-1), "a promise");
 
-function report(bench: Bench, phase: InstancePhase, more: Partial<InstanceReport> = {}): Bench {
-  const { id, seq } = newestOf(bench);
-  return bench.report("a", id, seq + 1, phase, more);
+function report(harness: Harness, phase: InstancePhase, more: Partial<InstanceReport> = {}): Harness {
+  const { id, seq } = newestOf(harness);
+  return harness.report("a", id, seq + 1, phase, more);
 }
 
-function ask(bench: Bench, change: UserChange): Bench {
-  return bench.feed({ kind: "request", requestId: `r${stateOf(bench).index}`, change });
+function ask(harness: Harness, change: UserChange): Harness {
+  return harness.feed({ kind: "request", requestId: `r${stateOf(harness).index}`, change });
 }
 
 /** Returns a deployment whose replica became ready `startMs` after its start. */
-function started(startMs = 2_000, update: UpdatePolicy = {}): Bench {
-  const bench = new Bench(["a"], specWith("db:1", update)).lead().offers({ a: 1 }).promiseAll();
-  report(bench, "running", { ready: false }).pass(startMs);
-  return report(bench, "running").pass(options.trialMs);
+function started(startMs = 2_000, update: UpdatePolicy = {}): Harness {
+  const harness = new Harness(["a"], specWith("db:1", update)).lead().offers({ a: 1 }).promiseAll();
+  report(harness, "running", { ready: false }).pass(startMs);
+  return report(harness, "running").pass(options.trialMs);
 }
 
 /** Applies the change and simulates the node until the new replica is running but not ready. */
-function updated(bench: Bench, change: UserChange): Bench {
-  for (const { to, replaces } of ask(bench, change).took("prepare"))
-    bench.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
-  report(bench, "stopped");
-  if (stateOf(bench).promises.size === 0) bench.offers({ a: 1 });
-  return report(bench.promiseAll(), "running", { ready: false });
+function updated(harness: Harness, change: UserChange): Harness {
+  for (const { to, replaces } of ask(harness, change).took("prepare"))
+    harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
+  report(harness, "stopped");
+  if (stateOf(harness).promises.size === 0) harness.offers({ a: 1 });
+  return report(harness.promiseAll(), "running", { ready: false });
 }
 
-function withOldNode(bench: Bench): Bench {
+function withOldNode(harness: Harness): Harness {
   const alive = [{ id: "a", name: "a", free: { cpuMillis: 1000, memoryBytes: 1000 } }];
-  return bench.feed({ kind: "members", alive, suspect: [], dead: [{ id: "old", name: "old", protocol: 3 }] });
+  return harness.feed({
+    kind: "members",
+    alive,
+    suspect: [],
+    dead: [{ id: "old", name: "old", protocol: 3 }],
+  });
 }
 
 const newSecret: UserChange = { kind: "configs", copies: [secret(2)] };
@@ -84,28 +89,28 @@ test.each([
     () => report(updated(started(), newImage), "backoff", { restarts: 1 }),
   ],
 ])("while nothing serves, an unready replica with %s is rolled back after %d ms", (_name, waitMs, begin) => {
-  const bench = begin();
-  expect(failureOf(bench.pass(waitMs - 1))).toBeUndefined();
-  expect(failureOf(bench.pass(1))).toContain(`is not ready after ${waitMs / 1_000} s`);
+  const harness = begin();
+  expect(failureOf(harness.pass(waitMs - 1))).toBeUndefined();
+  expect(failureOf(harness.pass(1))).toContain(`is not ready after ${waitMs / 1_000} s`);
 });
 
 test("a new version fails if its replica completes with an unknown exit code", () => {
-  const bench = report(updated(started(), newImage), "completed", unknownEnd);
-  expect(failureOf(bench)).toBe("shop/web/0 exited and will not restart: its exit code is unknown");
+  const harness = report(updated(started(), newImage), "completed", unknownEnd);
+  expect(failureOf(harness)).toBe("shop/web/0 exited and will not restart: its exit code is unknown");
 });
 
 test("a new secret replaces a replica that ended with an unknown exit code, once all nodes support that rule", () => {
-  const hashAfter = (bench: Bench): string =>
-    stateOf(ask(report(bench, "completed", unknownEnd), newSecret)).templateHash;
+  const hashAfter = (harness: Harness): string =>
+    stateOf(ask(report(harness, "completed", unknownEnd), newSecret)).templateHash;
   expect([hashAfter(started()), hashAfter(withOldNode(started()))]).toEqual(["db:1+2", "db:1"]);
 });
 
 test("undo keeps the current secret, once all nodes support that rule", () => {
-  const undone = (prepare: (bench: Bench) => Bench): readonly unknown[] => {
-    const bench = ask(ask(prepare(started()), newImage), newSecret);
-    const { templateHash, spec } = stateOf(ask(bench, { kind: "undo", to: 1 }));
+  const undone = (prepare: (harness: Harness) => Harness): readonly unknown[] => {
+    const harness = ask(ask(prepare(started()), newImage), newSecret);
+    const { templateHash, spec } = stateOf(ask(harness, { kind: "undo", to: 1 }));
     return [templateHash, spec.template.configs];
   };
-  expect(undone((bench) => bench)).toEqual(["db:1+4", [secret(2)]]);
+  expect(undone((harness) => harness)).toEqual(["db:1+4", [secret(2)]]);
   expect(undone(withOldNode)).toEqual(["db:1", [secret(1)]]);
 });

@@ -6,31 +6,31 @@ import { singleContainer } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
-import { running, specOf, type Bench } from "../testing/bench.ts";
+import { running, specOf, type Harness } from "../testing/bench.ts";
 import { boundedVersions, versionLengthMax, versionsMax, type FormerVersion } from "./versions.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
-const stateOf = ({ machine }: Bench) => defined(machine.state, "a state");
-const rolloutOf = (bench: Bench) => defined(stateOf(bench).rollout, "a rollout");
+const stateOf = ({ machine }: Harness) => defined(machine.state, "a state");
+const rolloutOf = (harness: Harness) => defined(stateOf(harness).rollout, "a rollout");
 
 let requests = 0;
-function ask(bench: Bench, change: UserChange) {
-  bench.feed({ kind: "request", requestId: `r${++requests}`, change });
-  return stateOf(bench).requests.get(`r${requests}`);
+function ask(harness: Harness, change: UserChange) {
+  harness.feed({ kind: "request", requestId: `r${++requests}`, change });
+  return stateOf(harness).requests.get(`r${requests}`);
 }
 
-function declare(bench: Bench, image: string, more: Partial<DeploymentSpec> = {}): Bench {
-  ask(bench, {
+function declare(harness: Harness, image: string, more: Partial<DeploymentSpec> = {}): Harness {
+  ask(harness, {
     ...{ kind: "declare", templateHash: image, createOnly: false },
     spec: { ...specOf(2, image), ...more },
   });
-  return prepare(bench);
+  return prepare(harness);
 }
 
-function prepare(bench: Bench): Bench {
-  for (const { to, replaces } of bench.took("prepare"))
-    bench.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
-  return bench.promiseAll();
+function prepare(harness: Harness): Harness {
+  for (const { to, replaces } of harness.took("prepare"))
+    harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
+  return harness.promiseAll();
 }
 
 const container: ContainerReport = {
@@ -39,8 +39,8 @@ const container: ContainerReport = {
 };
 
 /** Reports that the successor on c is crash-looping. */
-function crash(bench: Bench, promise = "g/3", restarts = 3): Bench {
-  return bench.report("c", promise, 5, "backoff", { restarts, containers: [container] });
+function crash(harness: Harness, promise = "g/3", restarts = 3): Harness {
+  return harness.report("c", promise, 5, "backoff", { restarts, containers: [container] });
 }
 
 const failure = {
@@ -49,39 +49,39 @@ const failure = {
 };
 
 test("a crash-looping version is rolled back while the old replicas keep serving", () => {
-  const bench = declare(running(), "web:2");
-  expect(crash(bench, "g/3", 2).places()).toEqual([...whole, "g/3 2@c promised"]);
-  bench.report("c", "g/3", 6, "backoff", { restarts: 3, containers: [container] });
-  expect(bench.places()).toEqual([...whole, "g/3 2@c releasing"]);
-  expect(stateOf(bench)).toMatchObject({ templateHash: "web:1", spec: specOf(2) });
-  expect(rolloutOf(bench)).toMatchObject({
+  const harness = declare(running(), "web:2");
+  expect(crash(harness, "g/3", 2).places()).toEqual([...whole, "g/3 2@c promised"]);
+  harness.report("c", "g/3", 6, "backoff", { restarts: 3, containers: [container] });
+  expect(harness.places()).toEqual([...whole, "g/3 2@c releasing"]);
+  expect(stateOf(harness)).toMatchObject({ templateHash: "web:1", spec: specOf(2) });
+  expect(rolloutOf(harness)).toMatchObject({
     version: 3,
     failure,
     former: [{ version: 2, outcome: "failed" }],
   });
-  expect(stateOf(bench).history.findLast(({ kind }) => kind === "failed")?.cause).toBe(
+  expect(stateOf(harness).history.findLast(({ kind }) => kind === "failed")?.cause).toBe(
     `version 2 (web:2) has failed, version 1 (web:1) comes back: ${failure.cause}`,
   );
-  bench.report("c", "g/3", 7, "stopped").pass(options.trialMs);
-  expect([bench.places(), rolloutOf(bench).isUnderWay]).toEqual([whole, false]);
-  expect(decodeState(encodeState(stateOf(bench)))).toEqual(stateOf(bench));
-  bench.effects = [];
-  expect(bench.pass(600_000).effects).toEqual([]);
+  harness.report("c", "g/3", 7, "stopped").pass(options.trialMs);
+  expect([harness.places(), rolloutOf(harness).isUnderWay]).toEqual([whole, false]);
+  expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
+  harness.effects = [];
+  expect(harness.pass(600_000).effects).toEqual([]);
 });
 
 test("applying the rolled-back version acknowledges the failure and causes no rollback loop", () => {
-  const bench = crash(declare(running(), "web:2")).report("c", "g/3", 7, "stopped");
-  ask(bench, { kind: "scale", replicas: 2 });
-  expect(rolloutOf(bench).failure).toEqual(failure);
-  expect(rolloutOf(declare(bench, "web:1")).failure).toEqual({ ...failure, isOver: true });
-  expect(bench.places()).toEqual(whole);
+  const harness = crash(declare(running(), "web:2")).report("c", "g/3", 7, "stopped");
+  ask(harness, { kind: "scale", replicas: 2 });
+  expect(rolloutOf(harness).failure).toEqual(failure);
+  expect(rolloutOf(declare(harness, "web:1")).failure).toEqual({ ...failure, isOver: true });
+  expect(harness.places()).toEqual(whole);
 });
 
 test("a version restored by a rollback is never rolled back automatically", () => {
-  const bench = crash(declare(running(), "web:2"));
-  bench.report("c", "g/3", 7, "stopped");
-  bench.report("c", "g/2", 9, "backoff", { restarts: 9, containers: [container] }).pass(options.trialMs);
-  expect(stateOf(bench).templateHash).toBe("web:1");
+  const harness = crash(declare(running(), "web:2"));
+  harness.report("c", "g/3", 7, "stopped");
+  harness.report("c", "g/2", 9, "backoff", { restarts: 9, containers: [container] }).pass(options.trialMs);
+  expect(stateOf(harness).templateHash).toBe("web:1");
 });
 
 test("a version fails if it is not ready in time, and a startup probe extends that time", () => {
@@ -90,125 +90,125 @@ test("a version fails if it is not ready in time, and a startup probe extends th
     ...{ action, initialDelayMs: 0, periodMs: 1_000, timeoutMs: 1, successThreshold: 1 },
     failureThreshold: 30,
   };
-  const bench = declare(running(), "web:2", {
+  const harness = declare(running(), "web:2", {
     template: singleContainer({ image: "web:2", probes: { startup } }),
     update: { readyWithinMs: 60_000 },
   });
-  bench.report("c", "g/3", 1, "running", { ready: false, message: "connection refused" });
-  expect(stateOf(bench.pass(89_999)).templateHash).toBe("web:2");
-  expect(stateOf(bench.pass(1)).templateHash).toBe("web:1");
-  expect(rolloutOf(bench).failure?.cause).toBe("shop/web/2 is not ready after 90 s: connection refused");
+  harness.report("c", "g/3", 1, "running", { ready: false, message: "connection refused" });
+  expect(stateOf(harness.pass(89_999)).templateHash).toBe("web:2");
+  expect(stateOf(harness.pass(1)).templateHash).toBe("web:1");
+  expect(rolloutOf(harness).failure?.cause).toBe("shop/web/2 is not ready after 90 s: connection refused");
 });
 
 test("a missing program fails the version, but an image that cannot be pulled does not", () => {
   const unfit = { ...container, restarts: 0, needsChange: true, message: "no such program: wbe" } as const;
   const { imageDigest: _digest, ...absent } = unfit;
-  const bench = declare(running(), "web:2").report("c", "g/3", 1, "backoff", { containers: [absent] });
-  expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
-  bench.report("c", "g/3", 2, "backoff", { message: "another", containers: [unfit], ready: false });
-  bench.report("c", "g/3", 3, "starting").report("c", "g/3", 4, "backoff", { containers: [unfit] });
-  expect(rolloutOf(bench).failure?.cause).toBe("shop/web/2 cannot start: no such program: wbe");
+  const harness = declare(running(), "web:2").report("c", "g/3", 1, "backoff", { containers: [absent] });
+  expect(stateOf(harness.pass(600_000)).templateHash).toBe("web:2");
+  harness.report("c", "g/3", 2, "backoff", { message: "another", containers: [unfit], ready: false });
+  harness.report("c", "g/3", 3, "starting").report("c", "g/3", 4, "backoff", { containers: [unfit] });
+  expect(rolloutOf(harness).failure?.cause).toBe("shop/web/2 cannot start: no such program: wbe");
 });
 
 test("there is no rollback without an earlier version that ran", () => {
-  const bench = running();
+  const harness = running();
   for (const [node, promise] of [
     ["b", "g/1"],
     ["c", "g/2"],
   ] as const)
-    bench.report(node, promise, 3, "backoff", { restarts: 9, containers: [container] });
-  declare(bench, "web:2");
-  expect(rolloutOf(bench).former).toMatchObject([{ outcome: "replaced" }]);
-  bench.report("c", "g/2", 4, "stopped");
-  prepare(bench).offers({ a: 1 }).promiseAll();
-  crash(bench, "g/3");
-  expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
+    harness.report(node, promise, 3, "backoff", { restarts: 9, containers: [container] });
+  declare(harness, "web:2");
+  expect(rolloutOf(harness).former).toMatchObject([{ outcome: "replaced" }]);
+  harness.report("c", "g/2", 4, "stopped");
+  prepare(harness).offers({ a: 1 }).promiseAll();
+  crash(harness, "g/3");
+  expect(stateOf(harness.pass(600_000)).templateHash).toBe("web:2");
 });
 
 test("a crash after the version has settled causes no rollback", () => {
-  const bench = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
-  bench.report("c", "g/2", 9, "stopped");
-  prepare(bench).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
-  expect(rolloutOf(bench.pass(options.trialMs - 1)).isUnderWay).toBe(true);
-  expect(rolloutOf(bench.pass(1)).isUnderWay).toBe(false);
-  expect(stateOf(bench).history.at(-1)).toMatchObject({ kind: "updated", cause: "version 2 (web:2) runs" });
-  crash(bench);
-  expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
+  const harness = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
+  harness.report("c", "g/2", 9, "stopped");
+  prepare(harness).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
+  expect(rolloutOf(harness.pass(options.trialMs - 1)).isUnderWay).toBe(true);
+  expect(rolloutOf(harness.pass(1)).isUnderWay).toBe(false);
+  expect(stateOf(harness).history.at(-1)).toMatchObject({ kind: "updated", cause: "version 2 (web:2) runs" });
+  crash(harness);
+  expect(stateOf(harness.pass(600_000)).templateHash).toBe("web:2");
 });
 
 test("with `onFailure: pause`, a failed version stays and is retried on resume", () => {
-  const bench = crash(declare(running(), "web:2", { update: { onFailure: "pause" } }));
-  expect(rolloutOf(bench)).toMatchObject({ version: 2, isPaused: true, failure });
-  expect(bench.pass(600_000).places()).toEqual([...whole, "g/3 2@c promised"]);
-  expect(ask(bench, { kind: "resume" })).toMatchObject({ ok: true, value: { changed: true } });
-  expect(bench.places()).toEqual([...whole, "g/3 2@c releasing"]);
-  bench.report("c", "g/3", 9, "stopped").offers({ a: 0, b: 0, c: 1 }).promiseAll();
-  expect(bench.places()).toEqual([...whole, "g/4 2@c promised"]);
-  crash(bench, "g/4");
-  expect(rolloutOf(bench).isPaused).toBe(true);
+  const harness = crash(declare(running(), "web:2", { update: { onFailure: "pause" } }));
+  expect(rolloutOf(harness)).toMatchObject({ version: 2, isPaused: true, failure });
+  expect(harness.pass(600_000).places()).toEqual([...whole, "g/3 2@c promised"]);
+  expect(ask(harness, { kind: "resume" })).toMatchObject({ ok: true, value: { changed: true } });
+  expect(harness.places()).toEqual([...whole, "g/3 2@c releasing"]);
+  harness.report("c", "g/3", 9, "stopped").offers({ a: 0, b: 0, c: 1 }).promiseAll();
+  expect(harness.places()).toEqual([...whole, "g/4 2@c promised"]);
+  crash(harness, "g/4");
+  expect(rolloutOf(harness).isPaused).toBe(true);
   // The pause does not hold back the version that fixes the failure.
-  declare(bench, "web:3");
-  expect(rolloutOf(bench)).toMatchObject({ version: 3, former: [{ version: 1 }, { outcome: "failed" }] });
-  expect(rolloutOf(bench).isPaused).toBeUndefined();
+  declare(harness, "web:3");
+  expect(rolloutOf(harness)).toMatchObject({ version: 3, former: [{ version: 1 }, { outcome: "failed" }] });
+  expect(rolloutOf(harness).isPaused).toBeUndefined();
 });
 
 test("a replica that is lost before the new version has proved itself restarts in the old version", () => {
-  const bench = declare(running(), "web:2").members({ dead: ["b"] });
-  bench.offers({ a: 1, c: 0 }).promiseAll();
-  const hashOf = (id: string) => stateOf(bench).promises.get(id)?.templateHash;
+  const harness = declare(running(), "web:2").members({ dead: ["b"] });
+  harness.offers({ a: 1, c: 0 }).promiseAll();
+  const hashOf = (id: string) => stateOf(harness).promises.get(id)?.templateHash;
   expect([hashOf("g/3"), hashOf("g/4")]).toEqual(["web:2", "web:1"]);
 });
 
 test("while an update is paused, no replica gets the new version, and a lost one restarts in the old version", () => {
-  const bench = declare(running(), "web:2").report("c", "g/3", 1, "running");
-  ask(bench, { kind: "pause" });
-  expect(ask(bench, { kind: "pause" })).toMatchObject({ value: { changed: false } });
-  bench.pass(options.trialMs).report("c", "g/2", 9, "stopped");
-  expect(bench.pass(600_000).places()).toEqual(["g/1 0@b promised", "g/3 2@c promised"]);
-  bench
+  const harness = declare(running(), "web:2").report("c", "g/3", 1, "running");
+  ask(harness, { kind: "pause" });
+  expect(ask(harness, { kind: "pause" })).toMatchObject({ value: { changed: false } });
+  harness.pass(options.trialMs).report("c", "g/2", 9, "stopped");
+  expect(harness.pass(600_000).places()).toEqual(["g/1 0@b promised", "g/3 2@c promised"]);
+  harness
     .members({ dead: ["b"] })
     .offers({ a: 1, c: 0 })
     .promiseAll();
-  const lost = stateOf(bench).promises.get("g/4");
+  const lost = stateOf(harness).promises.get("g/4");
   expect(lost).toMatchObject({ node: "a", replica: 0, templateHash: "web:1", stage: "promised" });
-  expect(stateOf(bench).templates.get("web:1")).toEqual(specOf(2).template);
-  bench.report("a", "g/4", 1, "running");
-  ask(bench, { kind: "resume" });
-  expect(bench.took("prepare").map(({ replaces }) => replaces)).toEqual(["g/4"]);
+  expect(stateOf(harness).templates.get("web:1")).toEqual(specOf(2).template);
+  harness.report("a", "g/4", 1, "running");
+  ask(harness, { kind: "resume" });
+  expect(harness.took("prepare").map(({ replaces }) => replaces)).toEqual(["g/4"]);
 });
 
 test("undo returns to the last version that ran, or to the given version", () => {
-  const bench = declare(running(), "web:2");
-  expect(ask(bench, { kind: "undo", to: 7 })).toMatchObject({
+  const harness = declare(running(), "web:2");
+  expect(ask(harness, { kind: "undo", to: 7 })).toMatchObject({
     error: { code: "not-found", message: "shop/web has no earlier version 7" },
   });
-  expect(ask(bench, { kind: "undo", to: 2 })).toMatchObject({ value: { changed: false } });
-  ask(bench, { kind: "pause" });
-  expect(ask(bench, { kind: "undo" })).toMatchObject({ value: { changed: true, templateHash: "web:1" } });
-  expect(bench.places()).toEqual([...whole, "g/3 2@c releasing"]);
-  expect(stateOf(bench).history.findLast(({ kind }) => kind === "declared")?.cause).toBe(
+  expect(ask(harness, { kind: "undo", to: 2 })).toMatchObject({ value: { changed: false } });
+  ask(harness, { kind: "pause" });
+  expect(ask(harness, { kind: "undo" })).toMatchObject({ value: { changed: true, templateHash: "web:1" } });
+  expect(harness.places()).toEqual([...whole, "g/3 2@c releasing"]);
+  expect(stateOf(harness).history.findLast(({ kind }) => kind === "declared")?.cause).toBe(
     "back to version 1: 2 replicas of web:1",
   );
-  expect(rolloutOf(bench)).toMatchObject({ version: 3, former: [{ version: 2, outcome: "replaced" }] });
-  expect(rolloutOf(bench).isPaused).toBeUndefined();
-  expect(ask(bench, { kind: "undo" })).toMatchObject({
+  expect(rolloutOf(harness)).toMatchObject({ version: 3, former: [{ version: 2, outcome: "replaced" }] });
+  expect(rolloutOf(harness).isPaused).toBeUndefined();
+  expect(ask(harness, { kind: "undo" })).toMatchObject({
     error: { message: "shop/web has no earlier version that ran" },
   });
-  expect(ask(bench, { kind: "undo", to: 2 })).toMatchObject({ value: { templateHash: "web:2" } });
+  expect(ask(harness, { kind: "undo", to: 2 })).toMatchObject({ value: { templateHash: "web:2" } });
 });
 
 test("undo returns to a version that ran in all replicas but had not settled", () => {
-  const bench = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
-  bench.report("c", "g/2", 9, "stopped");
-  prepare(bench).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
-  expect(rolloutOf(bench).isUnderWay).toBe(true);
-  const outcomes = () => rolloutOf(bench).former.map(({ version, outcome }) => `${version} ${outcome}`);
-  declare(bench, "web:3");
+  const harness = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
+  harness.report("c", "g/2", 9, "stopped");
+  prepare(harness).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
+  expect(rolloutOf(harness).isUnderWay).toBe(true);
+  const outcomes = () => rolloutOf(harness).former.map(({ version, outcome }) => `${version} ${outcome}`);
+  declare(harness, "web:3");
   expect(outcomes()).toEqual(["1 ran", "2 ran"]);
-  ask(bench, { kind: "undo" });
-  expect([stateOf(bench).templateHash, outcomes()]).toEqual(["web:2", ["1 ran", "3 replaced"]]);
+  ask(harness, { kind: "undo" });
+  expect([stateOf(harness).templateHash, outcomes()]).toEqual(["web:2", ["1 ran", "3 replaced"]]);
   // The version is being rolled out again, and still counts as the last one that ran.
-  declare(bench, "web:4");
+  declare(harness, "web:4");
   expect(outcomes()).toEqual(["1 ran", "3 replaced", "4 ran"]);
 });
 

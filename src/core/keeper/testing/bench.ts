@@ -22,7 +22,7 @@ export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 
  * A supervisor with one promise, whose steps succeed when the test calls `settle`. `said` returns the steps
  * and probes requested since it was last read.
  */
-export class Bench {
+export class Harness {
   readonly disk = new Map<string, PromiseTableRecord>();
   readonly terms: PromiseTerms;
   machine = new SupervisorMachine(supervisorDefaults);
