@@ -24,7 +24,7 @@ export interface MoveRequest extends DiscardOption {
   readonly withinMs?: number;
 }
 
-export interface CargoVolume {
+export interface MoveSetVolume {
   /** Without a `name` the namespace shares the volume, and `deployment` is the volume's own id. */
   readonly owner: { readonly deployment: DeploymentId; readonly namespace: string; readonly name?: string };
   readonly volume: string;
@@ -42,8 +42,8 @@ export interface Party {
  * The move set: all volumes and replicas that must move together, because a replica needs all its volumes on
  * one node.
  */
-export interface Cargo {
-  readonly volumes: readonly CargoVolume[];
+export interface MoveSet {
+  readonly volumes: readonly MoveSetVolume[];
   readonly parties: readonly Party[];
   /** For each shared volume, the epoch in which the target node owns it. */
   readonly epochs: readonly { readonly volume: SharedVolume; readonly epoch: number }[];
@@ -53,7 +53,7 @@ export interface Move {
   readonly id: string;
   readonly from: NodeId;
   readonly to: NodeId;
-  readonly cargo: Cargo;
+  readonly cargo: MoveSet;
   /** The caller's name, for the history. */
   readonly by?: string;
 }
@@ -122,11 +122,11 @@ export function isOver({ stage }: Pick<MoveView, "stage">): boolean {
   return stage === "moved" || stage === "given-up";
 }
 
-export function volumeLabel({ owner, volume }: CargoVolume): string {
+export function volumeLabel({ owner, volume }: MoveSetVolume): string {
   return owner.name === undefined ? volume : `${owner.name}/${volume}`;
 }
 
 /** Such as `shop/db/data`. */
-export function volumeWords(volume: CargoVolume): DeploymentName {
+export function volumeWords(volume: MoveSetVolume): DeploymentName {
   return `${volume.owner.namespace}/${volumeLabel(volume)}`;
 }

@@ -9,13 +9,13 @@ import { silentLogger } from "../integration/oci-rig.ts";
 import { streamPair } from "./stream-pair.ts";
 
 const owner = { deployment: "1".repeat(32), namespace: "shop", name: "db" };
-const cargo = ["data", "logs"].map((volume) => ({ owner, volume }));
+const moveSet = ["data", "logs"].map((volume) => ({ owner, volume }));
 const clock = new SystemClock();
 
 /** Creates a node whose streams loop back to itself, and which expects the move `agreed`. */
 async function node() {
   const volumes = new MemoryVolumes();
-  for (const { volume } of cargo) {
+  for (const { volume } of moveSet) {
     await volumes.directory(owner, volume, { replica: 0, promise: "g/1", atMs: 5 });
     volumes.files(owner.deployment, volume)?.set("file", "12345");
   }
@@ -35,12 +35,12 @@ async function node() {
 
 test("a pass covers all volumes, and a node accepts only the move that it expects", async () => {
   const { copier, copies } = await node();
-  const refused = await copies.open("n2", "other", cargo);
+  const refused = await copies.open("n2", "other", moveSet);
   await expect(refused.pass({ isLast: true })).rejects.toThrow("cannot be copied");
-  const transfer = await copies.open("n2", "agreed", cargo);
+  const transfer = await copies.open("n2", "agreed", moveSet);
   expect(await transfer.pass({ isLast: true })).toMatchObject({ files: 2, bytes: 10, sentBytes: 10 });
   transfer.close();
-  expect(await copier.incoming()).toEqual(cargo.map((one) => ({ ...one, move: "agreed", isWhole: true })));
+  expect(await copier.incoming()).toEqual(moveSet.map((one) => ({ ...one, move: "agreed", isWhole: true })));
 });
 
 test("an old copy is kept for 7 days", async () => {

@@ -262,13 +262,13 @@ function isOfOneMove({ code }: Problem): boolean {
   return code === "unplaceable" || code === "conflict" || code === "no-steward";
 }
 
-function cargoWords({ namespace, volumes }: MoveView): string {
+function formatVolumeNames({ namespace, volumes }: MoveView): string {
   return joined(volumes.map((volume) => `${namespace}/${volume}`));
 }
 
 function beginningWords(view: MoveView): string {
   const size = view.bytes === undefined ? "" : ` (${formatSize(view.bytes)})`;
-  return `copying ${cargoWords(view)}${size} from ${view.fromName} to ${view.toName}`;
+  return `copying ${formatVolumeNames(view)}${size} from ${view.fromName} to ${view.toName}`;
 }
 
 /** Returns the status messages for the move's current state. The caller prints each only once. */
@@ -297,5 +297,5 @@ export function movedWords(move: Moved): string {
     outageMs === undefined
       ? ""
       : `; ${joined(deployments.map(({ name }) => name))} down for ${formatElapsed(outageMs)}`;
-  return `${cargoWords(move)}: moved from ${fromName} to ${toName}${away}\n`;
+  return `${formatVolumeNames(move)}: moved from ${fromName} to ${toName}${away}\n`;
 }

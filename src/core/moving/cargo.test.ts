@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { volumeLabel, type MoveRequest } from "../../model/move.ts";
 import { singleContainer, type VolumeMount } from "../../model/template.ts";
-import { cargoOf, type Mover } from "./cargo.ts";
+import { moveSetOf, type Mover } from "./cargo.ts";
 
 const namespace = "shop";
 
@@ -28,7 +28,7 @@ function moved(request: Partial<MoveRequest>, labels: readonly string[], ...depl
     const owner = { deployment: name, namespace };
     return volume === undefined ? { owner, volume: name } : { owner: { ...owner, name }, volume };
   });
-  const { volumes, parties } = cargoOf({ namespace, ...request }, { node: "n1", stored, deployments });
+  const { volumes, parties } = moveSetOf({ namespace, ...request }, { node: "n1", stored, deployments });
   return [...volumes.map(volumeLabel), ...parties.map(({ name, slots }) => `${name} ${slots.join()}`)];
 }
 

@@ -3,7 +3,7 @@
  * volumes, and a volume with all replicas that mount it.
  */
 import type { NodeId } from "../../model/ids.ts";
-import type { Cargo, CargoVolume, MoveRequest, Party } from "../../model/move.ts";
+import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/move.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
@@ -12,15 +12,15 @@ export type Mover = Pick<DeploymentView, "id" | "namespace" | "name" | "spec" | 
 export interface Holdings {
   readonly node: NodeId;
   /** All volumes on the node. */
-  readonly stored: readonly CargoVolume[];
+  readonly stored: readonly MoveSetVolume[];
   /** The deployments in the request's namespace. */
   readonly deployments: readonly Mover[];
 }
 
-export function cargoOf(
+export function moveSetOf(
   { namespace, name, replica, volume }: MoveRequest,
   { node, stored, deployments }: Holdings,
-): Omit<Cargo, "epochs"> {
+): Omit<MoveSet, "epochs"> {
   const here = stored.filter(({ owner }) => owner.namespace === namespace);
   const present = deployments.filter((one) => slotsOn(one, node).length > 0);
   const movers = new Set(present.filter((one) => one.name === name));

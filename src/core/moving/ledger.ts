@@ -1,6 +1,6 @@
 /** The records of data moves that a node persists, and the forwardings derived from them. */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { Cargo, CargoVolume, Move } from "../../model/move.ts";
+import type { MoveSet, MoveSetVolume, Move } from "../../model/move.ts";
 
 /** The source's steps, in order. `undo` follows a failure before `decide`, or a refusal at `decide`. */
 export const departureSteps = [
@@ -49,7 +49,7 @@ export const emptyLedger: Ledger = { departures: [], arrivals: [], forwardings: 
 
 export const forwardingsMax = 4_096;
 
-export function volumeKey({ owner, volume }: CargoVolume): string {
+export function volumeKey({ owner, volume }: MoveSetVolume): string {
   return `${owner.deployment}/${volume}`;
 }
 
@@ -58,8 +58,8 @@ export function slotKey(deployment: DeploymentId, replica: number): string {
 }
 
 /** Returns one forwarding for each volume, and for each slot of a deployment that has its own volumes. */
-export function forwardingsOf({ cargo, to }: Move): readonly Forwarding[] {
-  const { volumes, parties, epochs } = cargo;
+export function forwardingsOf({ cargo: moveSet, to }: Move): readonly Forwarding[] {
+  const { volumes, parties, epochs } = moveSet;
   const ofVolumes = volumes.map((one): Forwarding => {
     const shared = one.owner.name === undefined ? `${one.owner.namespace}/${one.volume}` : undefined;
     const epoch = epochs.find(({ volume }) => volume === shared)?.epoch;
@@ -71,12 +71,12 @@ export function forwardingsOf({ cargo, to }: Move): readonly Forwarding[] {
   return [...ofVolumes, ...ofSlots];
 }
 
-export function shareVolumes(a: Pick<Cargo, "volumes">, b: Pick<Cargo, "volumes">): boolean {
+export function shareVolumes(a: Pick<MoveSet, "volumes">, b: Pick<MoveSet, "volumes">): boolean {
   const keys = new Set(a.volumes.map(volumeKey));
   return b.volumes.some((volume) => keys.has(volumeKey(volume)));
 }
 
-export function haveSameVolumes(a: Cargo, b: Cargo): boolean {
-  const keysOf = ({ volumes }: Cargo): string => volumes.map(volumeKey).toSorted().join();
+export function haveSameVolumes(a: MoveSet, b: MoveSet): boolean {
+  const keysOf = ({ volumes }: MoveSet): string => volumes.map(volumeKey).toSorted().join();
   return keysOf(a) === keysOf(b);
 }

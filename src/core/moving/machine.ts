@@ -2,7 +2,7 @@
  * State machine for all data moves on one node, as source and as target. Each move has at most one step in
  * flight. docs/internals/protocols/moving.md describes the protocol and the invariants M1 to M7.
  */
-import type { Cargo, Move } from "../../model/move.ts";
+import type { MoveSet, Move } from "../../model/move.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { arrivalAfter, askMs, isTaken, type Arrival } from "./arrival.ts";
 import {
@@ -73,10 +73,10 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
   }
 
   /** Returns the active move that includes any of these volumes. */
-  moveOf(cargo: Pick<Cargo, "volumes">): Move | undefined {
+  moveOf(moveSet: Pick<MoveSet, "volumes">): Move | undefined {
     const leaving = [...this.#departures.values()].filter(({ step }) => step !== "over" && step !== "undo");
     const coming = [...this.#arrivals.values()].filter(({ step }) => step !== "outlast" && step !== "drop");
-    return [...leaving, ...coming].find(({ move }) => shareVolumes(move.cargo, cargo))?.move;
+    return [...leaving, ...coming].find(({ move }) => shareVolumes(move.cargo, moveSet))?.move;
   }
 
   #apply(input: MovingInput, now: Instant): void {

@@ -1,6 +1,6 @@
 /** Inputs and effects of the moving machine. */
 import type { NodeId } from "../../model/ids.ts";
-import type { Cargo, Move } from "../../model/move.ts";
+import type { MoveSet, Move } from "../../model/move.ts";
 import type { ArrivalStep, DepartureStep, Ledger } from "./ledger.ts";
 
 export type Step = DepartureStep | ArrivalStep;
@@ -13,7 +13,7 @@ export type StepResult =
   /** The result of `pass`. */
   | { readonly kind: "passed"; readonly tookMs: number }
   /** A result of `check`: the replicas may be stopped, and `cargo` is the current move set. */
-  | { readonly kind: "fit"; readonly cargo: Cargo }
+  | { readonly kind: "fit"; readonly cargo: MoveSet }
   /**
    * From `check`: the replicas cannot be stopped yet. From `expect` and `outlast`: the source is still
    * working on the move.

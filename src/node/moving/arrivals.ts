@@ -63,13 +63,13 @@ export class Arrivals {
     return refusal;
   }
 
-  async #inTheWay({ cargo }: Move, bytes = 0): Promise<string | undefined> {
+  async #inTheWay({ cargo: moveSet }: Move, bytes = 0): Promise<string | undefined> {
     const { book: promiseTable, volumes, copier } = this.#ports;
     const own = (await volumes.owners()).flatMap(({ owner, volumes: names }) =>
       names.map((volume) => volumeKey({ owner, volume })),
     );
-    const twin = cargo.volumes.find((volume) => own.includes(volumeKey(volume)));
-    const user = unfinished(promiseTable).find((terms) => mounts(terms, cargo));
+    const twin = moveSet.volumes.find((volume) => own.includes(volumeKey(volume)));
+    const user = unfinished(promiseTable).find((terms) => mounts(terms, moveSet));
     if (user !== undefined)
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (twin !== undefined)

@@ -136,9 +136,9 @@ export class Departures {
   }
 
   /** Waits for the replicas to stop. The fence halted them when this step began. */
-  async #stop({ cargo }: Move, signal: AbortSignal): Promise<StepResult> {
+  async #stop({ cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { book: promiseTable, clock } = this.#ports;
-    const isMeant = (terms: PromiseTerms): boolean => mounts(terms, cargo);
+    const isMeant = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
     const stopsMs = promiseTable
       .entries()
       .filter(({ terms }) => isMeant(terms))
@@ -166,20 +166,20 @@ export class Departures {
     }
   }
 
-  async #setAside({ id, from, to, cargo }: Move): Promise<StepResult> {
+  async #setAside({ id, from, to, cargo: moveSet }: Move): Promise<StepResult> {
     const { copier, clock, dataPlaces, view } = this.#ports;
-    for (const volume of cargo.volumes)
+    for (const volume of moveSet.volumes)
       await copier.setAside({ ...volume, move: id, movedTo: nodeNameOf(view, to), atMs: clock.wallMs() });
-    for (const { deployment, slots } of cargo.parties)
+    for (const { deployment, slots } of moveSet.parties)
       for (const place of await dataPlaces.of(deployment))
         if (place.node === from && (place.replica === undefined || slots.includes(place.replica)))
           await dataPlaces.strike(deployment, place);
     return done;
   }
 
-  async #letGo({ id, cargo }: Move, signal: AbortSignal): Promise<StepResult> {
+  async #letGo({ id, cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { book: promiseTable, clock, logger } = this.#ports;
-    const left = () => unfinished(promiseTable).flatMap((terms) => (mounts(terms, cargo) ? terms.id : []));
+    const left = () => unfinished(promiseTable).flatMap((terms) => (mounts(terms, moveSet) ? terms.id : []));
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted) await pause(clock, lookMs, signal);
     // The supervisor gets this input before the hold is lifted, and persists the two in that order.

@@ -2,7 +2,7 @@
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/ledger.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Cargo } from "../../model/move.ts";
+import type { MoveSet } from "../../model/move.ts";
 import type { Refusal } from "../../model/placement.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -173,7 +173,7 @@ export function placesOf(terms: PromiseTerms): readonly VolumePlace[] {
   return mounts.map((mount) => placeOfVolume(terms, mount));
 }
 
-export function mounts(terms: PromiseTerms, { volumes }: Cargo): boolean {
+export function mounts(terms: PromiseTerms, { volumes }: MoveSet): boolean {
   return placesOf(terms).some(({ key }) => volumes.some((volume) => volumeKey(volume) === key));
 }
 

@@ -9,7 +9,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import {
   volumeWords,
-  type Cargo,
+  type MoveSet,
   type Move,
   type MoveRequest,
   type MovesView,
@@ -140,16 +140,19 @@ export class MoveRequests implements MovesApi {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
     const wanted = request.to === undefined ? undefined : this.#named(request.to);
     const plan = await planMove(this.#ports, request, peers.self);
-    const { cargo } = plan;
-    const running = this.#joined(cargo, wanted);
+    const { cargo: moveSet } = plan;
+    const running = this.#joined(moveSet, wanted);
     if (running !== undefined) return running;
-    const sizes = await Promise.all(cargo.volumes.map((volume) => copier.sizeOf(volume)));
+    const sizes = await Promise.all(moveSet.volumes.map((volume) => copier.sizeOf(volume)));
     const bytes = sizes.reduce(
       (sum, size) => (sum === undefined || size === undefined ? undefined : sum + size),
       0,
     );
     const id = entropy.bytes(8).toHex();
-    const move = await this.#agreed({ id, from: peers.self, cargo, ...byField(by) }, { plan, bytes, wanted });
+    const move = await this.#agreed(
+      { id, from: peers.self, cargo: moveSet, ...byField(by) },
+      { plan, bytes, wanted },
+    );
     const { withinMs } = request;
     departures.undertakings.set(id, { request, plan, bytes });
     await ledger.take({ kind: "depart", move, ...(withinMs === undefined ? {} : { withinMs }) });
@@ -188,9 +191,9 @@ export class MoveRequests implements MovesApi {
    * Returns the running move of these volumes if it satisfies the request. Throws if it conflicts with the
    * request.
    */
-  #joined(cargo: Cargo, wanted: MemberRecord | undefined): MoveView | undefined {
+  #joined(moveSet: MoveSet, wanted: MemberRecord | undefined): MoveView | undefined {
     const { ledger, view, viewOf } = this.#ports;
-    const move = ledger.machine.moveOf(cargo);
+    const move = ledger.machine.moveOf(moveSet);
     if (move === undefined) return undefined;
     const departure = ledger.machine.departures.get(move.id);
     if (departure !== undefined && move.to === (wanted?.id ?? move.to)) return viewOf(departure);

@@ -5,7 +5,7 @@
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
 import { arrivalSteps, type ArrivalStep } from "../../core/moving/ledger.ts";
 import type { Standing, Step } from "../../core/moving/messages.ts";
-import { volumeLabel, type CargoVolume, type MoveView } from "../../model/move.ts";
+import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/move.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
@@ -95,7 +95,7 @@ export class Moving {
   }
 
   /** Throws ProblemError if the volume is being moved. */
-  refuseMoving(volume: CargoVolume): void {
+  refuseMoving(volume: MoveSetVolume): void {
     const move = this.#ledger.machine.moveOf({ volumes: [volume] });
     if (move === undefined) return;
     const [from, to] = [move.from, move.to].map((node) => nodeNameOf(this.#ports.view, node));
@@ -131,14 +131,14 @@ export class Moving {
 
   #viewOf(departure: Departure): MoveView {
     const { move, passes, waiting, reason = waiting?.reason } = departure;
-    const { id, from, to, cargo } = move;
+    const { id, from, to, cargo: moveSet } = move;
     const { bytes, transfer } = this.#departures.undertakings.get(id) ?? {};
     const passMs = passes.at(-1);
     return {
       id,
-      namespace: cargo.volumes[0]?.owner.namespace ?? "",
-      volumes: cargo.volumes.map(volumeLabel),
-      deployments: cargo.parties.map(({ name, slots }) => ({ name, replicas: slots })),
+      namespace: moveSet.volumes[0]?.owner.namespace ?? "",
+      volumes: moveSet.volumes.map(volumeLabel),
+      deployments: moveSet.parties.map(({ name, slots }) => ({ name, replicas: slots })),
       ...{ from, fromName: nodeNameOf(this.#ports.view, from), to, toName: nodeNameOf(this.#ports.view, to) },
       stage: stageOf(departure),
       ...(bytes === undefined ? {} : { bytes }),

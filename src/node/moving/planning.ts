@@ -3,10 +3,10 @@
  * must be rejected or must wait before stopping replicas.
  */
 import type { DeploymentsApi } from "../../api/deployments.ts";
-import { cargoOf } from "../../core/moving/cargo.ts";
+import { moveSetOf } from "../../core/moving/cargo.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Cargo, CargoVolume, MoveRequest } from "../../model/move.ts";
+import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/move.ts";
 import { isEverywhere } from "../../model/place.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -36,7 +36,7 @@ export interface PlanningPorts {
 }
 
 export interface Plan {
-  readonly cargo: Cargo;
+  readonly cargo: MoveSet;
   /** The deployments that take part in the move. */
   readonly views: readonly DeploymentView[];
 }
@@ -53,7 +53,7 @@ export async function planMove(
     volumes.map((volume) => ({ owner, volume })),
   );
   const deployments = await concerned(ports, request, stored);
-  const { volumes, parties } = cargoOf(request, { node: self, stored, deployments });
+  const { volumes, parties } = moveSetOf(request, { node: self, stored, deployments });
   if (volumes.length === 0)
     throw new ProblemError({
       code: "not-found",
@@ -82,7 +82,7 @@ export async function planMove(
 async function concerned(
   { deployments }: PlanningPorts,
   { namespace, name }: MoveRequest,
-  stored: readonly CargoVolume[],
+  stored: readonly MoveSetVolume[],
 ): Promise<readonly DeploymentView[]> {
   if (name !== undefined) {
     const found = await deployments.inspect({ namespace, name });
@@ -113,7 +113,7 @@ async function concerned(
 
 async function refuseUnnamedData(
   { book: promiseTable, runtime }: PlanningPorts,
-  parties: Cargo["parties"],
+  parties: MoveSet["parties"],
 ): Promise<void> {
   const moving = promiseTable
     .entries()
@@ -150,16 +150,16 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
  */
 export function reasonToWait(
   { book: promiseTable }: PlanningPorts,
-  { cargo, views }: Plan,
+  { cargo: moveSet, views }: Plan,
 ): string | undefined {
   const updated = views.find(({ replicas, templateHash }) =>
     replicas.some((one) => one.phase !== "broken" && one.templateHash !== templateHash),
   );
   if (updated !== undefined) return `an update of ${deploymentName(updated)} is in progress`;
-  const users = unfinished(promiseTable).filter((terms) => mounts(terms, cargo));
+  const users = unfinished(promiseTable).filter((terms) => mounts(terms, moveSet));
   const run = users.find(runsOnce);
   if (run !== undefined) return `a run of ${deploymentName(run)} is active`;
-  const newcomer = users.find((terms) => !isAboard(terms, cargo));
+  const newcomer = users.find((terms) => !isAboard(terms, moveSet));
   return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is still starting`;
 }
 
@@ -169,7 +169,7 @@ function runsOnce({ template, run }: PromiseTerms): boolean {
 }
 
 /** Returns whether the move includes the replica's slot and every volume that it mounts. */
-function isAboard(terms: PromiseTerms, { parties, volumes }: Cargo): boolean {
+function isAboard(terms: PromiseTerms, { parties, volumes }: MoveSet): boolean {
   const party = parties.find(({ deployment }) => deployment === terms.deployment);
   return (
     party?.slots.includes(terms.replica) === true &&

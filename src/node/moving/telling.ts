@@ -25,7 +25,7 @@ export interface TellingPorts {
  */
 export async function tellParties(
   { view, change }: TellingPorts,
-  { id, from, to, by, cargo }: Move,
+  { id, from, to, by, cargo: moveSet }: Move,
   stage: DataMove["stage"],
   reason?: string,
 ): Promise<void> {
@@ -35,7 +35,7 @@ export async function tellParties(
     moved: `moved from ${source} to ${target}`,
     stayed: `stays on ${source} and was not moved to ${target}: ${reason}`,
   }[stage];
-  const outcomes = cargo.parties.map(({ slots, ...key }) => {
+  const outcomes = moveSet.parties.map(({ slots, ...key }) => {
     const cause = `the data of ${slots.length === 1 ? "replica" : "replicas"} ${joined(slots.map(String))} ${what}`;
     const options = { requestId: `move/${id}/${stage}`, ...byField(by) };
     return change(key, options, { kind: "move", stage, from, to, slots, cause: cause.slice(0, 1_000) });

@@ -19,7 +19,7 @@ import { askMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../promises/volume-places.ts";
 import { oldCopiesOn, volumesOn } from "../containers/volumes-on.ts";
-import type { CargoVolume, OldCopyView } from "../../model/move.ts";
+import type { MoveSetVolume, OldCopyView } from "../../model/move.ts";
 
 export interface NodeVolumesPorts {
   readonly volumes: VolumeStore;
@@ -30,7 +30,7 @@ export interface NodeVolumesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Throws ProblemError while the volume is being moved to or from this node. */
-  readonly refuseMoving: (volume: CargoVolume) => void;
+  readonly refuseMoving: (volume: MoveSetVolume) => void;
   readonly givingUp: Pick<GivingUp, "volumeRemoved">;
 }
 
