@@ -8,7 +8,7 @@ import { guardMain } from "./adapters/runtimes/guard/guard-child.ts";
 import { launchMain } from "./adapters/runtimes/process/launch.ts";
 import { moveMain } from "./adapters/volumes/passes/move-child.ts";
 import { registryMain } from "./adapters/images/registry/registry-child.ts";
-import { askToJoin } from "./adapters/transports/tls/tls-join.ts";
+import { requestJoin } from "./adapters/transports/tls/tls-join.ts";
 import { restoreMain } from "./backup/restore-child.ts";
 import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
 
@@ -28,7 +28,7 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   // Talks to image registries.
   ["internal-registry", registryMain],
   // Restores a fleet from a backup, after checking whether the fleet still runs.
-  ["internal-restore", () => restoreMain(askToJoin)],
+  ["internal-restore", () => restoreMain(requestJoin)],
   // Unpacks an image layer.
   ["internal-unpack", unpackMain],
   // Runs an add-on.

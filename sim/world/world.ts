@@ -17,7 +17,7 @@ import {
   type MemoryProgram,
 } from "../../src/adapters/runtimes/memory-machine.ts";
 import { MemoryGuard } from "../../src/adapters/runtimes/memory-guard.ts";
-import { MemoryNameServer, MemoryQuestions } from "../../src/adapters/names/memory-name-server.ts";
+import { MemoryNameServer, MemoryDnsQueries } from "../../src/adapters/names/memory-name-server.ts";
 import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
@@ -131,7 +131,7 @@ export interface SimulatedNode {
   readonly network: MachineNetwork;
   readonly routes: MemoryRoutes;
   /** The queue of DNS queries from this node's replicas. */
-  readonly questions: MemoryQuestions;
+  readonly questions: MemoryDnsQueries;
   agent: Agent | undefined;
   store: MemoryStore | undefined;
   life: Life;
@@ -506,7 +506,7 @@ export class World {
 
   #endLife(node: SimulatedNode): void {
     node.life.end();
-    node.questions.unanswered();
+    node.questions.detach();
     node.store?.crash();
     node.agent = undefined;
     node.store = undefined;
@@ -535,7 +535,7 @@ export class World {
       clock,
       network: new MachineNetwork(),
       routes: new MemoryRoutes(),
-      questions: new MemoryQuestions(),
+      questions: new MemoryDnsQueries(),
       agent: undefined,
       store: undefined,
       life: new Life(),

@@ -12,7 +12,10 @@ import { interfacePrefix } from "../adapters/fabrics/host/own-names.ts";
 import { PacketFilter } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 import { HostNameServer, hostNameServerDefaults } from "../adapters/names/host-name-server.ts";
 import { OciImageStore, ociImageStoreDefaults } from "../adapters/images/oci/oci-image-store.ts";
-import { groupPlaceDefaults, openGroupPlace } from "../adapters/runtimes/monitored/cgroups/group-place.ts";
+import {
+  cgroupParentDefaults,
+  openCgroupParent,
+} from "../adapters/runtimes/monitored/cgroups/group-place.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
 import { ociRuntime, ociRuntimeDefaults } from "../adapters/runtimes/oci/oci-runtime.ts";
 import { processRuntime, processRuntimeDefaults } from "../adapters/runtimes/process/process-runtime.ts";
@@ -29,7 +32,7 @@ import { connectTcp } from "../adapters/system/tcp-connection.ts";
 import { SystemClock } from "../adapters/system/system-clock.ts";
 import { SystemEntropy } from "../adapters/system/system-entropy.ts";
 import { parseAddress } from "../adapters/transports/tls/address.ts";
-import { askToJoin } from "../adapters/transports/tls/tls-join.ts";
+import { requestJoin } from "../adapters/transports/tls/tls-join.ts";
 import { reachableAt, TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { fleetPrefix } from "../model/network/address.ts";
 import { advise } from "../model/advice-words.ts";
@@ -57,8 +60,8 @@ import { restoreFleet } from "./cohorts/restoring.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { NodeOptions } from "./options.ts";
 import { logDefaults } from "./log-options.ts";
-import { usualWireguardPort } from "../adapters/fabrics/host/tunnel/wireguard-port.ts";
-import { wireguardFault } from "../adapters/fabrics/host/tunnel/wireguard-fault.ts";
+import { defaultWireguardPort } from "../adapters/fabrics/host/tunnel/wireguard-port.ts";
+import { wireguardProblem } from "../adapters/fabrics/host/tunnel/wireguard-fault.ts";
 import { startProblem } from "./start-problem.ts";
 
 export interface RunningNode {
@@ -85,7 +88,7 @@ const memoryShare = 0.9;
  * Rejects with ProblemError.
  */
 export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Promise<RunningNode> {
-  const fault = options.encryption === "on" ? wireguardFault() : undefined;
+  const fault = options.encryption === "on" ? wireguardProblem() : undefined;
   if (fault !== undefined)
     throw new ProblemError({
       code: "unsupported",
@@ -100,11 +103,11 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
   // Lock the store first, so that two agents cannot both create an identity.
   const store = openStore(options.dataDirectory);
   try {
-    const { isFounder, ...own } = await identityFor({ dial: askToJoin, logger }, options, fleet);
+    const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
     const processMetrics = new ProcessMetrics();
-    const groups = await openGroupPlace(
+    const groups = await openCgroupParent(
       { log: logger },
-      { chosen: options.cgroupParent, node: shortId(own.identity.id), ...groupPlaceDefaults },
+      { chosen: options.cgroupParent, node: shortId(own.identity.id), ...cgroupParentDefaults },
     );
     const agent = compose(options, {
       ...{ clock, logger, store, ...own, processMetrics },
@@ -181,7 +184,7 @@ export function stoppingFirewalls(): readonly string[] {
 }
 
 /** UDP ports that receive overlay traffic from other machines, unencrypted and encrypted. */
-export const tunnelPorts = { plain: hostOverlayDefaults.port, encrypted: usualWireguardPort } as const;
+export const tunnelPorts = { plain: hostOverlayDefaults.port, encrypted: defaultWireguardPort } as const;
 
 interface Parts extends Omit<OwnIdentity, "isFounder"> {
   readonly clock: SystemClock;
@@ -391,7 +394,7 @@ function networkOf(
     { ...hostFabricDefaults, statePath, key, closedPorts: closedPorts(options) },
   );
   const overlay = new HostOverlay(
-    { clock, log: logger, fabric: host.kept },
+    { clock, log: logger, fabric: host.managed },
     { ...hostOverlayDefaults, statePath, key, encryption, serviceRange },
   );
   const directories = process.env["CNI_PATH"]?.split(":") ?? pluginDirectories;

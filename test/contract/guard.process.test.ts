@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
-import { isThere } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { pidExists } from "../../src/adapters/runtimes/monitored/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";
@@ -52,10 +52,10 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       await guard.hold("web-0-a", guard.now() - 60_000);
-      await waitFor("the guard has exited", async () => (isThere(first) ? undefined : true));
+      await waitFor("the guard has exited", async () => (pidExists(first) ? undefined : true));
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
-      expect(isThere(next)).toBe(true);
+      expect(pidExists(next)).toBe(true);
     } finally {
       await dispose();
     }

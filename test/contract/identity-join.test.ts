@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
-import { askToJoin, JoinDialError } from "../../src/adapters/transports/tls/tls-join.ts";
+import { requestJoin, JoinDialError } from "../../src/adapters/transports/tls/tls-join.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { TransportHandlers } from "../../src/ports/transport.ts";
@@ -119,19 +119,19 @@ test("a machine running the first release is asked to upgrade, and the invite st
   const options = { dataDirectory: join(directory, "late"), addresses, token };
   const asFirstRelease: JoinDial = (address, asked) => {
     const request = Buffer.from(asked.request).toString().replace(',"knowsKeyChanges":true', "");
-    return askToJoin(address, { ...asked, request: Buffer.from(request) });
+    return requestJoin(address, { ...asked, request: Buffer.from(request) });
   };
   await expect(joinFleet({ dial: asFirstRelease }, options)).rejects.toThrow(
     "too old for this fleet: upgrade it",
   );
-  expect(await codeOf(joinFleet({ dial: askToJoin }, options))).toBe("ok");
+  expect(await codeOf(joinFleet({ dial: requestJoin }, options))).toBe("ok");
 });
 
 test("a single-use invite admits one machine, and only at the member that created it", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
   const join1 = async (at: string, token: string, asked = addresses): Promise<Identity> =>
-    (await joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, at), addresses: asked, token }))
+    (await joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, at), addresses: asked, token }))
       .identity;
   const single = (): string => createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true }).token;
   const used = single();
@@ -158,7 +158,7 @@ test("the invite book lists valid invites, and a revoked invite is rejected", as
   expect(await promiseTable.good(nowMs + ttlMs + 1_000)).toEqual([]);
 
   const join1 = (at: string, token: string) =>
-    joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, at), addresses: [], token });
+    joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, at), addresses: [], token });
   await join1("second", single.token);
   expect(await good()).toEqual([many.made.id]);
   await promiseTable.takeBack(many.made, nowMs);
@@ -171,7 +171,7 @@ test("any member can admit a machine, and the new member can admit the next", as
   const firstTransport = await startMember(first);
   const invite = createInvite(first, { ttlMs, addresses: firstTransport.addresses(), nowMs });
   const second = await joinFleet(
-    { dial: askToJoin },
+    { dial: requestJoin },
     {
       dataDirectory: join(directory, "second"),
       addresses: [`127.0.0.1:${freePort()}`, ...firstTransport.addresses()],
@@ -192,7 +192,7 @@ test("any member can admit a machine, and the new member can admit the next", as
   await firstTransport.close();
   const next = createInvite(second.identity, { ttlMs, addresses: [], nowMs });
   const third = await joinFleet(
-    { dial: askToJoin },
+    { dial: requestJoin },
     {
       dataDirectory: join(directory, "third"),
       addresses: secondTransport.addresses(),
@@ -209,7 +209,7 @@ test("a failed join reports the cause and saves no identity", async () => {
   const addresses = (await startMember(home)).addresses();
   const dataDirectory = join(directory, "new");
   const attempt = (token: string, at: readonly string[] = addresses): Promise<string> =>
-    codeOf(joinFleet({ dial: askToJoin }, { dataDirectory, addresses: at, token }));
+    codeOf(joinFleet({ dial: requestJoin }, { dataDirectory, addresses: at, token }));
   const good = createInvite(home, { ttlMs, addresses: [], nowMs }).token;
   expect(await attempt("hello")).toBe("bad-token");
   expect(await attempt(good.slice(0, 40))).toBe("bad-token");
@@ -225,7 +225,7 @@ test("a failed join reports the cause and saves no identity", async () => {
   expect(await attempt(good, [])).toBe("unreachable");
   const dead = `127.0.0.1:${freePort()}`;
   expect(await attempt(good, [dead])).toBe("unreachable");
-  await joinFleet({ dial: askToJoin }, { dataDirectory, addresses: [dead], token: good }).catch(
+  await joinFleet({ dial: requestJoin }, { dataDirectory, addresses: [dead], token: good }).catch(
     (error: unknown) => expect(String(error)).toContain(dead),
   );
   expect(await loadIdentity(dataDirectory)).toBeUndefined();
@@ -253,7 +253,7 @@ test("an impostor at the join address never sees the token", async () => {
   const { token } = createInvite(home, { ttlMs, addresses: impostor.addresses(), nowMs });
   expect(
     await codeOf(
-      joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, "new"), addresses: [], token }),
+      joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, "new"), addresses: [], token }),
     ),
   ).toBe("wrong-fleet");
   expect(seen).toEqual([]);
@@ -264,7 +264,7 @@ test("join requests are limited in size and rate, and must prove possession of t
   const transport = await startMember(home);
   const address = transport.addresses()[0] ?? "";
   const ask = (request: Uint8Array): Promise<string> =>
-    askToJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: patienceMs }).then(
+    requestJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: patienceMs }).then(
       () => "ok",
       (error: unknown) =>
         error instanceof JoinDialError ? `${error.code}: ${error.message}` : String(error),
@@ -298,7 +298,7 @@ test("an unresponsive address does not stop a machine from trying the next", asy
   const { token } = createInvite(home, { ttlMs, addresses: transport.addresses(), nowMs });
   const silent = Promise.withResolvers<Uint8Array>();
   const dial: JoinDial = (address, options) =>
-    address === "192.0.2.1:7440" ? silent.promise : askToJoin(address, options);
+    address === "192.0.2.1:7440" ? silent.promise : requestJoin(address, options);
   const addresses = ["192.0.2.1:7440", ...transport.addresses()];
   const { identity } = await joinFleet({ dial }, { dataDirectory: join(directory, "new"), addresses, token });
   expect(identity.fingerprint).toBe(home.fingerprint);
@@ -318,7 +318,7 @@ test("a rejection carries an explicit objection flag, independent of its message
   open.push(transport);
   const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: patienceMs };
   const ask = () =>
-    askToJoin(defined(transport.addresses()[0], "an address"), options).catch((error: unknown) => error);
+    requestJoin(defined(transport.addresses()[0], "an address"), options).catch((error: unknown) => error);
   expect([await ask(), await ask()]).toMatchObject([
     { code: "refused", isObjection: true },
     { code: "refused", isObjection: false },

@@ -1,8 +1,8 @@
-import { MemoryNameServer, MemoryQuestions } from "../../src/adapters/names/memory-name-server.ts";
+import { MemoryNameServer, MemoryDnsQueries } from "../../src/adapters/names/memory-name-server.ts";
 import { answerWith, machineAnswer, runNameServerSuite } from "./name-server-suite.ts";
 
 runNameServerSuite("memory", async () => {
-  const questions = new MemoryQuestions();
+  const questions = new MemoryDnsQueries();
   const outside = async (packet: Uint8Array) => answerWith(packet, machineAnswer);
   const reopen = () => new MemoryNameServer({ questions, outside });
   const address = "10.208.4.10";

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
-import { askToJoin } from "../../src/adapters/transports/tls/tls-join.ts";
+import { requestJoin } from "../../src/adapters/transports/tls/tls-join.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { defined } from "../../src/model/assert.ts";
 import { issueNodeCertificate } from "../../src/node/identity/certificates.ts";
@@ -216,7 +216,7 @@ test("machines join with invites created after the rotation, and trust the membe
   const chain = await without(n1, n3, [n1, n2]);
   for (const machine of [n1, n2]) await machine.keyring.adopt(chain);
   const joining = (name: string, token: string, addresses: readonly string[] = []) =>
-    joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, name), addresses, token });
+    joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, name), addresses, token });
   expect(await joining("n4", before).catch(String)).toContain(
     "the invite was created before a machine was forgotten",
   );
@@ -286,7 +286,7 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
   const comeBack = (name: string) =>
     identityFor(
       {
-        dial: askToJoin,
+        dial: requestJoin,
         logger: { ...logger, warn: (_, fields) => void refusals.push(`${fields?.["reason"]}`) },
       },
       { dataDirectory: join(directory, name), join: [], invite: invite() },

@@ -174,7 +174,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     expect(namesOf(await caller.ask(`briefly open ${ipv4} 80 4000`))).toEqual(["silence"]);
     await caller.ask("drop");
     await looking.setService({ ...service, replicas: [b] });
-    const givenUp = looking.giveUp([a]);
+    const givenUp = looking.abandon([a]);
     await new Promise(setImmediate);
 
     rig.forgetConnections();

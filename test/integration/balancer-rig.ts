@@ -7,15 +7,15 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { canonicalIpv6 } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
-import { FabricSpace } from "../../src/adapters/fabrics/host/fabric-space.ts";
+import { FabricNamespace } from "../../src/adapters/fabrics/host/fabric-space.ts";
 import { fabricTableRules } from "../../src/adapters/fabrics/host/fabric-table.ts";
 import { heldAddresses } from "../../src/adapters/fabrics/host/kernel/routing.ts";
 import { interfaceGroup, machineLink, tableName } from "../../src/adapters/fabrics/host/own-names.ts";
 import { Balancer, serviceRanges } from "../../src/adapters/fabrics/host/services/balancer.ts";
-import { writeSetting } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
+import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
 import { netlinkFamily, NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import { Joint } from "../../src/adapters/fabrics/host/joint.ts";
+import { FabricVeth } from "../../src/adapters/fabrics/host/joint.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 import { runNft, nodeTableRules } from "../../src/adapters/fabrics/host/nft-table.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
@@ -91,7 +91,7 @@ export class BalancerRig {
         machine: {
           runNft,
           openNetlink: (family) => new NetlinkSocket(this.#libc, family),
-          forgetDatagrams: (port) => filter.forgetDatagrams(port, heldAddresses(node)),
+          deleteUdpConntrack: (port) => filter.deleteUdpConntrack(port, heldAddresses(node)),
         },
       },
       { statePath: join(this.#directory, "state"), table, ranges: serviceRanges },
@@ -116,7 +116,7 @@ export class BalancerRig {
       `route add ${ipv4}/32 dev mstr-r${replica}`,
       `route add ${ipv6}/128 dev mstr-r${replica}`,
     );
-    this.#namespaces.within(this.fabric, () => writeSetting(`ipv4/neigh/mstr-r${replica}/proxy_delay`, "0"));
+    this.#namespaces.within(this.fabric, () => writeSysctl(`ipv4/neigh/mstr-r${replica}/proxy_delay`, "0"));
     await this.ip(
       namespace,
       "link set eth0 up",
@@ -167,8 +167,8 @@ export class BalancerRig {
 
   /** Sets a network sysctl on both the machine and the fabric. */
   set(name: string, value: string): void {
-    writeSetting(name, value);
-    this.#namespaces.within(this.fabric, () => writeSetting(name, value));
+    writeSysctl(name, value);
+    this.#namespaces.within(this.fabric, () => writeSysctl(name, value));
   }
 
   /** Flushes conntrack, to simulate expired entries or a full table. */
@@ -199,12 +199,12 @@ export class BalancerRig {
 
   async #wire(): Promise<void> {
     const [machineSocket, lists] = [new NetlinkSocket(this.#libc), new NetlinkSocket(this.#libc)];
-    const space = new FabricSpace(
+    const space = new FabricNamespace(
       {
         clock: new SystemClock(),
         libc: this.#libc,
         namespaces: this.#namespaces,
-        joint: new Joint({ machine: machineSocket, lists, place: () => undefined }, { key }),
+        veth: new FabricVeth({ machine: machineSocket, lists, place: () => undefined }, { key }),
       },
       { path: this.fabric },
     );
@@ -238,12 +238,12 @@ export class BalancerRig {
       "route add default via 10.99.0.1",
       "route add default via fd99::1",
     );
-    for (const setting of ["ipv4/ip_forward", "ipv6/conf/all/forwarding"]) writeSetting(setting, "1");
+    for (const setting of ["ipv4/ip_forward", "ipv6/conf/all/forwarding"]) writeSysctl(setting, "1");
   }
 
   async #make(path: string): Promise<void> {
     this.#namespaces.create(path, () => {
-      writeSetting("ipv6/conf/default/accept_dad", "0");
+      writeSysctl("ipv6/conf/default/accept_dad", "0");
     });
     this.#made.push(path);
     await this.ip(path, "link set lo up");

@@ -2,7 +2,7 @@
  * Tests of broken NIC checksum offload. An nftables rule on the path simulates it by corrupting checksums.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { CardChecksums } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
+import { ChecksumOffload } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -21,7 +21,7 @@ describe.if(runsHere)("NIC checksum offload", () => {
   let leave: () => void;
   let parties: NetworkParties;
   let outside: string;
-  let checksums: CardChecksums;
+  let checksums: ChecksumOffload;
   /** Actions to run before the pause after a datagram ends, by pause number. */
   let atPause: ReadonlyMap<number, () => Promise<unknown>>;
 
@@ -42,9 +42,9 @@ describe.if(runsHere)("NIC checksum offload", () => {
         return system.at(when, happens === undefined ? callback : () => void happens().then(callback));
       },
     };
-    checksums = new CardChecksums({ clock, within: (open) => open() });
+    checksums = new ChecksumOffload({ clock, within: (open) => open() });
     // A veth pair neither computes nor verifies checksums unless offload is disabled on the sender's end.
-    checksums.computeFor("up0");
+    checksums.disableFor("up0");
   });
   afterEach(async () => {
     checksums.close();
@@ -63,17 +63,17 @@ describe.if(runsHere)("NIC checksum offload", () => {
   test("a path that starts working during the check is not reported as corruption", async () => {
     await damage("card".length);
     atPause = new Map([[3, () => run("nsenter", `--net=${outside}`, "nft", "delete table netdev card")]]);
-    expect(await checksums.areDamaged("fd12:3456::2")).toBe(false);
+    expect(await checksums.isCorrupting("fd12:3456::2")).toBe(false);
   });
 
   test("corruption is distinguished from a blocked path, and one setting disables offload", async () => {
-    expect(await checksums.areDamaged("fd12:3456::2")).toBe(false);
+    expect(await checksums.isCorrupting("fd12:3456::2")).toBe(false);
     await damage("card".length);
-    expect(await checksums.areDamaged("fd12:3456::2")).toBe(true);
-    expect(await checksums.areDamaged("fd12:3456::9")).toBeUndefined();
-    expect(checksums.isComputedFor("vx0")).toBe(false);
-    checksums.computeFor("vx0");
-    expect(checksums.isComputedFor("vx0")).toBe(true);
-    expect(() => checksums.computeFor("vx9")).toThrow("ENODEV");
+    expect(await checksums.isCorrupting("fd12:3456::2")).toBe(true);
+    expect(await checksums.isCorrupting("fd12:3456::9")).toBeUndefined();
+    expect(checksums.isDisabledFor("vx0")).toBe(false);
+    checksums.disableFor("vx0");
+    expect(checksums.isDisabledFor("vx0")).toBe(true);
+    expect(() => checksums.disableFor("vx9")).toThrow("ENODEV");
   });
 });

@@ -23,7 +23,7 @@ describe.if(canRun("sockets for echo messages", networkPrograms))("an ICMP echo 
     const heard = Buffer.alloc(12);
     const next = (socket: EchoSocket) => async (): Promise<string | undefined> =>
       socket.receive(heard) === undefined ? undefined : `${heard[0]} ${heard.toString("latin1", 8)}`;
-    own.hearOnly(Buffer.from("mine"));
+    own.filterByPrefix(Buffer.from("mine"));
     const sentAtMs = own.send(request("else"), loopback);
     own.send(request("mine"), loopback);
     expect(await waitFor("the first reply arrives", next(all))).toBe(`${echoTypes.reply} else`);

@@ -54,7 +54,7 @@ export function openNetwork(
   return {
     fabric,
     overlay: new HostOverlay(
-      { ...ports, fabric: fabric.kept },
+      { ...ports, fabric: fabric.managed },
       { ...hostOverlayDefaults, ...options, ...settings },
     ),
   };

@@ -8,7 +8,7 @@ import type { HostFabricOptions } from "../../src/adapters/fabrics/host/host-fab
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 
-import { KeptTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
+import { ManagedTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import { openNetwork } from "./fabric-rig.ts";
 
@@ -40,7 +40,7 @@ function count<Name extends string>(
 count(NetlinkSocket.prototype, "change");
 count(EndpointRecords.prototype, "put");
 count(EndpointRecords.prototype, "delete");
-count(KeptTable.prototype, "write");
+count(ManagedTable.prototype, "write");
 count(NetlinkSocket.prototype, "transact");
 count(NetworkNamespaces.prototype, "remove");
 const { create } = NetworkNamespaces.prototype;

@@ -1,6 +1,6 @@
 /** Tests that a machine notices an unresponsive gateway before it declares its peers dead. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { areGatewaysSilent, askGateways } from "../../src/adapters/fabrics/host/kernel/gateways.ts";
+import { areGatewaysUnresponsive, probeGateways } from "../../src/adapters/fabrics/host/kernel/gateways.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
 import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
@@ -32,28 +32,28 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
    */
   const untilSilent = (): Promise<true> =>
     waitFor("the gateway is unresponsive", async () => {
-      if (areGatewaysSilent()) return true;
+      if (areGatewaysUnresponsive()) return true;
       if ((await run("ip", "neigh", "show", "10.77.0.1")) !== "") return false;
       await run("ip", ..."neigh add 10.77.0.1 dev eth0 lladdr 02:00:00:00:77:99 nud stale".split(" "));
-      askGateways(libc);
+      probeGateways(libc);
       return false;
     });
 
   test("counts as unresponsive only after it has responded once and then stopped", async () => {
-    askGateways(libc);
-    expect(areGatewaysSilent()).toBe(false);
+    probeGateways(libc);
+    expect(areGatewaysUnresponsive()).toBe(false);
     await run("ip", "route", "add", "default", "via", "10.77.0.1");
-    askGateways(libc);
-    expect(areGatewaysSilent()).toBe(false);
+    probeGateways(libc);
+    expect(areGatewaysUnresponsive()).toBe(false);
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
-    askGateways(libc);
-    expect(areGatewaysSilent()).toBe(false);
+    probeGateways(libc);
+    expect(areGatewaysUnresponsive()).toBe(false);
     await run("ip", "-n", router, "address", "flush", "dev", "lan");
-    askGateways(libc);
+    probeGateways(libc);
     await untilSilent();
     await run("ip", "-n", router, "address", "add", "10.77.0.1/24", "dev", "lan");
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
-    expect(areGatewaysSilent()).toBe(false);
+    expect(areGatewaysUnresponsive()).toBe(false);
   });
 
   test("recovers when probed, even with a new MAC address and no other traffic", async () => {
@@ -61,9 +61,9 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     await run("ip", "route", "add", "default", "via", "10.77.0.1");
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
     await run("ip", "-n", router, "link", "set", "lan", "address", "02:00:00:00:77:01");
-    askGateways(libc);
+    probeGateways(libc);
     await untilSilent();
-    askGateways(libc);
-    await waitFor("the gateway responds", async () => !areGatewaysSilent() || undefined);
+    probeGateways(libc);
+    await waitFor("the gateway responds", async () => !areGatewaysUnresponsive() || undefined);
   });
 });

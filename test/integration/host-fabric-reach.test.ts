@@ -231,10 +231,10 @@ describe.if(runsHere)("host fabric reachability", () => {
       expect(known()).toEqual([true, true, true, true]);
     };
     await connect();
-    filter.forgetReplica(a.ipv4, a.ipv6);
+    filter.deleteReplicaConntrack(a.ipv4, a.ipv6);
     expect(known()).toEqual([false, false, true, true]);
     await connect();
-    filter.forgetSingly(2, ipv4Bytes(a.ipv4));
+    filter.deleteConntrackSingly(2, ipv4Bytes(a.ipv4));
     expect(known()).toEqual([false, true, true, true]);
     socket.close();
     filter.close();

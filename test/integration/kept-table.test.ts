@@ -2,13 +2,13 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import { mendEach } from "../../src/adapters/fabrics/host/mending.ts";
-import { rulesAnew, runNft } from "../../src/adapters/fabrics/host/nft-table.ts";
-import { KeptTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
+import { repairEach } from "../../src/adapters/fabrics/host/mending.ts";
+import { replaceRulesScript, runNft } from "../../src/adapters/fabrics/host/nft-table.ts";
+import { ManagedTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
-const text = rulesAnew(
+const text = replaceRulesScript(
   "kept",
   ["chain gate { ip saddr @members accept; }"],
   ["set TABLE members { type ipv4_addr; }"],
@@ -17,7 +17,7 @@ const member = (key: string) => [{ set: "members", key, value: "" }];
 const listed = (): Promise<string> => run("nft", "list", "ruleset");
 
 describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
-  let table: KeptTable;
+  let table: ManagedTable;
   let leave: () => void;
   /** Commands that another program runs right after each upcoming write of the table. */
   let afterwards: string[];
@@ -33,7 +33,7 @@ describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
       },
       openNetlink: (family: number) => new NetlinkSocket(libc, family),
     };
-    table = new KeptTable(side, { table: "kept", sets: ["members"] });
+    table = new ManagedTable(side, { table: "kept", sets: ["members"] });
     leave = () => {
       table.close();
       libc.close();
@@ -69,7 +69,7 @@ describe.if(canRun("a kept table", networkPrograms))("a managed table", () => {
   test("is repaired even if an earlier repair step fails", async () => {
     await runNft("flush set inet kept members");
     const parts = [() => Promise.reject(new Error("no such luck")), () => table.repair()];
-    const failure = await mendEach([() => mendEach(parts)]).catch((error: unknown) => error);
+    const failure = await repairEach([() => repairEach(parts)]).catch((error: unknown) => error);
     expect(failure).toMatchObject({ message: "no such luck", repairs: ["1 elements of table kept"] });
   });
 });

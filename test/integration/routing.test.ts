@@ -9,14 +9,14 @@ import {
   deleteListedRoute,
   deleteRoute,
   deleteRule,
-  isAdded,
+  addIfMissing,
   isOurs,
   listAddresses,
   listedKey,
   listRoutes,
   listRules,
   replaceRoute,
-  routeIn,
+  parseRoute,
   routeKey,
   type Route,
 } from "../../src/adapters/fabrics/host/kernel/routing.ts";
@@ -75,7 +75,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
 
   test("routes can be listed per link, and deleted as listed", async () => {
     for (const route of routes()) addRoute(socket, route);
-    socket.beExact();
+    socket.enableStrictCheck();
     for (const version of [4, 6] as const) {
       const wanted = routes().filter(({ to }) => to.includes(":") === (version === 6));
       const ours = () => listRoutes(socket, version, link).filter(isOurs);
@@ -90,7 +90,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     await run("ip", "address", "add", "fd34:0:0:0::1/64", "dev", "one");
     await run("ip", "route", "add", "10.4.0.0/24", "dev", "one", "table", "1000");
     expect(listAddresses(socket)).toContainEqual({ address: "fd34::1/64", link });
-    const made = () => listRoutes(socket, 4).flatMap((listed) => routeIn(listed) ?? []);
+    const made = () => listRoutes(socket, 4).flatMap((listed) => parseRoute(listed) ?? []);
     expect(made()).toEqual([{ to: "10.4.0.0/24", link, table: 1_000, metric: 0 }]);
     for (const route of made()) deleteRoute(socket, route);
     expect(made()).toEqual([]);
@@ -101,7 +101,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
       const rule = { version, preference: 100, mark: 0x100, table: 1_000 };
       const list = () => run("ip", `-${version}`, "rule");
       const before = await list();
-      expect([isAdded(() => addRule(socket, rule)), isAdded(() => addRule(socket, rule))]).toEqual([
+      expect([addIfMissing(() => addRule(socket, rule)), addIfMissing(() => addRule(socket, rule))]).toEqual([
         true,
         false,
       ]);

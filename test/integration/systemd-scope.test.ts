@@ -8,16 +8,16 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import {
-  groupPlaceDefaults,
-  openGroupPlace,
-  type GroupPlaceOptions,
+  cgroupParentDefaults,
+  openCgroupParent,
+  type CgroupParentOptions,
 } from "../../src/adapters/runtimes/monitored/cgroups/group-place.ts";
 import {
   cgroupProcesses,
   readCgroupTree,
   removeCgroup,
 } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
-import { makeCgroup } from "../../src/adapters/runtimes/monitored/cgroups/make-cgroup.ts";
+import { createCgroup } from "../../src/adapters/runtimes/monitored/cgroups/make-cgroup.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { silentLogger } from "./oci-rig.ts";
@@ -25,7 +25,7 @@ import { silentLogger } from "./oci-rig.ts";
 const tree = readCgroupTree();
 let directory: string;
 let slice: string;
-let options: GroupPlaceOptions;
+let options: CgroupParentOptions;
 
 if (canRun("scope of systemd", ["sh", "sleep"]))
   describe("cgroups in a systemd scope", () => {
@@ -33,7 +33,7 @@ if (canRun("scope of systemd", ["sh", "sleep"]))
       directory = mkdtempSync(join(tmpdir(), "muster-scope-"));
       slice = `/${basename(directory)}.slice`;
       options = {
-        ...groupPlaceDefaults,
+        ...cgroupParentDefaults,
         node: "abc",
         chosen: undefined,
         systemdMark: directory,
@@ -61,13 +61,13 @@ exec "$@"`,
     });
 
     const supervisors = () => cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`);
-    const open = () => openGroupPlace({ log: silentLogger }, options);
+    const open = () => openCgroupParent({ log: silentLogger }, options);
 
     test("container cgroups are in a scope that outlives the agent", async () => {
       const first = await open();
       expect(first.group).toBe(`${slice}/muster-abc.scope/containers`);
       const supervisor = defined(supervisors()[0], "a process in the scope");
-      makeCgroup(tree, `${first.group}/web`, { cpuMillis: 0, memoryBytes: 0, pids: 5 });
+      createCgroup(tree, `${first.group}/web`, { cpuMillis: 0, memoryBytes: 0, pids: 5 });
       first.close();
       expect(supervisors()).toEqual([supervisor]);
       const second = await open();
@@ -85,8 +85,8 @@ exec "$@"`,
     });
 
     test("another parent is used if configured, if systemd is absent, or if systemd fails", async () => {
-      const place = async (changed: Partial<GroupPlaceOptions>): Promise<string> =>
-        (await openGroupPlace({ log: silentLogger }, { ...options, ...changed })).group;
+      const place = async (changed: Partial<CgroupParentOptions>): Promise<string> =>
+        (await openCgroupParent({ log: silentLogger }, { ...options, ...changed })).group;
       expect(await place({ chosen: "/mine" })).toBe("/mine");
       expect(await place({ systemdMark: join(directory, "none") })).toBe("/muster/abc");
       expect(await place({ runProgram: program("refuses", "echo no bus >&2; exit 1") })).toBe("/muster/abc");

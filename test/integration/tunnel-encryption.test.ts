@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
-import { readToldKey } from "../../src/adapters/fabrics/host/tunnel/wireguard-key.ts";
+import { parseAdvertisedKey } from "../../src/adapters/fabrics/host/tunnel/wireguard-key.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -190,14 +190,14 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       // The third node's packets would make WireGuard roam back to the old address.
       await after[2]?.remove();
       await after[0]?.setPeers([{ ...third.peer, key, address: "10.77.0.33" }]);
-      const { publicKey, port } = readToldKey(key) ?? {};
+      const { publicKey, port } = parseAdvertisedKey(key) ?? {};
       expect(await wireguardPeers(first)).toEqual([`${publicKey}\t10.77.0.33:${port}`]);
     });
 
     test("an intermediate link that drops large packets is detected", async () => {
       rig = await makeTunnelRig(6);
       // This MTU passes unencrypted packets of the size that WireGuard can carry over a 1,500-byte link.
-      await ip(rig.ground, "link set p2 mtu 1450");
+      await ip(rig.kernel, "link set p2 mtu 1450");
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
       await tell(tunnels);
       // WireGuard pads to a multiple of 16 bytes.
@@ -213,7 +213,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       await tell(tunnels);
       await allEncrypted(tunnels);
       const [first, second] = rig.nodes;
-      const port = readToldKey(tunnels[1]?.state().key ?? "")?.port;
+      const port = parseAdvertisedKey(tunnels[1]?.state().key ?? "")?.port;
       await nft(
         second.machine,
         `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,

@@ -2,7 +2,7 @@
  * A test rig with machines on one switch, each with a fabric namespace and one replica. It provides what the
  * tunnel needs from the fabric, entirely in network namespaces, and leaves the host's network alone.
  */
-import { writeSetting } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
+import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 import { openNetworkCalls, type NetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
 import type { EncryptionOptions } from "../../src/adapters/fabrics/host/tunnel/encryption.ts";
@@ -44,7 +44,7 @@ export interface RigNode {
 export interface TunnelRig {
   readonly nodes: readonly [RigNode, RigNode, RigNode];
   /** The namespace of the switch. */
-  readonly ground: string;
+  readonly kernel: string;
   /** Gives every node all peers and replicas. */
   connect(): Promise<void>;
   /**
@@ -125,7 +125,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
     namespaces.push(prefix + name);
     await run("ip", "netns", "add", prefix + name);
     within(prefix + name, () => {
-      for (const [setting, value] of Object.entries(settings)) writeSetting(setting, value);
+      for (const [setting, value] of Object.entries(settings)) writeSysctl(setting, value);
     });
     return prefix + name;
   };
@@ -187,7 +187,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
   const nodes = await Promise.all([makeNode(1), makeNode(2), makeNode(3)]);
   return {
     nodes,
-    ground,
+    kernel: ground,
     connect: async () => {
       await Promise.all(
         nodes.map(async ({ tunnel }) => {

@@ -67,7 +67,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("the tunnel's
         await setUp(family);
         for (const { machine, number } of rig.nodes) {
           await ip(machine, `link set eth0 mtu ${bytes}`);
-          await ip(rig.ground, `link set p${number} mtu ${bytes}`);
+          await ip(rig.kernel, `link set p${number} mtu ${bytes}`);
         }
         await rig.connect();
         const [first, second] = rig.nodes;
@@ -99,7 +99,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("the tunnel's
 
   test("an intermediate link that drops large packets is detected", async () => {
     await setUp(6, shortTimerClock(150));
-    await ip(rig.ground, "link set p2 mtu 1400");
+    await ip(rig.kernel, "link set p2 mtu 1400");
     await rig.connect();
     const [first, second, third] = rig.nodes;
     await waitFor("the tunnel's packets fit", async () => {
@@ -116,7 +116,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("the tunnel's
     await rig.connect();
     const [first, second] = rig.nodes;
     await fetchFrom(first, second);
-    await ip(rig.ground, "link set p2 mtu 1400");
+    await ip(rig.kernel, "link set p2 mtu 1400");
     await waitFor("the tunnel's packets fit", async () => {
       for (const { tunnel } of [first, second]) await tunnel.repair();
       return [first, second].every(({ tunnel }) => tunnel.state().mtuBytes === 1_330) ? true : undefined;

@@ -36,7 +36,7 @@ export class MemoryRoutes {
 
 export class MemoryOverlay implements Overlay {
   readonly #routes: MemoryRoutes;
-  readonly #told = new Set<DeploymentId>();
+  readonly #configured = new Set<DeploymentId>();
 
   constructor(ports: { readonly routes: MemoryRoutes }) {
     this.#routes = ports.routes;
@@ -56,13 +56,13 @@ export class MemoryOverlay implements Overlay {
     const ipv4 = addresses.get(service.deployment) ?? `10.223.${(next >> 8) & 255}.${next & 255}`;
     addresses.set(service.deployment, ipv4);
     services.set(service.deployment, { ...service, ipv4 });
-    this.#told.add(service.deployment);
+    this.#configured.add(service.deployment);
     return { ipv4 };
   }
 
   async removeService(deployment: DeploymentId): Promise<void> {
     this.#routes.services.delete(deployment);
-    this.#told.delete(deployment);
+    this.#configured.delete(deployment);
   }
 
   serviceNetwork(): string {
@@ -79,12 +79,12 @@ export class MemoryOverlay implements Overlay {
 
   async settled(): Promise<void> {
     for (const deployment of [...this.#routes.services.keys()])
-      if (!this.#told.has(deployment)) this.#routes.services.delete(deployment);
+      if (!this.#configured.has(deployment)) this.#routes.services.delete(deployment);
   }
 
   async leave(): Promise<void> {
     this.#routes.clear();
-    this.#told.clear();
+    this.#configured.clear();
   }
 
   async view(): Promise<OverlayView> {
@@ -107,8 +107,9 @@ export class MemoryOverlay implements Overlay {
     if (question.part === "whole") return [{ at: "way", passes: true, detail }];
     if (question.part === "arriving") return [{ at: "interface", passes: true, detail }];
     const { node } = question.to;
-    const isLed = node === this.#routes.place?.node || this.#routes.peers.some((peer) => peer.node === node);
-    return [{ at: "fabric", passes: isLed, detail }];
+    const isRouted =
+      node === this.#routes.place?.node || this.#routes.peers.some((peer) => peer.node === node);
+    return [{ at: "fabric", passes: isRouted, detail }];
   }
 
   within<T>(open: () => T): T {

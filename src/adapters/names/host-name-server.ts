@@ -13,9 +13,9 @@ import {
   machineResolversDefaults,
   type MachineResolversOptions,
 } from "./machine-resolvers.ts";
-import { failureOf } from "./packet-head.ts";
-import { networkHere, QuestionHolder, type Within } from "./question-holder.ts";
-import { QuestionSockets } from "./question-sockets.ts";
+import { servfailFor } from "./packet-head.ts";
+import { currentNetworkNamespace, QueryHolder, type Within } from "./question-holder.ts";
+import { DnsSockets } from "./question-sockets.ts";
 
 export interface HostNameServerPorts {
   readonly clock: Clock;
@@ -37,29 +37,29 @@ export const hostNameServerDefaults = {
 } as const;
 
 /** Queries beyond this limit are dropped. Clients will retry. */
-const questionsAtOnceMax = 4_096;
+const pendingQueriesMax = 4_096;
 /** Time allowed for pending queries when the agent stops. */
-const lastAnswersMs = 1_000;
+const drainTimeoutMs = 1_000;
 
-type Reply = (question: NameQuestion) => Promise<NameReply>;
+type Reply = (query: NameQuestion) => Promise<NameReply>;
 
 export class HostNameServer implements NameServer {
   readonly #ports: HostNameServerPorts;
   readonly #options: HostNameServerOptions;
   readonly #resolvers: MachineResolvers;
-  readonly #holder: QuestionHolder;
+  readonly #holder: QueryHolder;
   #reply: Reply | undefined;
   #within: Within | undefined;
-  #served: { readonly network: string; readonly sockets: QuestionSockets } | undefined;
+  #served: { readonly network: string; readonly sockets: DnsSockets } | undefined;
   #settling: Promise<unknown> = Promise.resolve();
-  #unanswered = 0;
+  #pending = 0;
   #idle = Promise.withResolvers<void>();
 
   constructor(ports: HostNameServerPorts, options: HostNameServerOptions) {
     this.#ports = ports;
     this.#options = options;
     this.#resolvers = new MachineResolvers(ports, options.resolvers);
-    this.#holder = new QuestionHolder({ recordPath: options.holderPath, port: options.port });
+    this.#holder = new QueryHolder({ recordPath: options.holderPath, port: options.port });
   }
 
   async start(reply: Reply): Promise<void> {
@@ -84,12 +84,11 @@ export class HostNameServer implements NameServer {
   async leave(): Promise<void> {
     this.#within = undefined;
     await this.#settle();
-    this.#holder.end();
+    this.#holder.stop();
   }
 
   async close(): Promise<void> {
-    if (this.#unanswered > 0)
-      await Promise.race([this.#idle.promise, pause(this.#ports.clock, lastAnswersMs)]);
+    if (this.#pending > 0) await Promise.race([this.#idle.promise, pause(this.#ports.clock, drainTimeoutMs)]);
     this.#reply = undefined;
     await this.#settle();
     this.#resolvers.close();
@@ -108,18 +107,18 @@ export class HostNameServer implements NameServer {
 
   async #open(): Promise<void> {
     const within = this.#reply === undefined ? undefined : this.#within;
-    const network = within?.(networkHere);
+    const network = within?.(currentNetworkNamespace);
     if (network === this.#served?.network) return;
     this.#served?.sockets.close();
     this.#served = undefined;
     if (within === undefined || network === undefined) return;
     const { hostname, port } = this.#options;
-    const answer = async (packet: Uint8Array, from: string, isStream: boolean) =>
-      this.#answer({ packet, from, isStream });
-    const sockets = await QuestionSockets.open(answer, { hostname, port, within });
+    const respond = async (packet: Uint8Array, from: string, isStream: boolean) =>
+      this.#respond({ packet, from, isStream });
+    const sockets = await DnsSockets.open(respond, { hostname, port, within });
     this.#served = { network, sockets };
     try {
-      for (const held of this.#holder.take(within)) sockets.take(held);
+      for (const held of this.#holder.take(within)) sockets.respond(held);
     } catch (error) {
       this.#ports.log.warn("DNS queries will not be answered while the agent restarts", {
         error: String(error),
@@ -127,18 +126,18 @@ export class HostNameServer implements NameServer {
     }
   }
 
-  async #answer(question: NameQuestion): Promise<Uint8Array | undefined> {
-    if (this.#reply === undefined || this.#unanswered >= questionsAtOnceMax) return undefined;
-    this.#unanswered += 1;
+  async #respond(query: NameQuestion): Promise<Uint8Array | undefined> {
+    if (this.#reply === undefined || this.#pending >= pendingQueriesMax) return undefined;
+    this.#pending += 1;
     try {
-      const replied = await this.#reply(question);
+      const replied = await this.#reply(query);
       if (replied.kind === "answer") return replied.packet;
       if (replied.kind === "silence") return undefined;
-      const { packet, isStream } = question;
-      return (await this.#resolvers.ask(packet, isStream, replied.resolvers)) ?? failureOf(packet);
+      const { packet, isStream } = query;
+      return (await this.#resolvers.ask(packet, isStream, replied.resolvers)) ?? servfailFor(packet);
     } finally {
-      this.#unanswered -= 1;
-      if (this.#unanswered === 0) {
+      this.#pending -= 1;
+      if (this.#pending === 0) {
         this.#idle.resolve();
         this.#idle = Promise.withResolvers();
       }

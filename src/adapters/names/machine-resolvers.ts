@@ -7,7 +7,7 @@ import { Permits } from "../../linux/permits.ts";
 import { nameserversOf } from "../../linux/resolv-conf.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { isCut, isFailure } from "./packet-head.ts";
+import { isTruncated, isFailure } from "./packet-head.ts";
 import { ResolverSockets } from "./resolver-sockets.ts";
 
 export interface MachineResolversOptions {
@@ -24,24 +24,24 @@ const ownResolver = "127.0.0.1";
  * The same limit as in C libraries. With the timeout below, a response arrives before they retry after 5 s.
  */
 const resolversMax = 3;
-const answerTimeoutMs = 1_500;
+const responseTimeoutMs = 1_500;
 /** How long an unresponsive resolver is tried last. */
-const silenceMs = 30_000;
-const questionsAtOnce = 1_024;
+const penaltyMs = 30_000;
+const concurrentQueriesMax = 1_024;
 const readAgainMs = 1_000;
 
 export class MachineResolvers {
   readonly #clock: Clock;
   readonly #options: MachineResolversOptions;
-  readonly #permits = new Permits(questionsAtOnce);
+  readonly #permits = new Permits(concurrentQueriesMax);
   readonly #sockets: ResolverSockets;
-  readonly #silentUntil = new Map<string, number>();
+  readonly #unresponsiveUntil = new Map<string, number>();
   #read: { readonly atMs: number; readonly text: string | undefined; readonly resolvers: readonly string[] };
 
   constructor(ports: { readonly clock: Clock }, options: MachineResolversOptions) {
     this.#clock = ports.clock;
     this.#options = options;
-    this.#sockets = new ResolverSockets(ports, { port: options.port, answerTimeoutMs });
+    this.#sockets = new ResolverSockets(ports, { port: options.port, answerTimeoutMs: responseTimeoutMs });
     this.#read = { atMs: -Infinity, text: undefined, resolvers: [] };
   }
 
@@ -58,10 +58,10 @@ export class MachineResolvers {
     return this.#permits.run(async () => {
       let refusal: Uint8Array | undefined;
       for (const resolver of this.#inOrder(resolvers ?? this.#resolvers())) {
-        const answer = await this.#askOne(resolver, packet, isStream);
-        if (answer !== undefined && !isFailure(answer)) return answer;
+        const response = await this.#queryOne(resolver, packet, isStream);
+        if (response !== undefined && !isFailure(response)) return response;
         // Try the next resolver after an error response, as C libraries do.
-        refusal ??= answer;
+        refusal ??= response;
       }
       return refusal;
     });
@@ -71,20 +71,21 @@ export class MachineResolvers {
     this.#sockets.close();
   }
 
-  async #askOne(resolver: string, packet: Uint8Array, isStream: boolean): Promise<Uint8Array | undefined> {
-    const answer = await this.#sockets.askByDatagram(resolver, packet);
-    if (answer === undefined) this.#silentUntil.set(resolver, this.#clock.now() + silenceMs);
-    else this.#silentUntil.delete(resolver);
-    if (answer === undefined || !isStream || !isCut(answer)) return answer;
-    return (await this.#sockets.askByStream(resolver, packet)) ?? answer;
+  async #queryOne(resolver: string, packet: Uint8Array, isStream: boolean): Promise<Uint8Array | undefined> {
+    const response = await this.#sockets.queryUdp(resolver, packet);
+    if (response === undefined) this.#unresponsiveUntil.set(resolver, this.#clock.now() + penaltyMs);
+    else this.#unresponsiveUntil.delete(resolver);
+    if (response === undefined || !isStream || !isTruncated(response)) return response;
+    return (await this.#sockets.queryTcp(resolver, packet)) ?? response;
   }
 
   #inOrder(resolvers: readonly string[]): readonly string[] {
     const [only] = resolvers;
     // Try a single resolver twice, because a datagram may be lost.
     if (resolvers.length === 1 && only !== undefined) return [only, only];
-    const isSilent = (one: string): boolean => (this.#silentUntil.get(one) ?? -Infinity) > this.#clock.now();
-    return [...resolvers.filter((one) => !isSilent(one)), ...resolvers.filter(isSilent)];
+    const isUnresponsive = (one: string): boolean =>
+      (this.#unresponsiveUntil.get(one) ?? -Infinity) > this.#clock.now();
+    return [...resolvers.filter((one) => !isUnresponsive(one)), ...resolvers.filter(isUnresponsive)];
   }
 
   #resolvers(): readonly string[] {
@@ -96,7 +97,7 @@ export class MachineResolvers {
       // Skip this server's own address, which would cause a forwarding loop.
       const named = nameserversOf(text ?? "").filter((address) => address !== replicaGateway.ipv4);
       this.#read = { atMs, text, resolvers: named.slice(0, resolversMax) };
-      this.#silentUntil.clear();
+      this.#unresponsiveUntil.clear();
       this.#sockets.close();
     }
     if (this.#read.text === undefined) return [ownResolver];

@@ -1,11 +1,11 @@
 /** An in-memory DNS server, for simulated replicas and tests. */
 import type { NameQuestion, NameReply, NameServer } from "../../ports/name-server.ts";
-import { failureOf } from "./packet-head.ts";
+import { servfailFor } from "./packet-head.ts";
 
 type Reply = (question: NameQuestion) => Promise<NameReply>;
 
 /** The entry point for a simulated machine's DNS queries. It outlives the agent. */
-export class MemoryQuestions {
+export class MemoryDnsQueries {
   /** Resolves when an agent is running. */
   #server = Promise.withResolvers<Reply>();
 
@@ -16,17 +16,17 @@ export class MemoryQuestions {
     return replied.kind === "answer" ? replied.packet : undefined;
   }
 
-  answeredBy(reply: Reply): void {
+  attach(reply: Reply): void {
     this.#server.resolve(reply);
   }
 
-  unanswered(): void {
+  detach(): void {
     this.#server = Promise.withResolvers();
   }
 }
 
 export interface MemoryNameServerPorts {
-  readonly questions: MemoryQuestions;
+  readonly questions: MemoryDnsQueries;
   /** Queries the machine's resolvers. Returns undefined if none responds. */
   readonly outside: (packet: Uint8Array) => Promise<Uint8Array | undefined>;
 }
@@ -39,15 +39,15 @@ export class MemoryNameServer implements NameServer {
   }
 
   async start(reply: Reply): Promise<void> {
-    this.#ports.questions.answeredBy(async (question) => {
+    this.#ports.questions.attach(async (question) => {
       const replied = await reply(question);
       if (replied.kind !== "outside") return replied;
       const { packet } = question;
-      return { kind: "answer", packet: (await this.#ports.outside(packet)) ?? failureOf(packet) };
+      return { kind: "answer", packet: (await this.#ports.outside(packet)) ?? servfailFor(packet) };
     });
   }
 
   async close(): Promise<void> {
-    this.#ports.questions.unanswered();
+    this.#ports.questions.detach();
   }
 }

@@ -1,10 +1,18 @@
 import { expect, test } from "bun:test";
-import { failureOf, framed, idOf, isAnswerTo, isFailure, unframed, withId } from "./packet-head.ts";
+import {
+  servfailFor,
+  framed,
+  transactionIdOf,
+  isResponseTo,
+  isFailure,
+  unframed,
+  withTransactionId,
+} from "./packet-head.ts";
 
 const question = Uint8Array.of(1, 2, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1);
 
 test("framed packets are recovered wherever the stream is split", () => {
-  const packets = [question, Uint8Array.of(), withId(question, 0xfffe)];
+  const packets = [question, Uint8Array.of(), withTransactionId(question, 0xfffe)];
   const stream = Buffer.concat(packets.map(framed));
   for (let cut = 0; cut <= stream.length; cut += 1) {
     const first = unframed(stream.subarray(0, cut));
@@ -17,12 +25,12 @@ test("framed packets are recovered wherever the stream is split", () => {
 });
 
 test("a SERVFAIL response matches only the transaction ID of its query", () => {
-  const answer = failureOf(question);
-  expect(idOf(answer)).toBe(0x0102);
-  expect([isAnswerTo(answer, 0x0102), isAnswerTo(answer, 0x0103), isAnswerTo(question, 0x0102)]).toEqual([
-    true,
-    false,
-    false,
-  ]);
+  const answer = servfailFor(question);
+  expect(transactionIdOf(answer)).toBe(0x0102);
+  expect([
+    isResponseTo(answer, 0x0102),
+    isResponseTo(answer, 0x0103),
+    isResponseTo(question, 0x0102),
+  ]).toEqual([true, false, false]);
   expect([isFailure(answer), isFailure(question)]).toEqual([true, false]);
 });

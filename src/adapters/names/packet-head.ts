@@ -1,40 +1,42 @@
 /** Access to the DNS message header, and TCP framing (RFC 1035, sections 4.1.1 and 4.2.2). */
 
-const headBytes = 12;
+const headerBytes = 12;
 const responseBit = 0x80;
-const cutBit = 0x02;
+const truncatedBit = 0x02;
 /** SERVFAIL, NOTIMP and REFUSED: this resolver cannot answer, but another one may. */
 const failures: ReadonlySet<number> = new Set([2, 4, 5]);
 
 /** Returns the DNS transaction ID. */
-export function idOf(packet: Uint8Array): number {
+export function transactionIdOf(packet: Uint8Array): number {
   return ((packet[0] ?? 0) << 8) | (packet[1] ?? 0);
 }
 
-export function withId(packet: Uint8Array, id: number): Uint8Array {
+export function withTransactionId(packet: Uint8Array, id: number): Uint8Array {
   const changed = Uint8Array.from(packet);
   changed.set([id >> 8, id & 255]);
   return changed;
 }
 
-export function isAnswerTo(packet: Uint8Array, id: number): boolean {
-  return packet.length >= headBytes && idOf(packet) === id && ((packet[2] ?? 0) & responseBit) !== 0;
+export function isResponseTo(packet: Uint8Array, id: number): boolean {
+  return (
+    packet.length >= headerBytes && transactionIdOf(packet) === id && ((packet[2] ?? 0) & responseBit) !== 0
+  );
 }
 
 /** Returns true if the response is truncated (TC bit). */
-export function isCut(answer: Uint8Array): boolean {
-  return ((answer[2] ?? 0) & cutBit) !== 0;
+export function isTruncated(response: Uint8Array): boolean {
+  return ((response[2] ?? 0) & truncatedBit) !== 0;
 }
 
-export function isFailure(answer: Uint8Array): boolean {
-  return failures.has((answer[3] ?? 0) & 15);
+export function isFailure(response: Uint8Array): boolean {
+  return failures.has((response[3] ?? 0) & 15);
 }
 
 /** Returns a SERVFAIL response to the query. */
-export function failureOf(question: Uint8Array): Uint8Array {
-  const answer = Uint8Array.from(question);
-  answer.set([(answer[2] ?? 0) | responseBit, 2], 2);
-  return answer;
+export function servfailFor(query: Uint8Array): Uint8Array {
+  const response = Uint8Array.from(query);
+  response.set([(response[2] ?? 0) | responseBit, 2], 2);
+  return response;
 }
 
 /** Prefixes a message with its length, for TCP. */

@@ -13,13 +13,13 @@ import { FFIType, ptr } from "bun:ffi";
 import { readIfThere } from "../../linux/files.ts";
 import { openLibc, SystemCallError } from "../../linux/libc.ts";
 
-export interface HeldQuestion {
+export interface HeldQuery {
   readonly packet: Uint8Array;
   readonly address: string;
   readonly port: number;
 }
 
-export interface QuestionHolderOptions {
+export interface QueryHolderOptions {
   /** File that identifies the holder process. */
   readonly recordPath: string;
   readonly port: number;
@@ -29,7 +29,7 @@ export interface QuestionHolderOptions {
 export type Within = <T>(open: () => T) => T;
 
 /** Returns the identity of the calling thread's network namespace. */
-export function networkHere(): string {
+export function currentNetworkNamespace(): string {
   return readlinkSync("/proc/thread-self/ns/net");
 }
 
@@ -59,20 +59,20 @@ function openCalls() {
   });
 }
 
-export class QuestionHolder {
-  readonly #options: QuestionHolderOptions;
+export class QueryHolder {
+  readonly #options: QueryHolderOptions;
   #opened: ReturnType<typeof openCalls> | undefined;
 
-  constructor(options: QuestionHolderOptions) {
+  constructor(options: QueryHolderOptions) {
     this.#options = options;
   }
 
   /** Returns the queries buffered since the last agent run. Starts a holder process if there is none. */
-  take(within: Within): readonly HeldQuestion[] {
+  take(within: Within): readonly HeldQuery[] {
     const holder = this.#holder();
-    if (holder === undefined || holder.network !== within(networkHere)) {
-      this.end();
-      this.#begin(within);
+    if (holder === undefined || holder.network !== within(currentNetworkNamespace)) {
+      this.stop();
+      this.#start(within);
       return [];
     }
     const process = this.#check(
@@ -95,7 +95,7 @@ export class QuestionHolder {
   }
 
   /** Kills the holder process. Called when no replica is left. */
-  end(): void {
+  stop(): void {
     const holder = this.#holder();
     if (holder !== undefined) process.kill(holder.pid, "SIGKILL");
     rmSync(this.#options.recordPath, { force: true });
@@ -116,7 +116,7 @@ export class QuestionHolder {
     return /^\d+$/.test(pid) && socketOf(pid) === socket ? { pid: Number(pid), network } : undefined;
   }
 
-  #begin(within: Within): void {
+  #start(within: Within): void {
     const { recordPath, port } = this.#options;
     const { symbols } = this.#libc;
     const socket = within(() =>
@@ -143,13 +143,16 @@ export class QuestionHolder {
       });
       holder.unref();
       mkdirSync(dirname(recordPath), { recursive: true, mode: 0o700 });
-      writeFileSync(recordPath, [holder.pid, socketOf(String(holder.pid)), within(networkHere)].join(" "));
+      writeFileSync(
+        recordPath,
+        [holder.pid, socketOf(String(holder.pid)), within(currentNetworkNamespace)].join(" "),
+      );
     } finally {
       symbols.close(socket);
     }
   }
 
-  *#waitingAt(socket: number): Generator<HeldQuestion> {
+  *#waitingAt(socket: number): Generator<HeldQuery> {
     const packet = Buffer.alloc(packetBytesMax);
     const address = Buffer.alloc(addressBytes);
     for (;;) {

@@ -3,17 +3,17 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import type { TCPSocketListener } from "bun";
-import type { HeldQuestion, Within } from "./question-holder.ts";
-import { listenForStreams } from "./stream-questions.ts";
+import type { HeldQuery, Within } from "./question-holder.ts";
+import { listenTcp } from "./stream-questions.ts";
 
 /** Handles a query. Resolves with undefined to send no response. Never rejects. */
-export type AnswerPacket = (
+export type QueryHandler = (
   packet: Uint8Array,
   from: string,
   isStream: boolean,
 ) => Promise<Uint8Array | undefined>;
 
-export interface QuestionSocketsOptions {
+export interface DnsSocketsOptions {
   readonly hostname: string;
   readonly port: number;
   readonly within: Within;
@@ -22,14 +22,14 @@ export interface QuestionSocketsOptions {
 /** Absorbs queries while the agent is busy. The kernel may cap this size. */
 const bufferBytes = 1024 * 1024;
 
-export class QuestionSockets {
-  readonly #answer: AnswerPacket;
+export class DnsSockets {
+  readonly #handler: QueryHandler;
   readonly #datagrams: Socket;
   #streams: TCPSocketListener<unknown> | undefined;
   #isClosed = false;
 
-  private constructor(answer: AnswerPacket) {
-    this.#answer = answer;
+  private constructor(handler: QueryHandler) {
+    this.#handler = handler;
     this.#datagrams = createSocket({
       type: "udp4",
       // The holder's socket is bound to the same port.
@@ -41,11 +41,11 @@ export class QuestionSockets {
     });
   }
 
-  static async open(answer: AnswerPacket, options: QuestionSocketsOptions): Promise<QuestionSockets> {
+  static async open(handler: QueryHandler, options: DnsSocketsOptions): Promise<DnsSockets> {
     const { hostname, port, within } = options;
-    const sockets = new QuestionSockets(answer);
+    const sockets = new DnsSockets(handler);
     const datagrams = sockets.#datagrams;
-    datagrams.on("message", (packet, from) => sockets.take({ packet, ...from }));
+    datagrams.on("message", (packet, from) => sockets.respond({ packet, ...from }));
     const listening = once(datagrams, "listening");
     within(() => {
       // The address is assigned to the namespace only after the server listens. Until then, it is routed to
@@ -58,7 +58,7 @@ export class QuestionSockets {
     datagrams.on("error", () => {});
     try {
       sockets.#streams = within(() =>
-        listenForStreams({ hostname, port }, async (packet, from) => answer(packet, from, true)),
+        listenTcp({ hostname, port }, async (packet, from) => handler(packet, from, true)),
       );
     } catch (error) {
       sockets.close();
@@ -68,9 +68,9 @@ export class QuestionSockets {
   }
 
   /** Responds to a UDP query from this socket or from the holder's. */
-  take({ packet, address, port }: HeldQuestion): void {
-    void this.#answer(packet, address, false).then((answer) => {
-      if (answer !== undefined && !this.#isClosed) this.#datagrams.send(answer, port, address);
+  respond({ packet, address, port }: HeldQuery): void {
+    void this.#handler(packet, address, false).then((handler) => {
+      if (handler !== undefined && !this.#isClosed) this.#datagrams.send(handler, port, address);
     });
   }
 

@@ -4,28 +4,28 @@
  */
 import type { udp } from "bun";
 import type { Clock } from "../../ports/clock.ts";
-import { framed, idOf, isAnswerTo, unframed, withId } from "./packet-head.ts";
+import { framed, transactionIdOf, isResponseTo, unframed, withTransactionId } from "./packet-head.ts";
 
 type Datagrams = udp.ConnectedSocket<"buffer">;
 
-interface Line {
+interface PooledSocket {
   readonly socket: Datagrams;
   readonly round: number;
-  questions: number;
+  queries: number;
   /** Receives the response. Undefined while no query is in flight. */
-  take: ((answer: Uint8Array | undefined) => void) | undefined;
+  take: ((response: Uint8Array | undefined) => void) | undefined;
 }
 
 /** After this many queries, the socket is replaced to get a new source port. */
-const questionsPerSocket = 100;
+const queriesPerSocket = 100;
 const idleSocketsMax = 16;
 
 export class ResolverSockets {
   readonly #clock: Clock;
   readonly #options: { readonly port: number; readonly answerTimeoutMs: number };
-  readonly #idle = new Map<string, Line[]>();
+  readonly #idle = new Map<string, PooledSocket[]>();
   /** Generation of the reusable sockets. Sockets opened before `close` are not reused. */
-  #round = 0;
+  #generation = 0;
 
   constructor(
     ports: { readonly clock: Clock },
@@ -36,33 +36,33 @@ export class ResolverSockets {
   }
 
   /** Sends a query over UDP. Returns undefined on timeout or if the port is closed. */
-  async askByDatagram(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
-    const line = this.#idle.get(resolver)?.pop() ?? (await this.#open(resolver));
-    if (line === undefined) return undefined;
+  async queryUdp(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
+    const pooled = this.#idle.get(resolver)?.pop() ?? (await this.#open(resolver));
+    if (pooled === undefined) return undefined;
     const id = randomId();
-    const answer = await new Promise<Uint8Array | undefined>((resolve) => {
+    const response = await new Promise<Uint8Array | undefined>((resolve) => {
       const cancel = this.#clock.at(this.#clock.now() + this.#options.answerTimeoutMs, () =>
         resolve(undefined),
       );
-      line.take = (given) => {
-        if (given !== undefined && !isAnswerTo(given, id)) return;
+      pooled.take = (given) => {
+        if (given !== undefined && !isResponseTo(given, id)) return;
         cancel();
         resolve(given);
       };
       try {
-        line.socket.send(withId(packet, id));
+        pooled.socket.send(withTransactionId(packet, id));
       } catch {
         // The machine currently has no route to the resolver.
-        line.take(undefined);
+        pooled.take(undefined);
       }
     });
-    line.take = undefined;
-    this.#putBack(resolver, line, answer !== undefined);
-    return answer === undefined ? undefined : withId(answer, idOf(packet));
+    pooled.take = undefined;
+    this.#putBack(resolver, pooled, response !== undefined);
+    return response === undefined ? undefined : withTransactionId(response, transactionIdOf(packet));
   }
 
   /** Sends a query over TCP, with a length prefix. */
-  async askByStream(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
+  async queryTcp(resolver: string, packet: Uint8Array): Promise<Uint8Array | undefined> {
     const { port, answerTimeoutMs } = this.#options;
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
     const end = (): void => resolve(undefined);
@@ -77,8 +77,8 @@ export class ResolverSockets {
         },
         data: (_socket, data) => {
           received = Buffer.concat([received, data]);
-          const [answer] = unframed(received).packets;
-          if (answer !== undefined) resolve(answer);
+          const [response] = unframed(received).packets;
+          if (response !== undefined) resolve(response);
         },
         close: end,
         error: end,
@@ -86,50 +86,50 @@ export class ResolverSockets {
       },
     });
     connecting.catch(end);
-    const answer = await promise;
+    const response = await promise;
     cancel();
     connecting.then(
       (socket) => socket.end(),
       () => undefined,
     );
-    return answer;
+    return response;
   }
 
   close(): void {
-    this.#round += 1;
+    this.#generation += 1;
     for (const lines of this.#idle.values()) for (const { socket } of lines) socket.close();
     this.#idle.clear();
   }
 
-  async #open(resolver: string): Promise<Line | undefined> {
-    const told: { line?: Line } = {};
+  async #open(resolver: string): Promise<PooledSocket | undefined> {
+    const slot: { line?: PooledSocket } = {};
     try {
       const socket = await Bun.udpSocket({
         // The default would be an IPv4 socket.
         hostname: resolver.includes(":") ? "::" : "0.0.0.0",
         connect: { hostname: resolver, port: this.#options.port },
         socket: {
-          data: (_socket, answer) => told.line?.take?.(answer),
+          data: (_socket, response) => slot.line?.take?.(response),
           // The resolver's port is closed.
-          error: () => told.line?.take?.(undefined),
+          error: () => slot.line?.take?.(undefined),
         },
       });
-      return (told.line = { socket, round: this.#round, questions: 0, take: undefined });
+      return (slot.line = { socket, round: this.#generation, queries: 0, take: undefined });
     } catch {
       return undefined;
     }
   }
 
-  #putBack(resolver: string, line: Line, hasAnswered: boolean): void {
-    line.questions += 1;
+  #putBack(resolver: string, pooled: PooledSocket, hasAnswered: boolean): void {
+    pooled.queries += 1;
     const idle = this.#idle.get(resolver) ?? [];
     // Close the socket after a timeout, so that a late response cannot be mistaken for the next query's.
-    const isSpent = line.questions >= questionsPerSocket || line.round !== this.#round;
+    const isSpent = pooled.queries >= queriesPerSocket || pooled.round !== this.#generation;
     if (!hasAnswered || isSpent || idle.length >= idleSocketsMax) {
-      line.socket.close();
+      pooled.socket.close();
       return;
     }
-    idle.push(line);
+    idle.push(pooled);
     this.#idle.set(resolver, idle);
   }
 }

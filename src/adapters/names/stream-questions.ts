@@ -17,7 +17,7 @@ const unsentBytesMax = 1024 * 1024;
  * Listens for TCP queries, binding synchronously. `reply` must not reject. If it gives no response, the
  * connection is closed.
  */
-export function listenForStreams(
+export function listenTcp(
   address: { readonly hostname: string; readonly port: number },
   reply: (packet: Uint8Array, from: string) => Promise<Uint8Array | undefined>,
 ): TCPSocketListener<Connection> {

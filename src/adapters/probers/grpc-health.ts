@@ -10,7 +10,7 @@ const statusNames: readonly string[] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SE
 const serving = 1;
 const messageBytesMax = 64;
 
-export function askGrpcHealth(
+export function probeGrpc(
   { port, service }: Extract<NetworkAction, { readonly kind: "grpc" }>,
   address: string,
   signal: AbortSignal,
@@ -55,7 +55,7 @@ export function askGrpcHealth(
     stream.once("error", fail);
     stream.once("end", () => {
       close();
-      resolve(answerOf(grpcStatus, Buffer.concat(chunks)));
+      resolve(parseResponse(grpcStatus, Buffer.concat(chunks)));
     });
     stream.end(requestOf(service));
   });
@@ -66,9 +66,9 @@ function requestOf(service: string): Buffer {
   const name = Buffer.from(service);
   const message =
     name.length === 0 ? Buffer.alloc(0) : Buffer.concat([Buffer.from([0x0a]), lengthOf(name), name]);
-  const head = Buffer.alloc(5);
-  head.writeUInt32BE(message.length, 1);
-  return Buffer.concat([head, message]);
+  const header = Buffer.alloc(5);
+  header.writeUInt32BE(message.length, 1);
+  return Buffer.concat([header, message]);
 }
 
 /** Encodes the buffer's length as a protobuf varint. */
@@ -79,7 +79,7 @@ function lengthOf({ length }: Buffer): Buffer {
   return Buffer.from([...bytes, rest]);
 }
 
-function answerOf(grpcStatus: string | undefined, body: Buffer): ProbeAnswer {
+function parseResponse(grpcStatus: string | undefined, body: Buffer): ProbeAnswer {
   if (grpcStatus !== undefined && grpcStatus !== "0")
     return { isWell: false, detail: `gRPC status ${grpcStatus}` };
   // An absent field is 0.

@@ -4,15 +4,15 @@
  */
 import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeAnswer, Prober } from "../../ports/prober.ts";
-import { askGrpcHealth } from "./grpc-health.ts";
-import { askTcp } from "./tcp-connect.ts";
+import { probeGrpc } from "./grpc-health.ts";
+import { probeTcp } from "./tcp-connect.ts";
 
 /** The result for one address. If `isRefused`, nothing listens there, and the next address is tried. */
 interface Attempt extends ProbeAnswer {
   readonly isRefused?: boolean;
 }
 
-type Ask = (address: string, signal: AbortSignal) => Promise<Attempt>;
+type Probe = (address: string, signal: AbortSignal) => Promise<Attempt>;
 
 export class NetworkProber implements Prober {
   async probe(
@@ -20,10 +20,10 @@ export class NetworkProber implements Prober {
     addresses: readonly string[],
     signal: AbortSignal,
   ): Promise<ProbeAnswer> {
-    const ask = askOf(action);
+    const probeAddress = probeFor(action);
     let last: ProbeAnswer = { isWell: false, detail: "the replica has no address" };
     for (const address of addresses) {
-      const attempt = await withinSignal(ask(address, signal), signal);
+      const attempt = await withinSignal(probeAddress(address, signal), signal);
       last = { isWell: attempt.isWell, detail: attempt.detail };
       if (attempt.isRefused !== true) break;
     }
@@ -31,14 +31,14 @@ export class NetworkProber implements Prober {
   }
 }
 
-function askOf(action: NetworkAction): Ask {
+function probeFor(action: NetworkAction): Probe {
   switch (action.kind) {
     case "http":
-      return (address, signal) => askHttp(action, address, signal);
+      return (address, signal) => probeHttp(action, address, signal);
     case "tcp":
-      return (address, signal) => askTcp(action.port, address, signal);
+      return (address, signal) => probeTcp(action.port, address, signal);
     case "grpc":
-      return (address, signal) => askGrpcHealth(action, address, signal);
+      return (address, signal) => probeGrpc(action, address, signal);
   }
 }
 
@@ -46,13 +46,13 @@ function askOf(action: NetworkAction): Ask {
 function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<Attempt> {
   const timedOut: Attempt = { isWell: false, detail: "no answer in time" };
   return new Promise((resolve) => {
-    const give = (): void => resolve(timedOut);
-    if (signal.aborted) give();
-    signal.addEventListener("abort", give, { once: true });
+    const onAbort = (): void => resolve(timedOut);
+    if (signal.aborted) onAbort();
+    signal.addEventListener("abort", onAbort, { once: true });
     void attempt
       .catch((error: unknown) => (signal.aborted ? timedOut : failureOf(error)))
       .then(resolve)
-      .finally(() => signal.removeEventListener("abort", give));
+      .finally(() => signal.removeEventListener("abort", onAbort));
   });
 }
 
@@ -62,7 +62,7 @@ function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<A
  */
 const bodyBytesMax = 10 * 1024;
 
-async function askHttp(
+async function probeHttp(
   { port, path, scheme, headers }: Extract<NetworkAction, { readonly kind: "http" }>,
   address: string,
   signal: AbortSignal,
@@ -91,8 +91,8 @@ const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefus
 function failureOf(error: unknown): Attempt {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
   if (refusals.has(code)) return { isWell: false, detail: "connection refused", isRefused: true };
-  const words = errorMessage(error);
-  return { isWell: false, detail: words.split("\n")[0] ?? "" };
+  const message = errorMessage(error);
+  return { isWell: false, detail: message.split("\n")[0] ?? "" };
 }
 
 function hostOf(address: string): string {

@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import type { ProbeAnswer } from "../../ports/prober.ts";
 
 /** Rejects with the connection's error, or with the signal's reason. */
-export function askTcp(port: number, address: string, signal: AbortSignal): Promise<ProbeAnswer> {
+export function probeTcp(port: number, address: string, signal: AbortSignal): Promise<ProbeAnswer> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: address, port });
     const close = (): void => {

@@ -18,7 +18,7 @@ export class MemoryAttachment implements ExecSession {
   readonly #container: MemoryContainer;
   readonly #chunks: Chunk[] = [];
   readonly #exit = Promise.withResolvers<number>();
-  readonly #look: () => void;
+  readonly #listener: () => void;
   #seen: number;
   /** The last echoed line, until its newline arrives. */
   #unfinished = "";
@@ -33,8 +33,8 @@ export class MemoryAttachment implements ExecSession {
     // Avoid an unhandled rejection if the caller ignores the exit code.
     this.exitCode.catch(() => undefined);
     this.output = this.#read();
-    this.#look = () => this.#news();
-    container.readers.add(this.#look);
+    this.#listener = () => this.#readNewLines();
+    container.readers.add(this.#listener);
   }
 
   async write(data: Uint8Array): Promise<void> {
@@ -59,7 +59,7 @@ export class MemoryAttachment implements ExecSession {
     this.#end(0);
   }
 
-  #news(): void {
+  #readNewLines(): void {
     const { lines, status } = this.#container;
     for (const { stream, text } of lines.slice(this.#seen))
       this.#chunks.push({ stream, data: new TextEncoder().encode(`${text}\n`) });
@@ -70,7 +70,7 @@ export class MemoryAttachment implements ExecSession {
 
   #end(exitCode: number): void {
     this.#isOver = true;
-    this.#container.readers.delete(this.#look);
+    this.#container.readers.delete(this.#listener);
     this.#exit.resolve(exitCode);
     this.#wake.resolve();
   }

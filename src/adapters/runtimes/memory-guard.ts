@@ -4,7 +4,7 @@ import type { Guard } from "../../ports/guard.ts";
 import type { MemoryMachine } from "./memory-machine.ts";
 
 /** Poll interval for containers created after their lease expired. */
-const lookMs = 250;
+const pollIntervalMs = 250;
 
 export class MemoryGuard implements Guard {
   readonly #clock: Clock;
@@ -23,7 +23,7 @@ export class MemoryGuard implements Guard {
 
   async hold(instance: string, until: number): Promise<void> {
     this.#held.set(instance, until);
-    this.#look();
+    this.#enforce();
   }
 
   letGo(instance: string): void {
@@ -38,14 +38,14 @@ export class MemoryGuard implements Guard {
     this.#cancel();
   }
 
-  #look(): void {
+  #enforce(): void {
     this.#cancel();
     const now = this.#clock.now();
     let next = Infinity;
     for (const [instance, until] of this.#held) {
       if (until <= now) for (const id of this.#machine.idsOf(instance)) this.#machine.kill(id);
-      next = Math.min(next, until <= now ? now + lookMs : until);
+      next = Math.min(next, until <= now ? now + pollIntervalMs : until);
     }
-    if (next < Infinity) this.#cancel = this.#clock.at(next, () => this.#look());
+    if (next < Infinity) this.#cancel = this.#clock.at(next, () => this.#enforce());
   }
 }

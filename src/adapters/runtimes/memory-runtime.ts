@@ -81,7 +81,7 @@ export class MemoryRuntime implements ContainerRuntime {
         yield line;
       }
       if (this.#machine.get(id) !== container || options.signal.aborted) return;
-      await newsOf(container, options.signal);
+      await nextChange(container, options.signal);
     }
   }
 
@@ -175,7 +175,7 @@ function badCommand(id: string, args: readonly string[]): RuntimeError {
 }
 
 /** Resolves when the container logs a line or is removed, or when the signal aborts. */
-function newsOf(container: MemoryContainer, signal: AbortSignal): Promise<void> {
+function nextChange(container: MemoryContainer, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
       container.readers.delete(done);

@@ -26,7 +26,7 @@ export interface RuntimeRouterPorts {
 export class RuntimeRouter implements ContainerRuntime {
   readonly #oci: ContainerRuntime;
   readonly #process: ContainerRuntime;
-  readonly #holders = new Map<string, ContainerRuntime>();
+  readonly #runtimeById = new Map<string, ContainerRuntime>();
 
   constructor(ports: RuntimeRouterPorts) {
     this.#oci = ports.oci;
@@ -35,33 +35,33 @@ export class RuntimeRouter implements ContainerRuntime {
 
   async create(spec: ContainerSpec): Promise<void> {
     const runtime = spec.runtime === processRuntimeName ? this.#process : this.#oci;
-    this.#holders.set(spec.id, runtime);
+    this.#runtimeById.set(spec.id, runtime);
     await runtime.create(spec);
-    if (spec.replaces !== undefined) this.#holders.delete(spec.replaces);
+    if (spec.replaces !== undefined) this.#runtimeById.delete(spec.replaces);
   }
 
   async start(id: string): Promise<void> {
-    await (await this.#holder(id)).start(id);
+    await (await this.#runtimeOf(id)).start(id);
   }
 
   async signal(id: string, signal: number): Promise<void> {
-    await (await this.#holder(id)).signal(id, signal);
+    await (await this.#runtimeOf(id)).signal(id, signal);
   }
 
   async rewrite(id: string, index: number, file: FileSpec): Promise<void> {
-    await (await this.#holder(id)).rewrite(id, index, file);
+    await (await this.#runtimeOf(id)).rewrite(id, index, file);
   }
 
   async remove(id: string): Promise<void> {
-    await (await this.#holder(id)).remove(id);
-    this.#holders.delete(id);
+    await (await this.#runtimeOf(id)).remove(id);
+    this.#runtimeById.delete(id);
   }
 
   async list(): Promise<readonly ContainerStatus[]> {
     const both = [this.#oci, this.#process];
     const lists = await Promise.all(both.map((runtime) => runtime.list()));
     for (const [at, runtime] of both.entries())
-      for (const { id } of lists[at] ?? []) this.#holders.set(id, runtime);
+      for (const { id } of lists[at] ?? []) this.#runtimeById.set(id, runtime);
     return lists.flat();
   }
 
@@ -73,23 +73,23 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async *logs(id: string, options: LogReadOptions): AsyncIterable<LogLine> {
-    yield* (await this.#holder(id)).logs(id, options);
+    yield* (await this.#runtimeOf(id)).logs(id, options);
   }
 
   async exec(id: string, request: ExecRequest): Promise<ExecSession> {
-    return (await this.#holder(id)).exec(id, request);
+    return (await this.#runtimeOf(id)).exec(id, request);
   }
 
   async attach(id: string, options?: AttachOptions): Promise<ExecSession> {
-    return (await this.#holder(id)).attach(id, options);
+    return (await this.#runtimeOf(id)).attach(id, options);
   }
 
   async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {
-    return (await this.#holder(id)).copyOut(id, path);
+    return (await this.#runtimeOf(id)).copyOut(id, path);
   }
 
   async copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
-    await (await this.#holder(id)).copyIn(id, path, archive);
+    await (await this.#runtimeOf(id)).copyIn(id, path, archive);
   }
 
   async usage(): Promise<readonly ContainerUsage[]> {
@@ -97,7 +97,7 @@ export class RuntimeRouter implements ContainerRuntime {
   }
 
   async limitCounts(id: string): Promise<LimitCounts> {
-    return (await this.#holder(id)).limitCounts(id);
+    return (await this.#runtimeOf(id)).limitCounts(id);
   }
 
   async writtenVolumes(id: string): Promise<readonly string[]> {
@@ -113,8 +113,8 @@ export class RuntimeRouter implements ContainerRuntime {
    * Returns the runtime that has the container. An unknown ID goes to the OCI runtime, which reports the
    * error.
    */
-  async #holder(id: string): Promise<ContainerRuntime> {
-    if (!this.#holders.has(id)) await this.list();
-    return this.#holders.get(id) ?? this.#oci;
+  async #runtimeOf(id: string): Promise<ContainerRuntime> {
+    if (!this.#runtimeById.has(id)) await this.list();
+    return this.#runtimeById.get(id) ?? this.#oci;
   }
 }

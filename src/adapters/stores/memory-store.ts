@@ -77,19 +77,19 @@ export class MemoryStore implements Store {
   }
 
   async get(table: StoreTable, key: string): Promise<Uint8Array | undefined> {
-    this.#refuseClosed();
+    this.#assertOpen();
     return this.#disk.records.get(table)?.get(key)?.slice();
   }
 
   async scan(table: StoreTable): Promise<readonly { readonly key: string; readonly value: Uint8Array }[]> {
-    this.#refuseClosed();
+    this.#assertOpen();
     return [...(this.#disk.records.get(table) ?? [])]
       .map(([key, value]) => ({ key, value: value.slice() }))
       .sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
   async readLog(group: string): Promise<readonly { readonly index: number; readonly value: Uint8Array }[]> {
-    this.#refuseClosed();
+    this.#assertOpen();
     return [...(this.#disk.logs.get(group) ?? [])]
       .map(([index, value]) => ({ index, value: value.slice() }))
       .sort((a, b) => a.index - b.index);
@@ -112,7 +112,7 @@ export class MemoryStore implements Store {
     this.#disk.holder = undefined;
   }
 
-  #refuseClosed(): void {
+  #assertOpen(): void {
     if (this.#isClosed) throw closedError();
   }
 

@@ -19,15 +19,15 @@ const pageBytes = 4_096;
 /**
  * With less free space, the disk counts as full, because an image and a container's files and log need more.
  */
-const roomBytesMin = 16 * 1024 * 1024;
+const freeSpaceMinBytes = 16 * 1024 * 1024;
 /** Below this much free space, the disk could fill up during the second that a restart takes. */
-const narrowBytes = 1024 ** 3;
+const lowSpaceBytes = 1024 ** 3;
 
 /**
  * Preallocates the WAL by writing zeros, because a sparse file would reserve nothing. SQLite ignores and
  * overwrites data after its last frame. No other write may run concurrently. Throws ENOSPC.
  */
-export function fillLog(path: string): void {
+export function preallocateWal(path: string): void {
   const log = openSync(path, "r+");
   try {
     const block = new Uint8Array(64 * 1024);
@@ -56,13 +56,13 @@ export function keepFreePages(database: Database): void {
  * Keeps the WAL file after close if the disk is nearly full, so that another process cannot take its space.
  * Reading it adds a few milliseconds to the next start.
  */
-export function keepLogWhereNarrow(database: Database, directory: string): void {
-  if (!hasFree(directory, narrowBytes)) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
+export function keepWalIfLowOnSpace(database: Database, directory: string): void {
+  if (!hasFree(directory, lowSpaceBytes)) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
 }
 
-/** Returns true if the directory's file system has at least `roomBytesMin` available. */
-export function hasRoom(directory: string): boolean {
-  return hasFree(directory, roomBytesMin);
+/** Returns true if the directory's file system has at least `freeSpaceMinBytes` available. */
+export function hasFreeSpace(directory: string): boolean {
+  return hasFree(directory, freeSpaceMinBytes);
 }
 
 function hasFree(directory: string, bytes: number): boolean {

@@ -19,9 +19,9 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { StoreError, type Store, type StoreTable, type StoreWrite } from "../../ports/store.ts";
-import { fillLog, hasRoom, keepFreePages, keepLogWhereNarrow } from "./reserve.ts";
+import { preallocateWal, hasFreeSpace, keepFreePages, keepWalIfLowOnSpace } from "./reserve.ts";
 import { SqliteTables } from "./sqlite-tables.ts";
-import { wipeLog } from "./wipe.ts";
+import { wipeWal } from "./wipe.ts";
 
 export const storeFileName = "muster.db";
 /** Contains the PID of the process that has the store open. Meaningless while the store is closed. */
@@ -93,7 +93,7 @@ export class SqliteStore implements Store {
   }
 
   hasRoom(): boolean {
-    return hasRoom(dirname(this.#path));
+    return hasFreeSpace(dirname(this.#path));
   }
 
   /**
@@ -103,7 +103,7 @@ export class SqliteStore implements Store {
   setAside(): void {
     if (this.#isClosed) return;
     try {
-      fillLog(`${this.#path}-wal`);
+      preallocateWal(`${this.#path}-wal`);
       keepFreePages(this.#database);
       this.#wipe();
     } catch (error) {
@@ -136,12 +136,12 @@ export class SqliteStore implements Store {
     this.#isClosed = true;
     this.#tryToWipe();
     this.#tables.close();
-    keepLogWhereNarrow(this.#database, dirname(this.#path));
+    keepWalIfLowOnSpace(this.#database, dirname(this.#path));
     this.#database.close();
   }
 
   #wipe(): void {
-    if (this.#isStale) wipeLog(this.#database, `${this.#path}-wal`);
+    if (this.#isStale) wipeWal(this.#database, `${this.#path}-wal`);
     this.#isStale = false;
   }
 

@@ -27,7 +27,7 @@ export class SqliteTables {
   readonly #lastIndex: Statement<{ last: number | null }, [string]>;
   readonly #readLog: Statement<LogRow, [string]>;
   readonly #append: Statement<unknown, [string, number, Uint8Array]>;
-  readonly #cut: Statement<unknown, [string, number]>;
+  readonly #truncate: Statement<unknown, [string, number]>;
   readonly #compact: Statement<unknown, [string, number]>;
   readonly #drop: Statement<unknown, [string]>;
 
@@ -55,7 +55,7 @@ export class SqliteTables {
       'SELECT position AS "index", value FROM log WHERE cohort = ? ORDER BY position',
     );
     this.#append = database.prepare("INSERT INTO log (cohort, position, value) VALUES (?, ?, ?)");
-    this.#cut = database.prepare("DELETE FROM log WHERE cohort = ? AND position >= ?");
+    this.#truncate = database.prepare("DELETE FROM log WHERE cohort = ? AND position >= ?");
     this.#compact = database.prepare("DELETE FROM log WHERE cohort = ? AND position <= ?");
     this.#drop = database.prepare("DELETE FROM log WHERE cohort = ?");
   }
@@ -115,7 +115,7 @@ export class SqliteTables {
       this.#lastIndex,
       this.#readLog,
       this.#append,
-      this.#cut,
+      this.#truncate,
       this.#compact,
       this.#drop,
     ])
@@ -125,7 +125,7 @@ export class SqliteTables {
   #appendTo(group: GroupId, firstIndex: number, entries: readonly Uint8Array[]): void {
     const last = this.#lastIndex.get(group)?.last ?? undefined;
     assert(last === undefined || firstIndex <= last + 1, "a log has no gaps");
-    if (last !== undefined && firstIndex <= last) this.#cut.run(group, firstIndex);
+    if (last !== undefined && firstIndex <= last) this.#truncate.run(group, firstIndex);
     entries.forEach((entry, i) => this.#append.run(group, firstIndex + i, entry));
   }
 }

@@ -15,15 +15,15 @@ const blockBytes = 64 * 1024;
  * Zeroes the obsolete frames of the WAL. No other write may run concurrently. Throws SQLite and disk errors,
  * which leave live data intact.
  */
-export function wipeLog(database: Database, path: string): void {
-  const ask = (pragma: string, column = pragma): number =>
+export function wipeWal(database: Database, path: string): void {
+  const readPragma = (pragma: string, column = pragma): number =>
     database.query<Record<string, number>, []>(`PRAGMA ${pragma}`).get()?.[column] ?? -1;
   database.run("PRAGMA wal_checkpoint(RESTART)");
   // This commit durably restarts the WAL. Without it, a power failure could replay a partly wiped WAL over
   // newer pages.
-  database.run(`PRAGMA user_version = ${ask("user_version")}`);
-  const frames = ask("wal_checkpoint(PASSIVE)", "log");
-  if (frames > 0) zeroFrom(path, logHeaderBytes + frames * (frameHeaderBytes + ask("page_size")));
+  database.run(`PRAGMA user_version = ${readPragma("user_version")}`);
+  const frames = readPragma("wal_checkpoint(PASSIVE)", "log");
+  if (frames > 0) zeroFrom(path, logHeaderBytes + frames * (frameHeaderBytes + readPragma("page_size")));
 }
 
 /**

@@ -24,7 +24,7 @@ export function boundedLog(
   let size = fstatSync(descriptor).size;
   return (line) => {
     if (size > bytesMax) {
-      beginAnew(descriptor, path);
+      rotate(descriptor, path);
       size = 0;
     }
     size += Buffer.byteLength(line);
@@ -32,7 +32,7 @@ export function boundedLog(
   };
 }
 
-function beginAnew(descriptor: number, path: string): void {
+function rotate(descriptor: number, path: string): void {
   const earlier = `${path}.1`;
   try {
     copyFileSync(path, earlier);

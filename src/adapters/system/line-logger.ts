@@ -98,11 +98,11 @@ function textLine(
   { time, level, message }: { readonly time: string; readonly level: LogLevel; readonly message: string },
   fields: LogFields,
 ): string {
-  const words = Object.entries(fields)
+  const pairs = Object.entries(fields)
     .filter(([name, value]) => value !== undefined && !["time", "level", "message"].includes(name))
     .map(([name, value]) => `${name}=${plain(String(value))}`);
-  const said = /\p{Cc}/u.test(message) ? JSON.stringify(message) : message;
-  return `${[`${time} ${level.toUpperCase().padEnd(5)} ${said}`, ...words].join(" ")}\n`;
+  const text = /\p{Cc}/u.test(message) ? JSON.stringify(message) : message;
+  return `${[`${time} ${level.toUpperCase().padEnd(5)} ${text}`, ...pairs].join(" ")}\n`;
 }
 
 function plain(value: string): string {

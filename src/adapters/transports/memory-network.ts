@@ -97,7 +97,7 @@ export class Link {
   }
 
   /** Delivers a datagram zero, one or two times, in any order. */
-  loosely(deliver: () => void): void {
+  unordered(deliver: () => void): void {
     const { loss, duplication, reordering, reorderingMs } = this.conditions;
     if (this.roll(loss)) return;
     const { clock, rng } = this.#network.ports;

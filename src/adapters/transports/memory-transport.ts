@@ -53,7 +53,7 @@ export class MemoryTransport implements Transport {
   }
 
   datagram(to: Address, payload: Uint8Array): void {
-    refuseOver(payload, datagramBytesMax);
+    assertSize(payload, datagramBytesMax);
     const host = this.#live();
     const target = this.#network.hostAt(to);
     if (host === undefined || target === undefined || target.state !== "up") return;
@@ -61,13 +61,13 @@ export class MemoryTransport implements Transport {
     if (link.isCut) return;
     const from = host.addresses[0] ?? "";
     const copy = payload.slice();
-    link.loosely(() => {
+    link.unordered(() => {
       if (!link.isCut) target.transport?.handlers?.datagram(from, copy);
     });
   }
 
   post(to: PeerAddress, channel: string, payload: Uint8Array): void {
-    refuseOver(payload, frameBytesMax);
+    assertSize(payload, frameBytesMax);
     const host = this.#live();
     if (host === undefined) return;
     const route = this.#network.route(host, to);
@@ -87,13 +87,13 @@ export class MemoryTransport implements Transport {
   ): Promise<Uint8Array> {
     const copy = payload.slice();
     return this.#exchange<Uint8Array>(to, payload, options.timeoutMs, (target, back, settle) => {
-      const answer = (act: () => void): void =>
+      const respond = (act: () => void): void =>
         back.inOrder(() => (back.isCut || target.handlers === undefined ? undefined : act()));
       const handlers = target.handlers;
       if (handlers === undefined) return;
       handlers.call(this.#id, method, copy).then(
-        (result) => answer(() => settle.resolve(result.slice())),
-        (error: unknown) => answer(() => settle.fail(remoteError(to.id, error))),
+        (result) => respond(() => settle.resolve(result.slice())),
+        (error: unknown) => respond(() => settle.fail(remoteError(to.id, error))),
       );
     });
   }
@@ -156,7 +156,7 @@ export class MemoryTransport implements Transport {
   /** Called by `MemoryNetwork` when the peer's connections are reset. */
   peerReset(peer: NodeId): void {
     const error = new TransportError("the connection was reset", { code: "unreachable", peer });
-    for (const pending of [...this.#pending]) if (isCarriedOutBy(pending, peer)) pending.fail(error);
+    for (const pending of [...this.#pending]) if (wasSentToDeadPeer(pending, peer)) pending.fail(error);
     this.#breakStreams((stream) => stream.peer === peer && stream.remote.handlers === undefined, error);
   }
 
@@ -273,11 +273,11 @@ export class MemoryTransport implements Transport {
  * Returns true if the request went to the peer's dead transport. Requests to its successor can still get a
  * response.
  */
-function isCarriedOutBy(pending: Pending, peer: NodeId): boolean {
+function wasSentToDeadPeer(pending: Pending, peer: NodeId): boolean {
   return pending.peer === peer && pending.remote !== undefined && pending.remote.handlers === undefined;
 }
 
-function refuseOver(payload: Uint8Array, bytesMax: number): void {
+function assertSize(payload: Uint8Array, bytesMax: number): void {
   if (payload.byteLength > bytesMax) throw tooLarge(payload.byteLength, bytesMax);
 }
 

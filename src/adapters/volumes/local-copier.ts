@@ -26,7 +26,7 @@ import { VolumeError, type VolumeUser } from "../../ports/volume-store.ts";
 import { jsonLine } from "./json-lines.ts";
 import {
   isAbandonedOwnerFile,
-  ifThere,
+  ifExists,
   LocalVolumes,
   measureTimeoutMs,
   namesIn,
@@ -34,7 +34,7 @@ import {
 } from "./local-volumes.ts";
 import { receivePasses, SendingProcess } from "./passes/move-process.ts";
 import { treeName } from "./passes/records.ts";
-import { checkPlace, volumeFailure } from "./volume-name.ts";
+import { checkVolumePath, volumeFailure } from "./volume-name.ts";
 
 interface LocalCopierOptions {
   readonly root: string;
@@ -73,37 +73,37 @@ class LocalCopier implements VolumeCopier {
   }
 
   async sizeOf(volume: OwnedVolume): Promise<number | undefined> {
-    return sizeAt(this.#placeOf(volume));
+    return sizeAt(this.#volumePathOf(volume));
   }
 
   async room(): Promise<number> {
     const { root } = this.#options;
-    return told("the free disk space cannot be measured", "", async () => {
-      const { bavail, bsize } = (await ifThere(statfs(root))) ?? (await statfs(dirname(root)));
+    return wrapErrors("the free disk space cannot be measured", "", async () => {
+      const { bavail, bsize } = (await ifExists(statfs(root))) ?? (await statfs(dirname(root)));
       return bavail * bsize;
     });
   }
 
   send(volume: OwnedVolume, stream: Duplex): VolumeSender {
-    const words = [...this.#options.command, "send", this.#placeOf(volume)];
+    const words = [...this.#options.command, "send", this.#volumePathOf(volume)];
     return new SendingProcess(stream, { words, volume: volume.volume });
   }
 
   async receive(copy: MovingVolume, stream: Duplex): Promise<void> {
     const received = this.#receive(copy, stream);
     this.#receiving.set(stream, { move: copy.move, ended: received.catch(() => {}) });
-    let answer = {};
+    let response = {};
     try {
-      await told(`volume ${copy.volume} cannot be received`, copy.volume, () => received);
+      await wrapErrors(`volume ${copy.volume} cannot be received`, copy.volume, () => received);
     } catch (error) {
-      answer = {
+      response = {
         failure: error instanceof VolumeError && "detail" in error.info ? error.info.detail : String(error),
       };
       throw error;
     } finally {
       this.#receiving.delete(stream);
       // The response is not needed if the sender has disconnected.
-      await stream.write(jsonLine(answer)).then(
+      await stream.write(jsonLine(response)).then(
         () => stream.finish(),
         () => stream.abort(),
       );
@@ -114,7 +114,7 @@ class LocalCopier implements VolumeCopier {
   async #receive(copy: MovingVolume, stream: Duplex): Promise<void> {
     const [path, whole] = [this.#pathOf("incoming", copy), this.#pathOf("whole", copy)];
     await this.#volumes.expect(copy.owner, []);
-    if ((await ifThere(lstat(path))) !== undefined || (await ifThere(lstat(whole))) !== undefined)
+    if ((await ifExists(lstat(path))) !== undefined || (await ifExists(lstat(whole))) !== undefined)
       throw new Error("this move already has a copy on this node");
     await mkdir(path, { mode: 0o700 });
     try {
@@ -142,13 +142,13 @@ class LocalCopier implements VolumeCopier {
       if (part !== undefined)
         throw volumeFailure(`volume ${part} cannot be used`, part, "its copy is incomplete");
       for (const { path, copy } of copies)
-        await told(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
-          const place = this.#placeOf(copy);
+        await wrapErrors(`volume ${copy.volume} cannot be used`, copy.volume, async () => {
+          const place = this.#volumePathOf(copy);
           const tree = join(path, treeName);
           // The tree is already in place: power failed between the last two steps.
-          if ((await ifThere(lstat(tree))) === undefined) return rmdir(path);
+          if ((await ifExists(lstat(tree))) === undefined) return rmdir(path);
           if (users.length > 0) await this.#volumes.expect(copy.owner, users);
-          const there = await ifThere(lstat(place));
+          const there = await ifExists(lstat(place));
           if (there?.isSymbolicLink() === true) await rm(place);
           else if (there !== undefined) await rename(place, this.#oldPathOf({ ...copy, atMs }));
           await renameDurably(tree, place);
@@ -166,18 +166,20 @@ class LocalCopier implements VolumeCopier {
       }
       for (const { path, copy } of await this.#found("incoming", "whole"))
         if (copy.move === move)
-          await told(`the copy of volume ${copy.volume} cannot be dropped`, copy.volume, () => discard(path));
+          await wrapErrors(`the copy of volume ${copy.volume} cannot be dropped`, copy.volume, () =>
+            discard(path),
+          );
     });
     await this.removeLeftovers();
   }
 
   setAside(old: OldCopy): Promise<void> {
     return this.#steps.run(old.move, () =>
-      told(`volume ${old.volume} cannot be set aside`, old.volume, async () => {
-        const place = this.#placeOf(old);
+      wrapErrors(`volume ${old.volume} cannot be set aside`, old.volume, async () => {
+        const place = this.#volumePathOf(old);
         const [done] = await this.#oldOf(old.owner.deployment, old.volume, old.move);
         if (done !== undefined) await syncDirectory(dirname(place));
-        else if ((await ifThere(lstat(place)))?.isDirectory() === true)
+        else if ((await ifExists(lstat(place)))?.isDirectory() === true)
           await renameDurably(place, this.#oldPathOf(old));
       }),
     );
@@ -195,14 +197,14 @@ class LocalCopier implements VolumeCopier {
   async removeOld(deployment: DeploymentId, volume: string, move?: string): Promise<boolean> {
     const found = await this.#oldOf(deployment, volume, move);
     for (const { path } of found)
-      await told(`the old copy of volume ${volume} cannot be removed`, volume, () => discard(path));
+      await wrapErrors(`the old copy of volume ${volume} cannot be removed`, volume, () => discard(path));
     await this.removeLeftovers();
     return found.length > 0;
   }
 
   removeLeftovers(): Promise<void> {
     return this.#removals.run("", () =>
-      told("leftover volume files cannot be removed", "", async () => {
+      wrapErrors("leftover volume files cannot be removed", "", async () => {
         for (const parent of await this.#parents())
           for (const name of await namesIn(parent.path))
             if (name.startsWith(trashPrefix) || (await isAbandonedOwnerFile(parent.path, name)))
@@ -212,7 +214,7 @@ class LocalCopier implements VolumeCopier {
   }
 
   async #oldOf(deployment: DeploymentId, volume: string, move?: string): Promise<readonly Found[]> {
-    checkPlace(deployment, volume);
+    checkVolumePath(deployment, volume);
     return (await this.#found("old")).filter(
       ({ copy }) =>
         copy.owner.deployment === deployment && copy.volume === volume && (move ?? copy.move) === copy.move,
@@ -220,12 +222,12 @@ class LocalCopier implements VolumeCopier {
   }
 
   #found(...stages: readonly Stage[]): Promise<readonly Found[]> {
-    return told("copies of volumes cannot be listed", "", async () => {
+    return wrapErrors("copies of volumes cannot be listed", "", async () => {
       const found: Found[] = [];
       for (const parent of await this.#parents())
         for (const name of await namesIn(parent.path)) {
-          const [, word, volume = "", move = "", atMs = "0", movedTo = ""] = copyName.exec(name) ?? [];
-          const stage = stages.find((one) => one === word);
+          const [, stageName, volume = "", move = "", atMs = "0", movedTo = ""] = copyName.exec(name) ?? [];
+          const stage = stages.find((one) => one === stageName);
           if (stage === undefined) continue;
           const path = join(parent.path, name);
           const owner = await ownerOf(parent.path, parent.deployment);
@@ -246,13 +248,16 @@ class LocalCopier implements VolumeCopier {
     return ids.map((deployment) => ({ deployment, path: join(root, deployment) }));
   }
 
-  #placeOf({ owner, volume }: OwnedVolume): string {
-    checkPlace(owner.deployment, volume);
+  #volumePathOf({ owner, volume }: OwnedVolume): string {
+    checkVolumePath(owner.deployment, volume);
     return join(this.#options.root, owner.deployment, volume);
   }
 
   #pathOf(stage: Stage, copy: MovingVolume): string {
-    return join(dirname(this.#placeOf(copy)), `.${stage},${copy.volume},${encodeURIComponent(copy.move)}`);
+    return join(
+      dirname(this.#volumePathOf(copy)),
+      `.${stage},${copy.volume},${encodeURIComponent(copy.move)}`,
+    );
   }
 
   #oldPathOf(old: OldCopy): string {
@@ -266,10 +271,10 @@ async function sizeAt(path: string): Promise<number | undefined> {
 
 /** Renames a copy to a trash name, so that it disappears immediately. Its files are deleted later. */
 async function discard(path: string): Promise<void> {
-  await ifThere(renameDurably(path, join(dirname(path), `${trashPrefix}${Bun.randomUUIDv7()}`)));
+  await ifExists(renameDurably(path, join(dirname(path), `${trashPrefix}${Bun.randomUUIDv7()}`)));
 }
 
-async function told<T>(what: string, volume: string, work: () => Promise<T>): Promise<T> {
+async function wrapErrors<T>(what: string, volume: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -25,12 +25,12 @@ import {
   type VolumeStore,
   type VolumeUser,
 } from "../../ports/volume-store.ts";
-import { checkPlace, isVolumeName, volumeFailure } from "./volume-name.ts";
+import { checkVolumePath, isVolumeName, volumeFailure } from "./volume-name.ts";
 
 /** Mode of the directories above a volume, which only root may enter. */
-const closed = 0o700;
+const privateMode = 0o700;
 /** Mode of a volume, so that a container can write to it as any user. */
-const open = 0o777;
+const worldWritableMode = 0o777;
 /**
  * Metadata file next to a deployment's volumes, with the deployment's name and the replicas that used them.
  * No volume can have this name.
@@ -44,17 +44,17 @@ const ownerSchema = v.object({
   /** When a container last stopped using each volume. */
   released: v.exactOptional(v.record(v.string(), v.number())),
 });
-type Account = v.InferOutput<typeof ownerSchema>;
+type OwnerRecord = v.InferOutput<typeof ownerSchema>;
 /** Prefix of directories being deleted. Any left by a crash are deleted later. */
 const trashPrefix = ".removed-";
 export const measureTimeoutMs = 10_000;
-const lookTimeoutMs = 200;
+const statTimeoutMs = 200;
 
 /** Stores volumes as directories below one root: `DEPLOYMENT-ID/VOLUME`. */
 export class LocalVolumes implements VolumeStore {
   readonly #root: string;
-  readonly #noting = new KeyedLock();
-  readonly #looks = new Map<string, Promise<unknown>>();
+  readonly #ownerFileLock = new KeyedLock();
+  readonly #pendingStats = new Map<string, Promise<unknown>>();
 
   constructor(options: { readonly root: string }) {
     this.#root = options.root;
@@ -65,17 +65,17 @@ export class LocalVolumes implements VolumeStore {
     volume: string,
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
-    checkPlace(owner.deployment, volume);
+    checkVolumePath(owner.deployment, volume);
     const parent = join(this.#root, owner.deployment);
     const path = join(parent, volume);
     try {
-      await mkdir(parent, { recursive: true, mode: closed });
-      const sinceMs = await this.#note(parent, owner, user);
-      const shared = await sharedPlace(path);
+      await mkdir(parent, { recursive: true, mode: privateMode });
+      const sinceMs = await this.#recordUse(parent, owner, user);
+      const shared = await sharedPath(path);
       if (shared !== undefined) return { path: shared, sinceMs };
-      await mkdir(path, { mode: open }).then(
+      await mkdir(path, { mode: worldWritableMode }).then(
         // Set the mode explicitly, because mkdir applies the umask.
-        () => chmod(path, open),
+        () => chmod(path, worldWritableMode),
         (error: unknown) => {
           if (!isErrno(error, "EEXIST")) throw error;
         },
@@ -89,10 +89,10 @@ export class LocalVolumes implements VolumeStore {
 
   async release(deployment: DeploymentId, volume: string, atMs: number): Promise<void> {
     const parent = join(this.#root, deployment);
-    await this.#noting.run(parent, async () => {
-      const before = await readAccount(parent);
+    await this.#ownerFileLock.run(parent, async () => {
+      const before = await readOwnerRecord(parent);
       if (before === undefined) return;
-      const account: Account = { ...before, released: { ...before.released, [volume]: atMs } };
+      const account: OwnerRecord = { ...before, released: { ...before.released, [volume]: atMs } };
       // Write durably, so that a power loss cannot lose the owner's name. On a full disk, keep the older
       // time.
       await writeDurably(join(parent, ownerFile), JSON.stringify(account)).catch(() => {});
@@ -103,7 +103,7 @@ export class LocalVolumes implements VolumeStore {
     const found: StoredVolume[] = [];
     for (const { owner, uses, volumes } of await this.owners()) {
       const parent = join(this.#root, owner.deployment);
-      const released = new Map(Object.entries((await readAccount(parent))?.released ?? {}));
+      const released = new Map(Object.entries((await readOwnerRecord(parent))?.released ?? {}));
       for (const volume of volumes) {
         const usedAtMs = released.get(volume) ?? Math.max(...uses.map(({ atMs }) => atMs));
         const path = join(parent, volume);
@@ -120,10 +120,12 @@ export class LocalVolumes implements VolumeStore {
       const parent = join(this.#root, deployment);
       const volumes = idPattern.test(deployment) ? await volumesIn(parent) : [];
       if (volumes.length === 0) continue;
-      const uses = Object.entries((await readAccount(parent))?.users ?? {}).map(([replica, { atMs }]) => ({
-        replica: Number(replica),
-        atMs,
-      }));
+      const uses = Object.entries((await readOwnerRecord(parent))?.users ?? {}).map(
+        ([replica, { atMs }]) => ({
+          replica: Number(replica),
+          atMs,
+        }),
+      );
       const madeAtMs = Math.round((await lstat(parent)).mtimeMs);
       found.push({
         owner: await ownerOf(parent, deployment),
@@ -138,15 +140,20 @@ export class LocalVolumes implements VolumeStore {
    * Records a replica's use of the volumes, and returns when its promise first used them. Serialized, because
    * each call rewrites the whole file.
    */
-  #note(parent: string, { namespace, name }: VolumeOwner, user: VolumeUser): Promise<number> {
-    return this.#noting.run(parent, async () => {
-      const before = await readAccount(parent);
+  #recordUse(parent: string, { namespace, name }: VolumeOwner, user: VolumeUser): Promise<number> {
+    return this.#ownerFileLock.run(parent, async () => {
+      const before = await readOwnerRecord(parent);
       const { replica, promise, atMs } = user;
       const known = before?.users[replica];
       if (known?.promise === promise) return known.atMs;
       try {
         const users = { ...before?.users, [replica]: { promise, atMs } };
-        await writeAccount(parent, { ...before, namespace, ...(name === undefined ? {} : { name }), users });
+        await writeOwnerRecord(parent, {
+          ...before,
+          namespace,
+          ...(name === undefined ? {} : { name }),
+          users,
+        });
       } catch (error) {
         // A full disk must not block access to existing data. Only the record of this use is lost.
         if (before === undefined) throw error;
@@ -159,27 +166,30 @@ export class LocalVolumes implements VolumeStore {
    * Durably records the owner of volumes that will arrive from another node, and the replicas that used them
    * there.
    */
-  async expect({ deployment, namespace, name }: VolumeOwner, comers: readonly VolumeUser[]): Promise<void> {
+  async expect(
+    { deployment, namespace, name }: VolumeOwner,
+    previousUsers: readonly VolumeUser[],
+  ): Promise<void> {
     const parent = join(this.#root, deployment);
-    await mkdir(parent, { recursive: true, mode: closed });
+    await mkdir(parent, { recursive: true, mode: privateMode });
     for (const above of [this.#root, dirname(this.#root)]) await syncDirectory(above);
-    await this.#noting.run(parent, async () => {
-      const users = { ...(await readAccount(parent))?.users };
-      for (const { replica, promise, atMs } of comers) users[replica] = { promise, atMs };
+    await this.#ownerFileLock.run(parent, async () => {
+      const users = { ...(await readOwnerRecord(parent))?.users };
+      for (const { replica, promise, atMs } of previousUsers) users[replica] = { promise, atMs };
       await writeDurably(join(parent, ownerFile), JSON.stringify({ namespace, name, users }));
     });
   }
 
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
-    checkPlace(deployment, volume);
-    checkPlace(owner.deployment, volume);
+    checkVolumePath(deployment, volume);
+    checkVolumePath(owner.deployment, volume);
     const from = join(this.#root, deployment);
     const parent = join(this.#root, owner.deployment);
     const path = join(parent, volume);
     if (!(await volumesIn(from)).includes(volume) || (await volumesIn(parent)).includes(volume)) return false;
     try {
-      await mkdir(parent, { recursive: true, mode: closed });
-      const { users } = (await readAccount(from)) ?? { users: {} };
+      await mkdir(parent, { recursive: true, mode: privateMode });
+      const { users } = (await readOwnerRecord(from)) ?? { users: {} };
       await writeFile(join(parent, ownerFile), JSON.stringify({ namespace: owner.namespace, users }));
       await rename(join(from, volume), path);
       // Leave a symlink, so that replicas that have not been replaced yet still find their data on restart.
@@ -191,7 +201,7 @@ export class LocalVolumes implements VolumeStore {
   }
 
   async lacks(paths: readonly string[]): Promise<string | undefined> {
-    const found = await Promise.all(paths.map((path) => this.#isThere(path)));
+    const found = await Promise.all(paths.map((path) => this.#exists(path)));
     return paths.find((_, at) => found[at] !== true);
   }
 
@@ -199,19 +209,19 @@ export class LocalVolumes implements VolumeStore {
    * Returns whether a path exists. Keeps at most one stat pending per path, because one on a dead network
    * filesystem may never return.
    */
-  async #isThere(path: string): Promise<boolean> {
-    const known = this.#looks.get(path);
-    const look = known ?? ifThere(stat(path)).finally(() => this.#looks.delete(path));
-    this.#looks.set(path, look);
-    const found = look.then(
+  async #exists(path: string): Promise<boolean> {
+    const known = this.#pendingStats.get(path);
+    const operation = known ?? ifExists(stat(path)).finally(() => this.#pendingStats.delete(path));
+    this.#pendingStats.set(path, operation);
+    const found = operation.then(
       (status) => status !== undefined,
       () => false,
     );
-    return Promise.race([found, Bun.sleep(lookTimeoutMs).then(() => false)]);
+    return Promise.race([found, Bun.sleep(statTimeoutMs).then(() => false)]);
   }
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
-    checkPlace(deployment, volume);
+    checkVolumePath(deployment, volume);
     const parent = join(this.#root, deployment);
     // Rename first, so that the volume disappears immediately. Deleting its files takes longer.
     const trash = join(parent, `${trashPrefix}${Bun.randomUUIDv7()}`);
@@ -235,19 +245,19 @@ export class LocalVolumes implements VolumeStore {
 /** Returns whether an earlier agent was writing the owner's file under this temporary name when it died. */
 export async function isAbandonedOwnerFile(parent: string, name: string): Promise<boolean> {
   if (name === ownerFile || !name.startsWith(ownerFile)) return false;
-  const status = await ifThere(lstat(join(parent, name)));
+  const status = await ifExists(lstat(join(parent, name)));
   return status !== undefined && status.mtimeMs < performance.timeOrigin;
 }
 
 export async function ownerOf(parent: string, deployment: DeploymentId): Promise<VolumeOwner> {
-  const account = await readAccount(parent);
+  const account = await readOwnerRecord(parent);
   if (account === undefined) return { deployment, namespace: "", name: deployment };
   const { namespace, name } = account;
   return { deployment, namespace, ...(name === undefined ? {} : { name }) };
 }
 
 /** Reads the owner file. Returns undefined if it is missing or was truncated by a power loss. */
-async function readAccount(parent: string): Promise<Account | undefined> {
+async function readOwnerRecord(parent: string): Promise<OwnerRecord | undefined> {
   try {
     const value: unknown = JSON.parse(await readFile(join(parent, ownerFile), "utf8"));
     return v.parse(ownerSchema, value);
@@ -256,7 +266,7 @@ async function readAccount(parent: string): Promise<Account | undefined> {
   }
 }
 
-async function writeAccount(parent: string, account: Account): Promise<void> {
+async function writeOwnerRecord(parent: string, account: OwnerRecord): Promise<void> {
   const aside = join(parent, `${ownerFile}-${Bun.randomUUIDv7()}`);
   try {
     await writeFile(aside, JSON.stringify(account));
@@ -275,30 +285,30 @@ async function volumesIn(parent: string): Promise<readonly string[]> {
 }
 
 async function isLink(path: string): Promise<boolean> {
-  return (await ifThere(lstat(path)))?.isSymbolicLink() === true;
+  return (await ifExists(lstat(path)))?.isSymbolicLink() === true;
 }
 
 /**
  * Returns the new path of a volume that became shared. If the shared volume has been removed, deletes the
  * symlink, so that the deployment gets a new empty volume.
  */
-async function sharedPlace(path: string): Promise<string | undefined> {
+async function sharedPath(path: string): Promise<string | undefined> {
   if (!(await isLink(path))) return undefined;
   const to = await readlink(path);
   if (!/^\.\.\/[0-9a-f]{32}\/[^/]+$/.test(to)) throw new Error("it is a link to something else");
   const place = join(dirname(path), to);
-  if ((await ifThere(lstat(place)))?.isDirectory() === true) return place;
+  if ((await ifExists(lstat(place)))?.isDirectory() === true) return place;
   await rm(path);
   return undefined;
 }
 
 export async function namesIn(directory: string): Promise<readonly string[]> {
-  return (await ifThere(readdir(directory)))?.toSorted() ?? [];
+  return (await ifExists(readdir(directory)))?.toSorted() ?? [];
 }
 
-export async function ifThere<T>(look: Promise<T>): Promise<T | undefined> {
+export async function ifExists<T>(operation: Promise<T>): Promise<T | undefined> {
   try {
-    return await look;
+    return await operation;
   } catch (error) {
     if (isErrno(error, "ENOENT")) return undefined;
     throw error;

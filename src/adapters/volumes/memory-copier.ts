@@ -14,14 +14,14 @@ import type { VolumeUser } from "../../ports/volume-store.ts";
 import * as v from "valibot";
 import { jsonLine, JsonLines } from "./json-lines.ts";
 import type { MemoryFiles, MemoryVolumes } from "./memory-volumes.ts";
-import { checkPlace, volumeFailure } from "./volume-name.ts";
+import { checkVolumePath, volumeFailure } from "./volume-name.ts";
 
 const passSchema = v.object({
   written: v.array(v.tuple([v.string(), v.string()])),
   removed: v.array(v.string()),
   isLast: v.boolean(),
 });
-const answerSchema = v.object({ failure: v.exactOptional(v.string()) });
+const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
 /**
  * Each step takes time, so that an agent can die between any two. One character of a file counts as one byte.
@@ -52,7 +52,7 @@ export class MemoryCopier implements VolumeCopier {
   }
 
   send({ owner, volume }: OwnedVolume, stream: Duplex): VolumeSender {
-    const answers = new JsonLines(stream.incoming, answerSchema);
+    const responses = new JsonLines(stream.incoming, responseSchema);
     let sent: MemoryFiles = new Map();
     const pass = async (isLast: boolean): Promise<PassCounts> => {
       const files = this.#volumes.files(owner.deployment, volume);
@@ -63,7 +63,7 @@ export class MemoryCopier implements VolumeCopier {
       const sentBytes = bytesOf(written);
       await pause(this.#clock, stepMs + sentBytes / sentBytesPerMs);
       await stream.write(jsonLine({ written, removed, isLast }));
-      const { failure } = await answers.next();
+      const { failure } = await responses.next();
       if (failure !== undefined) throw new Error(`at the target: ${failure}`);
       sender.sentBytes += sentBytes;
       return { readBytes: sentBytes, sentBytes, files: sent.size, bytes: bytesOf(sent) };
@@ -86,7 +86,7 @@ export class MemoryCopier implements VolumeCopier {
     const entry = { ...copy, isWhole: false, files: new Map<string, string>() };
     this.#receiving.set(stream, copy.move);
     try {
-      checkPlace(copy.owner.deployment, copy.volume);
+      checkVolumePath(copy.owner.deployment, copy.volume);
       if (incoming.has(keyOf(copy))) throw new Error("this move already has a copy on this node");
       incoming.set(keyOf(copy), entry);
       while (!entry.isWhole) {
@@ -144,7 +144,7 @@ export class MemoryCopier implements VolumeCopier {
   }
 
   async setAside(old: OldCopy): Promise<void> {
-    checkPlace(old.owner.deployment, old.volume);
+    checkVolumePath(old.owner.deployment, old.volume);
     await this.#step();
     const files = this.#volumes.files(old.owner.deployment, old.volume);
     if (files === undefined || this.#volumes.old.has(keyOf(old))) return;
@@ -161,7 +161,7 @@ export class MemoryCopier implements VolumeCopier {
   }
 
   async removeOld(deployment: DeploymentId, volume: string, move?: string): Promise<boolean> {
-    checkPlace(deployment, volume);
+    checkVolumePath(deployment, volume);
     const found = [...this.#volumes.old.values()].filter(
       (old) =>
         old.owner.deployment === deployment && old.volume === volume && (move ?? old.move) === old.move,

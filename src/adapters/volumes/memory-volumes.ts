@@ -7,7 +7,7 @@ import type {
   VolumeUser,
 } from "../../ports/volume-store.ts";
 import type { IncomingCopy, OldCopy, OwnedVolume } from "../../ports/volume-copier.ts";
-import { checkPlace } from "./volume-name.ts";
+import { checkVolumePath } from "./volume-name.ts";
 
 /** File contents by name. */
 export type MemoryFiles = Map<string, string>;
@@ -32,7 +32,7 @@ export class MemoryVolumes implements VolumeStore {
     volume: string,
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
-    checkPlace(owner.deployment, volume);
+    checkVolumePath(owner.deployment, volume);
     const users = this.#users.get(owner.deployment) ?? new Map<number, VolumeUser>();
     this.#users.set(owner.deployment, users);
     const known = users.get(user.replica);
@@ -92,7 +92,7 @@ export class MemoryVolumes implements VolumeStore {
   }
 
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
-    checkPlace(deployment, volume);
+    checkVolumePath(deployment, volume);
     const [from, to] = [pathOf(deployment, volume), pathOf(owner.deployment, volume)];
     const own = this.#held.get(from);
     if (own === undefined || this.#held.has(to)) return false;
@@ -109,7 +109,7 @@ export class MemoryVolumes implements VolumeStore {
   }
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
-    checkPlace(deployment, volume);
+    checkVolumePath(deployment, volume);
     this.#files.delete(pathOf(deployment, volume));
     return this.#held.delete(pathOf(deployment, volume));
   }

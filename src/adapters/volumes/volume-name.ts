@@ -10,7 +10,7 @@ export function isVolumeName(text: string): boolean {
 }
 
 /** Throws VolumeError unless the deployment ID and volume name are safe path components. */
-export function checkPlace(deployment: DeploymentId, volume: string): void {
+export function checkVolumePath(deployment: DeploymentId, volume: string): void {
   if (idPattern.test(deployment) && isVolumeName(volume)) return;
   throw new VolumeError(`${JSON.stringify(volume)} cannot be the name of a volume`, {
     code: "bad-volume",

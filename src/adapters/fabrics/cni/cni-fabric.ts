@@ -81,7 +81,7 @@ export class CniFabric implements Fabric {
     const endpoint = await this.#ports.fabric.attach(spec);
     try {
       // In a special network mode, a replica either does not need another interface or must not have one.
-      if (spec.networkMode === undefined) await this.#oneByOne(spec.id, () => this.#add(endpoint));
+      if (spec.networkMode === undefined) await this.#serialize(spec.id, () => this.#add(endpoint));
       return endpoint;
     } catch (error) {
       await this.detach(spec.id).catch((left: unknown) => {
@@ -98,7 +98,7 @@ export class CniFabric implements Fabric {
     if (existsSync(this.#path(id))) {
       const endpoint = (await this.#ports.fabric.list()).find((one) => one.id === id);
       try {
-        await this.#oneByOne(id, () => this.#remove(id, endpoint?.networkNamespace));
+        await this.#serialize(id, () => this.#remove(id, endpoint?.networkNamespace));
       } catch (error) {
         throw failed(`detach ${id}`, error);
       }
@@ -154,7 +154,7 @@ export class CniFabric implements Fabric {
 
   /** Runs DEL for an endpoint that was lost in a reboot or power failure. */
   async #sweep(id: string): Promise<void> {
-    await this.#oneByOne(id, () => this.#remove(id, undefined)).catch((error: unknown) => {
+    await this.#serialize(id, () => this.#remove(id, undefined)).catch((error: unknown) => {
       this.#ports.log.warn("could not release the CNI resources of a lost endpoint", {
         endpoint: id,
         detail: String(error),
@@ -162,7 +162,7 @@ export class CniFabric implements Fabric {
     });
   }
 
-  async #oneByOne(id: string, act: () => Promise<void>): Promise<void> {
+  async #serialize(id: string, act: () => Promise<void>): Promise<void> {
     const before = this.#busy.get(id) ?? Promise.resolve();
     const turn = before.then(act, act);
     this.#busy.set(id, turn);

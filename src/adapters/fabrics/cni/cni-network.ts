@@ -23,8 +23,8 @@ const fileSchema = v.object({
   cniVersions: v.optional(v.array(versionSchema), []),
 });
 /** The newest CNI version whose ADD and DEL are implemented here. */
-const versionKnown = "1.1.0";
-const versionAnswerSchema = v.object({ supportedVersions: v.array(v.string()) });
+const newestSupportedVersion = "1.1.0";
+const versionResponseSchema = v.object({ supportedVersions: v.array(v.string()) });
 const versionTimeoutMs = 5_000;
 const versionBytesMax = 64 * 1024;
 
@@ -54,7 +54,7 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
   }
   const { cniVersions, ...network } = file;
   for (const { type } of network.plugins) findPlugin(type, directories);
-  const known = cniVersions.filter((one) => Bun.semver.order(one, versionKnown) <= 0);
+  const known = cniVersions.filter((one) => Bun.semver.order(one, newestSupportedVersion) <= 0);
   if (known.length === 0) return network;
   const supported = [...typesOf(network)].map((type) => versionsOf(type, directories));
   const common = [network.cniVersion, ...known].filter((one) =>
@@ -78,12 +78,12 @@ function versionsOf(type: string, directories: readonly string[]): readonly stri
   try {
     const { stdout } = Bun.spawnSync([findPlugin(type, directories)], {
       env: { CNI_COMMAND: "VERSION" },
-      stdin: Buffer.from(JSON.stringify({ cniVersion: versionKnown })),
+      stdin: Buffer.from(JSON.stringify({ cniVersion: newestSupportedVersion })),
       timeout: versionTimeoutMs,
       killSignal: "SIGKILL",
       maxBuffer: versionBytesMax,
     });
-    return v.parse(versionAnswerSchema, JSON.parse(stdout.toString())).supportedVersions;
+    return v.parse(versionResponseSchema, JSON.parse(stdout.toString())).supportedVersions;
   } catch {
     return undefined;
   }

@@ -20,8 +20,8 @@ export type CniResult = Readonly<Record<string, unknown>>;
 export const cniInterface = "net1";
 
 const timeoutMs = 60_000;
-const answerBytesMax = 1024 * 1024;
-const complaintLengthMax = 500;
+const outputBytesLimit = 1024 * 1024;
+const errorLengthMax = 500;
 const failureSchema = v.object({ msg: v.string(), details: v.optional(v.string()) });
 const resultSchema = v.record(v.string(), v.unknown());
 
@@ -77,16 +77,16 @@ export class CniPlugins {
       },
       input: JSON.stringify(request),
       timeoutMs,
-      outputBytesMax: answerBytesMax,
+      outputBytesMax: outputBytesLimit,
     });
     if (end.exitCode === 0) return end.stdout;
-    throw new Error(`CNI plugin ${plugin.type}, ${command}: ${complaintOf(end)}`);
+    throw new Error(`CNI plugin ${plugin.type}, ${command}: ${formatPluginError(end)}`);
   }
 }
 
-function complaintOf({ exitCode, stdout, stderr }: ProgramEnd): string {
+function formatPluginError({ exitCode, stdout, stderr }: ProgramEnd): string {
   const failure = parseJson(failureSchema, stdout);
-  if (failure === undefined) return stderr.trim().slice(0, complaintLengthMax) || `status ${exitCode}`;
+  if (failure === undefined) return stderr.trim().slice(0, errorLengthMax) || `status ${exitCode}`;
   const { msg, details = "" } = failure;
   return details === "" ? msg : `${msg} (${details})`;
 }

@@ -4,10 +4,10 @@
  */
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { CardChecksums } from "./services/card-checksums.ts";
+import { ChecksumOffload } from "./services/card-checksums.ts";
 import { tunnelLinks } from "./tunnel/kernel-entry.ts";
 
-export interface CardCurePorts {
+export interface OffloadWorkaroundPorts {
   readonly clock: Clock;
   readonly log: Logger;
   /** Calls `open` in the fabric's network namespace. */
@@ -15,33 +15,33 @@ export interface CardCurePorts {
 }
 
 /** Delay before probing the next peer if the last one did not respond. */
-const askAgainMs = 30_000;
+const retryIntervalMs = 30_000;
 /** How long a probe result is valid. A virtual machine may get a different NIC while it runs. */
-const holdsMs = 600_000;
+const resultTtlMs = 600_000;
 
-export class CardCure {
-  readonly #ports: CardCurePorts;
-  readonly #checksums: CardChecksums;
+export class OffloadWorkaround {
+  readonly #ports: OffloadWorkaroundPorts;
+  readonly #checksums: ChecksumOffload;
   #isNeeded = false;
   #next = 0;
   #turn = 0;
-  #asking: Promise<void> = Promise.resolve();
+  #probing: Promise<void> = Promise.resolve();
 
-  constructor(ports: CardCurePorts) {
+  constructor(ports: OffloadWorkaroundPorts) {
     this.#ports = ports;
-    this.#checksums = new CardChecksums(ports);
+    this.#checksums = new ChecksumOffload(ports);
   }
 
   /** Occasionally probes one of `peers`, the fabric addresses of other nodes. Call this every few seconds. */
-  look(peers: readonly string[]): void {
+  poll(peers: readonly string[]): void {
     // Recreated devices have checksum offload enabled again.
     if (this.#isNeeded) this.#apply();
     const now = this.#ports.clock.now();
     const peer = peers[this.#turn % peers.length];
     if (peer === undefined || now < this.#next) return;
-    this.#next = now + askAgainMs;
+    this.#next = now + retryIntervalMs;
     this.#turn += 1;
-    this.#asking = this.#ask(peer).catch((error: unknown) => {
+    this.#probing = this.#probe(peer).catch((error: unknown) => {
       this.#ports.log.warn("could not check whether the NIC corrupts replica traffic", {
         detail: String(error),
       });
@@ -50,14 +50,14 @@ export class CardCure {
 
   async close(): Promise<void> {
     this.#next = Infinity;
-    await this.#asking;
+    await this.#probing;
     this.#checksums.close();
   }
 
-  async #ask(peer: string): Promise<void> {
-    const areDamaged = await this.#checksums.areDamaged(peer);
+  async #probe(peer: string): Promise<void> {
+    const areDamaged = await this.#checksums.isCorrupting(peer);
     if (areDamaged === undefined || this.#next === Infinity) return;
-    this.#next = this.#ports.clock.now() + holdsMs;
+    this.#next = this.#ports.clock.now() + resultTtlMs;
     // Once checksums are computed in software, a probe reveals nothing about the NIC.
     if (!areDamaged || this.#isNeeded) return;
     this.#isNeeded = true;
@@ -70,6 +70,6 @@ export class CardCure {
 
   #apply(): void {
     for (const link of Object.values(tunnelLinks))
-      if (!this.#checksums.isComputedFor(link)) this.#checksums.computeFor(link);
+      if (!this.#checksums.isDisabledFor(link)) this.#checksums.disableFor(link);
   }
 }

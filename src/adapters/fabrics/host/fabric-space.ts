@@ -9,23 +9,23 @@
 import { defined } from "../../../model/assert.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { fabricTable, fabricTableRules } from "./fabric-table.ts";
-import type { Joint } from "./joint.ts";
-import { restoreSettings, writeSetting } from "./kernel/machine-network.ts";
+import type { FabricVeth } from "./joint.ts";
+import { restoreSysctls, writeSysctl } from "./kernel/machine-network.ts";
 import type { NetworkCalls } from "./kernel/network-calls.ts";
 import { NetlinkSocket, netlinkFamily } from "./kernel/netlink.ts";
 import type { NetworkNamespaces } from "./kernel/network-namespace.ts";
 import { runNft } from "./nft-table.ts";
-import { KeptTable } from "./services/kept-table.ts";
+import { ManagedTable } from "./services/kept-table.ts";
 import type { FabricSide } from "./tunnel/tunnel.ts";
 
-export interface FabricSpacePorts {
+export interface FabricNamespacePorts {
   readonly clock: Clock;
   readonly libc: NetworkCalls;
   readonly namespaces: NetworkNamespaces;
-  readonly joint: Joint;
+  readonly veth: FabricVeth;
 }
 
-export interface FabricSpaceOptions {
+export interface FabricNamespaceOptions {
   /** Path of the namespace's bind mount. */
   readonly path: string;
 }
@@ -67,19 +67,19 @@ const pollMs = 4;
 interface Inside {
   readonly routing: NetlinkSocket;
   readonly changes: NetlinkSocket;
-  readonly table: KeptTable;
+  readonly table: ManagedTable;
 }
 
-export class FabricSpace implements FabricSide {
-  readonly #ports: FabricSpacePorts;
+export class FabricNamespace implements FabricSide {
+  readonly #ports: FabricNamespacePorts;
   readonly path: string;
   /** Incremented each time the namespace is created. Sockets opened in an earlier namespace are unusable. */
   number = 0;
   #inside: Inside | undefined;
   #isWritten: Promise<unknown> | undefined;
-  #leaving: Promise<void> = Promise.resolve();
+  #removal: Promise<void> = Promise.resolve();
 
-  constructor(ports: FabricSpacePorts, options: FabricSpaceOptions) {
+  constructor(ports: FabricNamespacePorts, options: FabricNamespaceOptions) {
     this.#ports = ports;
     this.path = options.path;
   }
@@ -89,13 +89,13 @@ export class FabricSpace implements FabricSide {
     return this.#open()?.routing;
   }
 
-  get isThere(): boolean {
+  get exists(): boolean {
     return this.#ports.namespaces.exists(this.path);
   }
 
   /** Returns true if the fabric's links, addresses, routes or rules changed since the last call. */
   hasChanged(): boolean {
-    return this.#inside?.changes.hasHeard() !== false;
+    return this.#inside?.changes.drainNotifications() !== false;
   }
 
   within<T>(open: () => T): T {
@@ -108,8 +108,8 @@ export class FabricSpace implements FabricSide {
     this.within(() => new NetlinkSocket(this.#ports.libc, family));
 
   /** Resolves when a removed fabric is completely gone. A new fabric reuses its names. */
-  async left(): Promise<void> {
-    await this.#leaving;
+  async waitForRemoval(): Promise<void> {
+    await this.#removal;
   }
 
   /**
@@ -117,7 +117,7 @@ export class FabricSpace implements FabricSide {
    * repair.
    */
   ensure(mtuBytes: number): readonly string[] {
-    const { joint, namespaces } = this.#ports;
+    const { veth, namespaces } = this.#ports;
     const isNew = !namespaces.exists(this.path);
     if (isNew) {
       this.close();
@@ -125,12 +125,12 @@ export class FabricSpace implements FabricSide {
       this.number += 1;
     }
     const { routing } = defined(this.#open(), "the namespace just made");
-    const repairs = joint.ensure(routing, this.path, mtuBytes);
+    const repairs = veth.ensure(routing, this.path, mtuBytes);
     return isNew ? [] : repairs;
   }
 
   /** Resolves when the fabric's nftables table is written. Each agent run writes it again. */
-  async filter(): Promise<void> {
+  async ensureFilter(): Promise<void> {
     this.#isWritten ??= defined(this.#open(), "a fabric")
       .table.write(fabricTableRules())
       .catch((error: unknown) => {
@@ -142,13 +142,13 @@ export class FabricSpace implements FabricSide {
 
   /** Restores the nftables table if something else changed it. Returns a description of each repair. */
   async repairFilter(): Promise<readonly string[]> {
-    await this.filter();
+    await this.ensureFilter();
     return (await this.#inside?.table.repair()) ?? [];
   }
 
   /** Restores the sysctls. Returns a description of each one that had changed. */
   restoreSettings(): readonly string[] {
-    return this.#open() === undefined ? [] : this.within(() => restoreSettings(settings));
+    return this.#open() === undefined ? [] : this.within(() => restoreSysctls(settings));
   }
 
   /**
@@ -156,17 +156,17 @@ export class FabricSpace implements FabricSide {
    * deleted. Idempotent.
    */
   async remove(): Promise<void> {
-    const { clock, joint, namespaces } = this.#ports;
+    const { clock, veth, namespaces } = this.#ports;
     this.close();
     namespaces.remove(this.path);
     const leave = async (): Promise<void> => {
-      for (const deadline = clock.now() + goneTimeoutMs; joint.isThere;) {
-        if (clock.now() >= deadline) return joint.delete();
+      for (const deadline = clock.now() + goneTimeoutMs; veth.exists;) {
+        if (clock.now() >= deadline) return veth.delete();
         await pause(clock, pollMs);
       }
     };
-    this.#leaving = leave();
-    await this.#leaving;
+    this.#removal = leave();
+    await this.#removal;
   }
 
   close(): void {
@@ -181,14 +181,14 @@ export class FabricSpace implements FabricSide {
     if (this.#inside !== undefined || !this.#ports.namespaces.exists(this.path)) return this.#inside;
     // The agent that created the namespace may have crashed before it set the sysctls.
     this.within(() => {
-      for (const [name, value] of settings) writeSetting(name, value);
+      for (const [name, value] of settings) writeSysctl(name, value);
     });
     const changes = this.openNetlink(netlinkFamily.route);
-    changes.listen();
+    changes.subscribe();
     this.#inside = {
       routing: this.openNetlink(netlinkFamily.route),
       changes,
-      table: new KeptTable(this, { table: fabricTable, sets: [] }),
+      table: new ManagedTable(this, { table: fabricTable, sets: [] }),
     };
     return this.#inside;
   }

@@ -6,7 +6,7 @@
  * gateway address.
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
-import { rulesAnew } from "./nft-table.ts";
+import { replaceRulesScript } from "./nft-table.ts";
 import { interfacePrefix } from "./own-names.ts";
 
 export const fabricTable = "muster";
@@ -16,7 +16,7 @@ export const uplink = "up0";
  * Addresses on the veth pair between host and fabric. They are the source of the host's packets to replicas,
  * and of the fabric's rejections.
  */
-export const jointIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3" } as const;
+export const vethIpv4 = { machine: "169.254.1.2", fabric: "169.254.1.3" } as const;
 /**
  * Conntrack mark for connections whose replies must return through the host. The lower bits identify the node
  * and replica to return to.
@@ -32,7 +32,7 @@ export const dockerResolver = "127.0.0.11";
  * Interface group of the links to replicas without outbound access. Only the agent creates links in the
  * fabric, so the number cannot clash.
  */
-export const enclosedGroup = 2;
+export const internalGroup = 2;
 /**
  * Matches the fleet address of any node's host (`nodeAddress`, `machineIpv4`), using the bits that they all
  * share.
@@ -45,7 +45,7 @@ const machinesOfFleet = [
 export function fabricTableRules(): string {
   const from = `iifname "${interfacePrefix}*"`;
   const to = `oifname "${interfacePrefix}*"`;
-  return rulesAnew(fabricTable, [
+  return replaceRulesScript(fabricTable, [
     "chain guard { type filter hook prerouting priority raw; policy accept;",
     // Anti-spoofing: the route back to the source address must use the incoming link.
     `${from} meta nfproto ipv4 fib saddr . iif oif missing drop`,
@@ -67,14 +67,14 @@ export function fabricTableRules(): string {
     "icmpv6 type { packet-too-big, time-exceeded } meta mark set 0",
     "}",
     "chain node { type nat hook prerouting priority dstnat; policy accept;",
-    `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport != ${nameServerPort} dnat ip to ${jointIpv4.machine}`,
+    `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport != ${nameServerPort} dnat ip to ${vethIpv4.machine}`,
     `${from} ip daddr ${dockerResolver} meta l4proto { tcp, udp } th dport ${nameServerPort} dnat ip to ${replicaGateway.ipv4}`,
     "}",
     "chain forward { type filter hook forward priority filter; policy accept;",
     // Packets for a removed replica would loop between host and fabric until their TTL expires.
     `iifname "${uplink}" oifname "${uplink}" drop`,
     // Replies to connections that arrived through a published port are allowed.
-    `iifgroup ${enclosedGroup} ct state != { established, related } jump enclosed`,
+    `iifgroup ${internalGroup} ct state != { established, related } jump enclosed`,
     "}",
     "chain enclosed {",
     ...[`oifname "${uplink}"`, ...machinesOfFleet].flatMap((where) => [
@@ -83,7 +83,7 @@ export function fabricTableRules(): string {
     ]),
     "}",
     "chain machine { type nat hook postrouting priority srcnat; policy accept;",
-    `${to} ip saddr ${jointIpv4.machine} snat ip to ${replicaGateway.ipv4}`,
+    `${to} ip saddr ${vethIpv4.machine} snat ip to ${replicaGateway.ipv4}`,
     "}",
   ]);
 }

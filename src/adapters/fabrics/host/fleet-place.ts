@@ -15,18 +15,18 @@ const schema = v.object({
   networks: v.array(v.string()),
 });
 
-export type FleetPlace = v.InferOutput<typeof schema>;
+export type OverlayAddresses = v.InferOutput<typeof schema>;
 
-export class FleetPlaceFile {
+export class OverlayAddressesFile {
   readonly #path: string;
-  #place: FleetPlace | undefined;
+  #place: OverlayAddresses | undefined;
 
   constructor(path: string) {
     this.#path = path;
   }
 
   /** Undefined while the node is not part of the overlay. */
-  get place(): FleetPlace | undefined {
+  get place(): OverlayAddresses | undefined {
     return this.#place;
   }
 
@@ -39,7 +39,7 @@ export class FleetPlaceFile {
     }
   }
 
-  set(place: FleetPlace | undefined): void {
+  set(place: OverlayAddresses | undefined): void {
     this.#place = place;
     if (place === undefined) return rmSync(this.#path, { force: true });
     mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });

@@ -7,12 +7,12 @@ import type { Protocol } from "../../../model/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Listener } from "../../../ports/fabric.ts";
-import { listenersOf, socketDiagnosis } from "./kernel/diagnosed-sockets.ts";
+import { listenersOf, sockDiagFamily } from "./kernel/diagnosed-sockets.ts";
 import type { EndpointRecords } from "./endpoints/endpoint-records.ts";
 import { EndpointWiring } from "./endpoints/endpoint-wiring.ts";
-import { FabricSpace } from "./fabric-space.ts";
-import type { FleetPlaceFile } from "./fleet-place.ts";
-import { Joint } from "./joint.ts";
+import { FabricNamespace } from "./fabric-space.ts";
+import type { OverlayAddressesFile } from "./fleet-place.ts";
+import { FabricVeth } from "./joint.ts";
 import { openNetworkCalls } from "./kernel/network-calls.ts";
 import { NetlinkSocket } from "./kernel/netlink.ts";
 import { NetworkNamespaces } from "./kernel/network-namespace.ts";
@@ -22,30 +22,30 @@ import { NodeTable } from "./node-table.ts";
 import { interfaceGroup, interfacePrefix, tableName } from "./own-names.ts";
 import { PacketFilter } from "./kernel/packet-filter.ts";
 import { PortClaims } from "./endpoints/port-claims.ts";
-import type { FilterSide } from "./services/kept-table.ts";
+import type { NetfilterAccess } from "./services/kept-table.ts";
 
-export interface GroundPorts {
+export interface KernelHandlesPorts {
   readonly clock: Clock;
   readonly log: Logger;
   readonly records: EndpointRecords;
-  readonly place: FleetPlaceFile;
+  readonly place: OverlayAddressesFile;
 }
 
-export interface GroundOptions {
+export interface KernelHandlesOptions {
   readonly key: string;
   readonly statePath: string;
   readonly closedPorts: readonly number[];
   readonly resolverPath: string;
 }
 
-export interface Ground {
+export interface KernelHandles {
   /** Routing socket in the host namespace, where the agent runs. */
   readonly machine: NetlinkSocket;
-  readonly machineSide: FilterSide;
+  readonly machineSide: NetfilterAccess;
   readonly packetFilter: PacketFilter;
   readonly namespaces: NetworkNamespaces;
-  readonly joint: Joint;
-  readonly space: FabricSpace;
+  readonly veth: FabricVeth;
+  readonly space: FabricNamespace;
   readonly wiring: EndpointWiring;
   readonly table: NodeTable;
   readonly claims: PortClaims;
@@ -61,20 +61,23 @@ export interface Ground {
   close(): void;
 }
 
-export function openGround({ clock, log, records, place }: GroundPorts, options: GroundOptions): Ground {
+export function openKernelHandles(
+  { clock, log, records, place }: KernelHandlesPorts,
+  options: KernelHandlesOptions,
+): KernelHandles {
   const { key, statePath } = options;
   const libc = openNetworkCalls();
   const machineSide = { runNft, openNetlink: (family: number) => new NetlinkSocket(libc, family) };
   const machine = new NetlinkSocket(libc);
   const lists = new NetlinkSocket(libc);
-  lists.beExact();
+  lists.enableStrictCheck();
   const changes = new NetlinkSocket(libc);
-  changes.listen();
+  changes.subscribe();
   const packetFilter = new PacketFilter(libc);
   const namespaces = new NetworkNamespaces(libc);
-  const joint = new Joint({ machine, lists, place: () => place.place }, { key });
-  const ports = { clock, libc, machine, namespaces, joint };
-  const space = new FabricSpace(ports, { path: join(statePath, "fabric") });
+  const veth = new FabricVeth({ machine, lists, place: () => place.place }, { key });
+  const ports = { clock, libc, machine, namespaces, veth };
+  const space = new FabricNamespace(ports, { path: join(statePath, "fabric") });
   const table = new NodeTable(
     {
       log,
@@ -90,16 +93,16 @@ export function openGround({ clock, log, records, place }: GroundPorts, options:
     machineSide,
     packetFilter,
     namespaces,
-    joint,
+    veth,
     space,
     table,
     wiring: new EndpointWiring({ ...ports, space }, { key }),
     claims: new PortClaims({ libc, packetFilter }, { table: tableName(key) }),
     // No short-circuit: both sockets must be drained, or old notifications would be reported by the next
     // call.
-    hasChanged: () => [changes.hasHeard(), space.hasChanged()].includes(true),
+    hasChanged: () => [changes.drainNotifications(), space.hasChanged()].includes(true),
     listenersIn: (path, protocols) => {
-      const open = (): NetlinkSocket => new NetlinkSocket(libc, socketDiagnosis);
+      const open = (): NetlinkSocket => new NetlinkSocket(libc, sockDiagFamily);
       const socket = path === undefined ? open() : namespaces.within(path, open);
       try {
         return listenersOf(socket, protocols);

@@ -2,7 +2,7 @@
  * Replica networking on one node, using only the kernel: a network namespace and a routed veth pair for each
  * replica, and nftables DNAT for published ports. Traffic to other nodes is handled by the overlay.
  *
- * The fabric, a separate namespace (see `KeptFabric`), lies between the host and its replicas. Replicas reach
+ * The fabric, a separate namespace (see `ManagedFabric`), lies between the host and its replicas. Replicas reach
  * each other there, and the host has only one interface and one table. An endpoint's record is written first
  * and removed last, so leftovers from a crash can be listed and detached. Agents on the same machine are
  * separated by their keys: each has its own table, interface group and names.
@@ -30,22 +30,22 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { canonicalIpv6, isIpv6 } from "./kernel/addresses.ts";
-import { EndpointAllotment, isAsAsked } from "./endpoints/endpoint-allotment.ts";
+import { EndpointAllocator, matchesSpec } from "./endpoints/endpoint-allotment.ts";
 import { EndpointRecords, endpointOf, type EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { removeEndpoint } from "./endpoints/endpoint-removal.ts";
 import { failed } from "./fabric-failure.ts";
-import { FleetPlaceFile } from "./fleet-place.ts";
-import type { Ground } from "./ground.ts";
+import { OverlayAddressesFile } from "./fleet-place.ts";
+import type { KernelHandles } from "./ground.ts";
 import { Ipv4Pool } from "./endpoints/ipv4-pool.ts";
-import { KeptFabric, type FabricNames } from "./kept-fabric.ts";
+import { ManagedFabric, type FabricDns } from "./kept-fabric.ts";
 import { runNft } from "./nft-table.ts";
-import { wayToMachine } from "./way-to-machine.ts";
+import { hostNetworkRules } from "./way-to-machine.ts";
 
 export interface HostFabricPorts {
   readonly clock: Clock;
   readonly log: Logger;
   /** If undefined, replicas send their DNS queries to the host. */
-  readonly names?: FabricNames;
+  readonly names?: FabricDns;
 }
 
 export interface HostFabricOptions {
@@ -76,10 +76,10 @@ export class HostFabric implements Fabric {
   readonly #clock: Clock;
   readonly #key: string;
   readonly #records: EndpointRecords;
-  readonly #place: FleetPlaceFile;
-  readonly #allotment: EndpointAllotment;
+  readonly #place: OverlayAddressesFile;
+  readonly #allocator: EndpointAllocator;
   /** The fabric namespace and its upkeep. Replicas attach to it, and the overlay is built on it. */
-  readonly kept: KeptFabric;
+  readonly managed: ManagedFabric;
 
   constructor(ports: HostFabricPorts, options: HostFabricOptions) {
     assert(keyPattern.test(options.key), "a fabric's key has eight hexadecimal digits");
@@ -87,84 +87,84 @@ export class HostFabric implements Fabric {
     this.#key = options.key;
     const inState = (name: string): string => join(options.statePath, name);
     const records = new EndpointRecords(inState("endpoints"));
-    const place = new FleetPlaceFile(inState("place.json"));
+    const place = new OverlayAddressesFile(inState("place.json"));
     const pool = new Ipv4Pool({ key: options.key, ranges: options.ipv4Ranges, path: inState("last-ipv4") });
-    const allotment = new EndpointAllotment({ records, pool, block: () => place.place?.block }, options);
+    const allocator = new EndpointAllocator({ records, pool, block: () => place.place?.block }, options);
     this.#records = records;
     this.#place = place;
-    this.#allotment = allotment;
-    this.kept = new KeptFabric({ ...ports, records, place, allotment }, options);
+    this.#allocator = allocator;
+    this.managed = new ManagedFabric({ ...ports, records, place, allocator }, options);
   }
 
   async attach(given: EndpointSpec): Promise<Endpoint> {
     if (!idPattern.test(given.id) || !isIpv6(given.ipv6))
       throw failed(`attach ${given.id}`, new Error("invalid endpoint ID or IPv6 address"));
     const spec = { ...given, ipv6: canonicalIpv6(given.ipv6) };
-    const ground = this.kept.ground();
-    this.kept.prepareMachine();
+    const kernel = this.managed.kernel();
+    this.managed.prepareMachine();
     const before = this.#records.get(spec.id);
     if (before !== undefined) {
-      if (isAsAsked(before, spec) && isWhole(before, ground)) {
-        await this.kept.upkeep.look();
+      if (matchesSpec(before, spec) && isIntact(before, kernel)) {
+        await this.managed.upkeep.reconcile();
         return endpointOf(before);
       }
-      await removeEndpoint(before, ground, this.#clock);
+      await removeEndpoint(before, kernel, this.#clock);
     }
-    await ground.space.left();
+    await kernel.space.waitForRemoval();
     // There is no await between the checks and the record, so two endpoints cannot claim the same port.
     let record: EndpointRecord;
     try {
-      ground.claims.refuseClashes(spec, this.#records.all(), this.#place.place !== undefined);
-      record = this.#allotment.recordOf(spec, ground.claims, before);
+      kernel.claims.rejectConflicts(spec, this.#records.all(), this.#place.place !== undefined);
+      record = this.#allocator.recordOf(spec, kernel.claims, before);
       this.#records.put(record);
     } catch (error) {
       this.#records.delete(spec.id);
-      await this.kept.leaveAfterLast().catch(() => {});
+      await this.managed.removeIfUnused().catch(() => {});
       throw failed(`attach ${spec.id}`, error);
     }
     let published: Promise<unknown> = Promise.resolve();
     try {
-      const mtuBytes = this.kept.ensureSpace(ground);
+      const mtuBytes = this.managed.ensureNamespace(kernel);
       // `nft` runs in child processes, so start it first and create the links in the meantime.
-      published = Promise.all([ground.table.publish(record), ground.space.filter()]);
+      published = Promise.all([kernel.table.publish(record), kernel.space.ensureFilter()]);
       published.catch(() => {});
-      await this.kept.replicasChanged();
-      ground.wiring.wire(record, mtuBytes);
+      await this.managed.replicasChanged();
+      kernel.wiring.wire(record, mtuBytes);
       if (record.networkMode === "host")
-        await ground.namespaces.within(record.networkNamespace, () => runNft(wayToMachine(this.#key)));
-      await Promise.all([published, this.kept.answerNames(ground)]);
-      this.kept.upkeep.lookLater();
+        await kernel.namespaces.within(record.networkNamespace, () => runNft(hostNetworkRules(this.#key)));
+      await Promise.all([published, this.managed.serveDns(kernel)]);
+      this.managed.upkeep.scheduleNext();
       return endpointOf(record);
     } catch (error) {
       await published.catch(() => {});
-      await removeEndpoint(record, ground, this.#clock);
+      await removeEndpoint(record, kernel, this.#clock);
       this.#records.delete(record.id);
-      await this.kept.leaveAfterLast();
+      await this.managed.removeIfUnused();
       throw failed(`attach ${spec.id}`, error);
     }
   }
 
   async detach(id: string): Promise<void> {
-    const ground = this.kept.ground();
+    const kernel = this.managed.kernel();
     const record = this.#records.get(id);
     if (record === undefined) return;
     try {
-      await removeEndpoint(record, ground, this.#clock);
+      await removeEndpoint(record, kernel, this.#clock);
       this.#records.delete(id);
-      await this.kept.replicasChanged();
-      await this.kept.leaveAfterLast();
+      await this.managed.replicasChanged();
+      await this.managed.removeIfUnused();
     } catch (error) {
       throw failed(`detach ${id}`, error);
     }
   }
 
   async list(): Promise<readonly Endpoint[]> {
-    this.kept.ground();
+    this.managed.kernel();
     return this.#records.all().map(endpointOf);
   }
 
   async portHolder(place: PortPlace, except?: string): Promise<string | undefined> {
-    return this.kept.ground().claims.holder(place, this.#records.all(), except);
+    return this.managed.kernel().claims.holder(place, this.#records.all(), except);
   }
 
   async listeners(id: string): Promise<readonly Listener[]> {
@@ -173,7 +173,7 @@ export class HostFabric implements Fabric {
     // Query only the protocols in use, because the kernel scans all sockets of the machine for each one.
     const protocols = new Set<Protocol>(["tcp", ...record.ports.map(({ protocol }) => protocol)]);
     const inside = record.networkMode === "host" ? undefined : record.networkNamespace;
-    const listeners = this.kept.ground().listenersIn(inside, [...protocols]);
+    const listeners = this.managed.kernel().listenersIn(inside, [...protocols]);
     if (inside !== undefined) return listeners;
     // With host networking, only the listeners on the replica's declared ports are attributed to it.
     const isOwn = ({ port, protocol }: Listener): boolean =>
@@ -183,14 +183,14 @@ export class HostFabric implements Fabric {
 
   async families(id: string): Promise<readonly AddressFamily[]> {
     const record = this.#records.get(id);
-    return record === undefined ? [] : this.kept.ground().wiring.familiesOf(record);
+    return record === undefined ? [] : this.managed.kernel().wiring.familiesOf(record);
   }
 
   async close(): Promise<void> {
-    await this.kept.close();
+    await this.managed.close();
   }
 }
 
-function isWhole({ id, networkNamespace }: EndpointRecord, { namespaces, wiring }: Ground): boolean {
+function isIntact({ id, networkNamespace }: EndpointRecord, { namespaces, wiring }: KernelHandles): boolean {
   return namespaces.exists(networkNamespace) && wiring.hasLink(id);
 }

@@ -23,17 +23,17 @@ import type {
   ServicePlace,
 } from "../../../ports/overlay.ts";
 import type { PacketQuestion, PacketStep } from "../../../ports/overlay.ts";
-import { CardCure } from "./card-cure.ts";
+import { OffloadWorkaround } from "./card-cure.ts";
 import { uplink } from "./fabric-table.ts";
-import type { KeptFabric } from "./kept-fabric.ts";
-import { LeftReplicas } from "./endpoints/left-replicas.ts";
+import type { ManagedFabric } from "./kept-fabric.ts";
+import { LingeringReplicas } from "./endpoints/left-replicas.ts";
 import { heldAddresses } from "./kernel/routing.ts";
-import { mendEach } from "./mending.ts";
+import { repairEach } from "./mending.ts";
 import { dropTable } from "./nft-table.ts";
 import { interfacePrefix, tableName, wireguardLink } from "./own-names.ts";
 import { Gate, removeGate } from "./rules/gate.ts";
 import { NamespaceRules } from "./rules/namespace-rules.ts";
-import type { Guest } from "./rules/rule-elements.ts";
+import type { LocalReplica } from "./rules/rule-elements.ts";
 import { Balancer, serviceRanges } from "./services/balancer.ts";
 import { PacketTrace } from "./trace/packet-trace.ts";
 import { machineIpv4 } from "./tunnel/tunnel-entries.ts";
@@ -42,7 +42,7 @@ import { Tunnel, tunnelDefaults } from "./tunnel/tunnel.ts";
 export interface HostOverlayPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  readonly fabric: KeptFabric;
+  readonly fabric: ManagedFabric;
 }
 
 export interface HostOverlayOptions {
@@ -69,7 +69,7 @@ interface Parts {
   readonly balancer: Balancer;
   readonly rules: NamespaceRules;
   readonly gate: Gate;
-  readonly card: CardCure;
+  readonly offload: OffloadWorkaround;
   /** Generation of the fabric namespace in which these parts opened their sockets. */
   readonly space: number;
 }
@@ -78,7 +78,7 @@ export class HostOverlay implements Overlay {
   readonly #ports: HostOverlayPorts;
   readonly #options: HostOverlayOptions;
   readonly #services = new Map<DeploymentId, OverlayService>();
-  readonly #left: LeftReplicas;
+  readonly #lingering: LingeringReplicas;
   #parts: Parts | undefined;
   #place: OverlayPlace | undefined;
   #peers: readonly OverlayPeer[] = [];
@@ -86,37 +86,37 @@ export class HostOverlay implements Overlay {
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: readonly DeploymentName[] = [];
   /** Until `setPeers` is called, the host keeps the routes that the previous agent run installed. */
-  #arePeersTold = false;
+  #arePeersSet = false;
   /** Suppresses repairs during `join`, when missing parts are expected. */
   #isJoining = false;
   /** True if the fabric was recreated and its configuration is not fully reapplied yet. */
-  #isUntold = false;
+  #needsReapply = false;
   #isSettled = false;
   #problem: string | undefined;
-  #waysChanged = (): void => {};
+  #pathsChanged = (): void => {};
 
   constructor(ports: HostOverlayPorts, options: HostOverlayOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#left = new LeftReplicas(ports);
-    ports.fabric.takeIn({
+    this.#lingering = new LingeringReplicas(ports);
+    ports.fabric.register({
       repair: () => this.#repair(),
       mtuBytes: () => this.#parts?.tunnel.state().mtuBytes,
-      replicasChanged: async () => this.#parts?.rules.setGuests(this.#guests),
+      replicasChanged: async () => this.#parts?.rules.setLocalReplicas(this.#localReplicas),
       close: (isLast) => this.#close(isLast),
     });
   }
 
   async join(place: OverlayPlace): Promise<void> {
     this.#place = place;
-    const { balancer, gate, rules, tunnel } = await this.#settleIn();
+    const { balancer, gate, rules, tunnel } = await this.#configureFabric();
     const { node, fleetPrefix, block } = place;
-    const { link } = this.#ports.fabric.ground().joint;
+    const { link } = this.#ports.fabric.kernel().veth;
     this.#isJoining = true;
     try {
       if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
       await rules.setPrivateDeployments(this.#privateDeployments);
-      await rules.write(this.#guests);
+      await rules.write(this.#localReplicas);
       await gate.open();
       await balancer.join({ node, fleetPrefix, link, ipv4: machineIpv4(block) });
       await this.#joinTunnel(tunnel, place);
@@ -129,10 +129,10 @@ export class HostOverlay implements Overlay {
     const before = new Set(this.#peers.map(({ node }) => node));
     this.#peers = peers;
     this.#otherBlocks = blocks;
-    this.#arePeersTold = true;
-    const { tunnel, balancer } = await this.#settleIn();
+    this.#arePeersSet = true;
+    const { tunnel, balancer } = await this.#configureFabric();
     const gone = before.difference(new Set(peers.map(({ node }) => node)));
-    await balancer.giveUp(this.#left.all().filter(({ node }) => gone.has(node)));
+    await balancer.abandon(this.#lingering.all().filter(({ node }) => gone.has(node)));
     if (this.#problem === undefined) await tunnel.setPeers(peers, blocks.absent);
   }
 
@@ -191,12 +191,12 @@ export class HostOverlay implements Overlay {
       mtuBytes: state?.mtuBytes ?? 0,
       repairs,
       firewall:
-        state === undefined ? [] : this.#ports.fabric.ground().packetFilter.stoppingChains(interfacePrefix),
+        state === undefined ? [] : this.#ports.fabric.kernel().packetFilter.stoppingChains(interfacePrefix),
     };
   }
 
   watchWays(changed: () => void): void {
-    this.#waysChanged = changed;
+    this.#pathsChanged = changed;
   }
 
   async measure(): Promise<void> {
@@ -207,17 +207,17 @@ export class HostOverlay implements Overlay {
     const { clock, fabric } = this.#ports;
     const { tunnel, balancer } = this.#joined();
     const { node } = defined(this.#place, "the node's overlay configuration");
-    const ports = { clock, node, ground: fabric.ground(), tunnel, balancer, problem: this.#problem };
+    const ports = { clock, node, kernel: fabric.kernel(), tunnel, balancer, problem: this.#problem };
     return new PacketTrace(ports).follow(question);
   }
 
   within<T>(open: () => T): T {
-    return this.#ports.fabric.ground().space.within(open);
+    return this.#ports.fabric.kernel().space.within(open);
   }
 
   async leave(): Promise<void> {
     const { fabric } = this.#ports;
-    if (!fabric.isPlaced) return;
+    if (!fabric.isInOverlay) return;
     this.#place = undefined;
     // Remove each part explicitly, because the fabric remains as long as it has a replica.
     await this.#parts?.tunnel.remove();
@@ -225,11 +225,11 @@ export class HostOverlay implements Overlay {
     await this.#parts?.gate.remove();
     await this.#parts?.rules.remove();
     await this.#release();
-    const { routing } = fabric.ground().space;
+    const { routing } = fabric.kernel().space;
     if (routing !== undefined) removeGate(routing);
     // Also drop the host tables of a previous agent run. Tables in the fabric disappear with the namespace.
     const { tunnel, services } = this.#tables;
-    await fabric.ground().machineSide.runNft([tunnel, services].map(dropTable).join("\n"));
+    await fabric.kernel().machineSide.runNft([tunnel, services].map(dropTable).join("\n"));
     await fabric.settle(undefined);
   }
 
@@ -246,10 +246,10 @@ export class HostOverlay implements Overlay {
     parts?.gate.close();
     parts?.rules.close();
     parts?.tunnel.close();
-    await parts?.card.close();
+    await parts?.offload.close();
   }
 
-  get #guests(): readonly Guest[] {
+  get #localReplicas(): readonly LocalReplica[] {
     return this.#ports.fabric.records.map(({ owner, countsAs, ipv6, ipv4, fleetIpv4 }) => ({
       deployment: owner.split(",")[0] ?? owner,
       countsAs,
@@ -270,13 +270,13 @@ export class HostOverlay implements Overlay {
 
   #open(): Parts {
     const { clock, log, fabric } = this.#ports;
-    const { machine, machineSide, packetFilter, space } = fabric.ground();
+    const { machine, machineSide, packetFilter, space } = fabric.kernel();
     const { port, statePath, encryption, key } = this.#options;
     return {
       space: space.number,
-      card: new CardCure({ clock, log, within: (open) => space.within(open) }),
+      offload: new OffloadWorkaround({ clock, log, within: (open) => space.within(open) }),
       tunnel: new Tunnel(
-        { clock, log, machine: machineSide, fabric: space, waysChanged: () => this.#waysChanged() },
+        { clock, log, machine: machineSide, fabric: space, waysChanged: () => this.#pathsChanged() },
         {
           ...tunnelDefaults,
           table: this.#tables.tunnel,
@@ -294,7 +294,8 @@ export class HostOverlay implements Overlay {
           fabric: space,
           machine: {
             ...machineSide,
-            forgetDatagrams: (published) => packetFilter.forgetDatagrams(published, heldAddresses(machine)),
+            deleteUdpConntrack: (published) =>
+              packetFilter.deleteUdpConntrack(published, heldAddresses(machine)),
           },
         },
         {
@@ -314,15 +315,15 @@ export class HostOverlay implements Overlay {
   /**
    * Configures the host's routes into the fabric, and gives replicas addresses that other nodes can reach.
    */
-  async #settleIn(): Promise<Parts> {
+  async #configureFabric(): Promise<Parts> {
     const { node, fleetPrefix, block } = defined(this.#place, "the node's overlay configuration");
     const { fabric } = this.#ports;
     await fabric.prepare();
     const parts = (this.#parts ??= this.#open());
-    const told = this.#peers
+    const peerBlocks = this.#peers
       .map((peer) => peer.block)
       .filter((other) => !this.#otherBlocks.overlapping.includes(other));
-    const blocks = (this.#arePeersTold ? told : fabric.networks).filter((other) => other !== block);
+    const blocks = (this.#arePeersSet ? peerBlocks : fabric.networks).filter((other) => other !== block);
     const fleetIpv6 = `${fleetPrefix.slice(0, 4)}:${fleetPrefix.slice(4)}::/32`;
     await fabric.settle({
       block,
@@ -348,57 +349,57 @@ export class HostOverlay implements Overlay {
   async #repair(): Promise<readonly string[]> {
     const [parts, place] = [this.#parts, this.#place];
     if (parts === undefined || place === undefined || this.#isJoining) return [];
-    if (this.#isUntold || parts.space !== this.#ports.fabric.ground().space.number) {
-      this.#isUntold = true;
+    if (this.#needsReapply || parts.space !== this.#ports.fabric.kernel().space.number) {
+      this.#needsReapply = true;
       await this.#release();
-      await this.#tellAll(place);
-      this.#isUntold = false;
+      await this.#reapplyAll(place);
+      this.#needsReapply = false;
       return ["the fabric namespace was recreated"];
     }
-    return mendEach([
+    return repairEach([
       () => parts.rules.repair(),
       () => this.#repairTunnel(parts, place),
       () => parts.balancer.reconcile(),
       // Repair the gate last, and only after the isolation tables, which may have failed or been flushed
       // again in the meantime.
       async () => [
-        ...(await this.#ports.fabric.ground().space.repairFilter()),
+        ...(await this.#ports.fabric.kernel().space.repairFilter()),
         ...(await parts.rules.repair()),
         ...(await parts.gate.repair()),
       ],
     ]);
   }
 
-  async #repairTunnel({ tunnel, card }: Parts, place: OverlayPlace): Promise<readonly string[]> {
+  async #repairTunnel({ tunnel, offload }: Parts, place: OverlayPlace): Promise<readonly string[]> {
     if (this.#problem !== undefined) {
       await this.#joinTunnel(tunnel, place);
-      if (this.#problem === undefined) await this.#tellTunnel(tunnel);
+      if (this.#problem === undefined) await this.#configureTunnel(tunnel);
     }
-    for (const deployment of this.#left.deployments) this.#linger(deployment, []);
+    for (const deployment of this.#lingering.deployments) this.#linger(deployment, []);
     if (this.#problem !== undefined) return [];
     const repairs = await tunnel.repair();
-    card.look(this.#peers.map(({ node }) => nodeAddress(place.fleetPrefix, node, "fabric")));
+    offload.poll(this.#peers.map(({ node }) => nodeAddress(place.fleetPrefix, node, "fabric")));
     return repairs;
   }
 
-  async #tellAll({ node, fleetPrefix, block }: OverlayPlace): Promise<void> {
+  async #reapplyAll({ node, fleetPrefix, block }: OverlayPlace): Promise<void> {
     const { balancer, gate, rules, tunnel } = (this.#parts = this.#open());
-    const { link } = this.#ports.fabric.ground().joint;
+    const { link } = this.#ports.fabric.kernel().veth;
     if (this.#openNamespaces !== undefined) await rules.setOpenNamespaces(this.#openNamespaces);
     await rules.setPrivateDeployments(this.#privateDeployments);
     for (const service of this.#services.values()) await rules.setService(service);
-    await rules.write(this.#guests);
+    await rules.write(this.#localReplicas);
     await gate.open();
     await balancer.join({ node, fleetPrefix, link, ipv4: machineIpv4(block) });
     await this.#joinTunnel(tunnel, { node, fleetPrefix, block });
-    if (this.#problem === undefined) await this.#tellTunnel(tunnel);
+    if (this.#problem === undefined) await this.#configureTunnel(tunnel);
     for (const service of this.#services.values()) await balancer.setService(service);
     if (this.#isSettled) await Promise.all([balancer.settled(), rules.settled()]);
   }
 
-  async #tellTunnel(tunnel: Tunnel): Promise<void> {
+  async #configureTunnel(tunnel: Tunnel): Promise<void> {
     await tunnel.setPeers(this.#peers, this.#otherBlocks.absent);
-    for (const deployment of new Set([...this.#services.keys(), ...this.#left.deployments]))
+    for (const deployment of new Set([...this.#services.keys(), ...this.#lingering.deployments]))
       this.#route(deployment);
     if (this.#isSettled) tunnel.settled();
   }
@@ -408,13 +409,13 @@ export class HostOverlay implements Overlay {
    * while.
    */
   #linger(deployment: DeploymentId, before: readonly OverlayReplica[]): void {
-    this.#left.update(deployment, before, this.#services.get(deployment)?.replicas ?? []);
+    this.#lingering.update(deployment, before, this.#services.get(deployment)?.replicas ?? []);
     this.#route(deployment);
   }
 
   #route(deployment: DeploymentId): void {
     if (this.#problem !== undefined) return;
     const present = this.#services.get(deployment)?.replicas ?? [];
-    this.#joined().tunnel.setReplicas(deployment, [...present, ...this.#left.of(deployment)]);
+    this.#joined().tunnel.setReplicas(deployment, [...present, ...this.#lingering.of(deployment)]);
   }
 }

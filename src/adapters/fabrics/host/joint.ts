@@ -7,19 +7,19 @@
 import { defined } from "../../../model/assert.ts";
 import { replicaGateway } from "../../../ports/fabric.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
-import { jointIpv4, machineMark, uplink } from "./fabric-table.ts";
-import type { FleetPlace } from "./fleet-place.ts";
-import { addLinkPair } from "./kernel/link-pairs.ts";
+import { vethIpv4, machineMark, uplink } from "./fabric-table.ts";
+import type { OverlayAddresses } from "./fleet-place.ts";
+import { addVethPair } from "./kernel/link-pairs.ts";
 import { deleteLink, setUp } from "./kernel/links.ts";
-import { restoreSettings } from "./kernel/machine-network.ts";
+import { restoreSysctls } from "./kernel/machine-network.ts";
 import { type NetlinkSocket, netlinkFlag } from "./kernel/netlink.ts";
-import { interfaceGroup, jointAddresses, machineLink } from "./own-names.ts";
+import { interfaceGroup, vethAddresses, machineLink } from "./own-names.ts";
 import {
   addAddress,
   addRoute,
   addRule,
   deleteAddress,
-  isAdded,
+  addIfMissing,
   isOurs,
   listedKey,
   listRoutes,
@@ -29,7 +29,7 @@ import {
   type Route,
 } from "./kernel/routing.ts";
 
-export interface JointPorts {
+export interface FabricVethPorts {
   /** Routing socket in the host namespace. */
   readonly machine: NetlinkSocket;
   /**
@@ -38,7 +38,7 @@ export interface JointPorts {
    */
   readonly lists: NetlinkSocket;
   /** Returns undefined while the node is not part of the overlay. */
-  readonly place: () => FleetPlace | undefined;
+  readonly place: () => OverlayAddresses | undefined;
 }
 
 const hop = { machine: "fe80::2", fabric: "fe80::3" } as const;
@@ -75,25 +75,25 @@ const machineSettings: readonly (readonly [string, string])[] = [
   ["ipv4/conf/LINK/send_redirects", "0"],
 ];
 
-interface Fitting {
+interface SetupStep {
   readonly what: string;
   readonly add: () => void;
 }
 
-export class Joint {
-  readonly #ports: JointPorts;
+export class FabricVeth {
+  readonly #ports: FabricVethPorts;
   readonly #key: string;
   /** Name of the host's end of the pair. */
   readonly link: string;
 
-  constructor(ports: JointPorts, options: { readonly key: string }) {
+  constructor(ports: FabricVethPorts, options: { readonly key: string }) {
     this.#ports = ports;
     this.#key = options.key;
     this.link = machineLink(options.key);
   }
 
   /** True if the host's end exists, even if it is left over from a removed fabric. */
-  get isThere(): boolean {
+  get exists(): boolean {
     return this.#ports.machine.link(this.link) !== undefined;
   }
 
@@ -108,15 +108,15 @@ export class Joint {
       // A previous agent run may have crashed while removing its fabric, leaving the link behind.
       this.delete();
       const group = interfaceGroup(this.#key);
-      addLinkPair(machine, { name: this.link, group, mtuBytes, peer: { name: uplink, namespace: path } });
+      addVethPair(machine, { name: this.link, group, mtuBytes, peer: { name: uplink, namespace: path } });
     }
     this.restoreSettings();
     const own = this.#index();
     const up = defined(fabric.link(uplink), "the fabric's end of the pair").index;
     setUp(machine, own);
     for (const link of [loopbackIndex, up]) setUp(fabric, link);
-    const missing = [...this.#fittingsOfMachine(own), ...this.#fittingsOfFabric(fabric, up)].filter(
-      ({ add }) => isAdded(add),
+    const missing = [...this.#hostSteps(own), ...this.#fabricSteps(fabric, up)].filter(({ add }) =>
+      addIfMissing(add),
     );
     return isJoined ? missing.map(({ what }) => `${what} was gone`) : [`link ${this.link} was gone`];
   }
@@ -125,8 +125,8 @@ export class Joint {
    * Restores the sysctls of the host's end, if it exists. Returns a description of each one that had changed.
    */
   restoreSettings(): readonly string[] {
-    if (!this.isThere) return [];
-    return restoreSettings(machineSettings.map(([name, value]) => [name.replace("LINK", this.link), value]));
+    if (!this.exists) return [];
+    return restoreSysctls(machineSettings.map(([name, value]) => [name.replace("LINK", this.link), value]));
   }
 
   /** Deletes the pair. Blocks for about 40 ms. */
@@ -140,8 +140,8 @@ export class Joint {
    * Deletes the host's address in a block that belongs to another node, along with the routes that use it as
    * their source.
    */
-  giveUp({ machine: { ipv4 } }: FleetPlace): void {
-    if (this.isThere) deleteAddress(this.#ports.machine, { address: `${ipv4}/32`, link: this.#index() });
+  releaseAddress({ machine: { ipv4 } }: OverlayAddresses): void {
+    if (this.exists) deleteAddress(this.#ports.machine, { address: `${ipv4}/32`, link: this.#index() });
   }
 
   /** Returns the host's routes to an endpoint. */
@@ -149,8 +149,8 @@ export class Joint {
     const common = { link: this.#index(), via: hop.fabric, metric: fabricMetric };
     const addresses = new Set([ipv4, fleetIpv4 ?? ipv4]);
     return [
-      { ...common, to: `${ipv6}/128`, source: jointAddresses(this.#key).machine },
-      ...[...addresses].map((address) => ({ ...common, to: `${address}/32`, source: jointIpv4.machine })),
+      { ...common, to: `${ipv6}/128`, source: vethAddresses(this.#key).machine },
+      ...[...addresses].map((address) => ({ ...common, to: `${address}/32`, source: vethIpv4.machine })),
     ];
   }
 
@@ -177,17 +177,17 @@ export class Joint {
     return defined(this.#ports.machine.link(this.link), "the link to the fabric").index;
   }
 
-  #fittingsOfMachine(link: number): readonly Fitting[] {
+  #hostSteps(link: number): readonly SetupStep[] {
     const { machine, place } = this.#ports;
-    const ofFleet = place()?.machine;
+    const fleetAddresses = place()?.machine;
     const addresses = [
       `${hop.machine}/64`,
-      `${jointAddresses(this.#key).machine}/128`,
+      `${vethAddresses(this.#key).machine}/128`,
       // The kernel uses the first IPv4 address as the source of the host's own packets.
-      `${jointIpv4.machine}/32`,
+      `${vethIpv4.machine}/32`,
       // DNS queries arrive at this address while the fabric does not answer them itself.
       `${replicaGateway.ipv4}/32`,
-      ...(ofFleet === undefined ? [] : [`${ofFleet.ipv4}/32`, `${ofFleet.ipv6}/128`]),
+      ...(fleetAddresses === undefined ? [] : [`${fleetAddresses.ipv4}/32`, `${fleetAddresses.ipv6}/128`]),
     ];
     return [
       ...addresses.map((address) => ({
@@ -203,22 +203,21 @@ export class Joint {
     ];
   }
 
-  #fittingsOfFabric(fabric: NetlinkSocket, up: number): readonly Fitting[] {
-    const addresses = [
-      `${hop.fabric}/64`,
-      `${jointAddresses(this.#key).fabric}/128`,
-      `${jointIpv4.fabric}/32`,
-    ];
-    const ways = (["0.0.0.0/0", "::/0"] as const).flatMap((to): readonly Route[] => {
-      const way = { to, link: up, via: hop.machine };
-      return [way, { ...way, table: machineTable }];
+  #fabricSteps(fabric: NetlinkSocket, up: number): readonly SetupStep[] {
+    const addresses = [`${hop.fabric}/64`, `${vethAddresses(this.#key).fabric}/128`, `${vethIpv4.fabric}/32`];
+    const defaultRoutes = (["0.0.0.0/0", "::/0"] as const).flatMap((to): readonly Route[] => {
+      const route = { to, link: up, via: hop.machine };
+      return [route, { ...route, table: machineTable }];
     });
     return [
       ...addresses.map((address) => ({
         what: `address ${address} of ${uplink}`,
         add: () => addAddress(fabric, { address, link: up }),
       })),
-      ...ways.map((way) => ({ what: `the fabric's route to ${way.to}`, add: () => addRoute(fabric, way) })),
+      ...defaultRoutes.map((route) => ({
+        what: `the fabric's route to ${route.to}`,
+        add: () => addRoute(fabric, route),
+      })),
       ...machineRules.map((rule) => ({
         what: `the fabric's rule for IPv${rule.version}`,
         add: () => addRule(fabric, rule),

@@ -9,26 +9,26 @@ import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { replicaGateway } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import type { EndpointAllotment } from "./endpoints/endpoint-allotment.ts";
+import type { EndpointAllocator } from "./endpoints/endpoint-allotment.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoints/endpoint-records.ts";
 import { unavailable } from "./fabric-failure.ts";
-import type { FleetPlace, FleetPlaceFile } from "./fleet-place.ts";
-import { openGround, type Ground, type GroundOptions } from "./ground.ts";
+import type { OverlayAddresses, OverlayAddressesFile } from "./fleet-place.ts";
+import { openKernelHandles, type KernelHandles, type KernelHandlesOptions } from "./ground.ts";
 import { enableForwarding } from "./kernel/machine-network.ts";
-import { addAddress, isAdded } from "./kernel/routing.ts";
+import { addAddress, addIfMissing } from "./kernel/routing.ts";
 import { uplinkMtuBytes } from "./kernel/uplink.ts";
-import { mendEach } from "./mending.ts";
+import { repairEach } from "./mending.ts";
 import { Upkeep } from "./upkeep.ts";
 
 /** The DNS server for replicas. It listens in the fabric namespace while that exists. */
-export interface FabricNames {
+export interface FabricDns {
   /** Starts serving in the namespace, and returns true if queries are being answered. Idempotent. */
   serveIn(within: <T>(open: () => T) => T): Promise<boolean>;
   leave(): Promise<void>;
 }
 
 /** A component that is built on the fabric and repaired with it, such as the overlay. */
-export interface FabricGuest {
+export interface FabricExtension {
   /** Returns a description of each repair. */
   repair(): Promise<readonly string[]>;
   /** Returns the MTU for traffic to replicas on other nodes, or undefined if there are none. */
@@ -39,32 +39,32 @@ export interface FabricGuest {
   close(isLast: boolean): Promise<void>;
 }
 
-export interface KeptFabricPorts {
+export interface ManagedFabricPorts {
   readonly clock: Clock;
   readonly log: Logger;
   /** If undefined, replicas send their DNS queries to the host. */
-  readonly names?: FabricNames;
+  readonly names?: FabricDns;
   readonly records: EndpointRecords;
-  readonly place: FleetPlaceFile;
-  readonly allotment: EndpointAllotment;
+  readonly place: OverlayAddressesFile;
+  readonly allocator: EndpointAllocator;
 }
 
 /** How long the uplink MTU is cached. */
-const uplinkHoldsMs = 2_000;
+const uplinkMtuTtlMs = 2_000;
 /**
  * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
  * agent.
  */
-const sureMs = 600_000;
+const resyncIntervalMs = 600_000;
 /** Index of the loopback interface in every namespace. */
 const loopback = 1;
 
-export class KeptFabric {
-  readonly #ports: KeptFabricPorts;
-  readonly #options: GroundOptions;
+export class ManagedFabric {
+  readonly #ports: ManagedFabricPorts;
+  readonly #options: KernelHandlesOptions;
   readonly upkeep: Upkeep;
-  #guest: FabricGuest | undefined;
-  #ground: Ground | undefined;
+  #extension: FabricExtension | undefined;
+  #kernel: KernelHandles | undefined;
   #isForwarding = false;
   /** True between `prepare` and `settle`. Keeps the fabric from being removed as unused. */
   #isExpected = false;
@@ -72,25 +72,25 @@ export class KeptFabric {
   #compareAt = 0;
   #uplink: { readonly mtuBytes: number; readonly until: number } | undefined;
 
-  constructor(ports: KeptFabricPorts, options: GroundOptions) {
+  constructor(ports: ManagedFabricPorts, options: KernelHandlesOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.upkeep = new Upkeep({ ...ports, mend: () => this.#mend() });
+    this.upkeep = new Upkeep({ ...ports, repair: () => this.#repair() });
   }
 
   /** Returns the kernel handles, opening them on first use. The overlay uses them too. Throws FabricError. */
-  ground(): Ground {
-    if (this.#ground !== undefined) return this.#ground;
+  kernel(): KernelHandles {
+    if (this.#kernel !== undefined) return this.#kernel;
     const { records, place } = this.#ports;
     try {
       records.load();
       place.load();
-      const ground = openGround(this.#ports, this.#options);
-      this.#forgetLost(ground);
-      this.#ground = ground;
+      const kernel = openKernelHandles(this.#ports, this.#options);
+      this.#dropLostRecords(kernel);
+      this.#kernel = kernel;
       // Repair the state of the previous agent run in the background.
-      this.upkeep.lookLater();
-      return ground;
+      this.upkeep.scheduleNext();
+      return kernel;
     } catch (error) {
       throw unavailable(error);
     }
@@ -113,12 +113,12 @@ export class KeptFabric {
 
   /** Creates the fabric for the overlay, and keeps it until `settle` decides whether it stays. */
   async prepare(): Promise<void> {
-    const ground = this.ground();
+    const kernel = this.kernel();
     this.prepareMachine();
     await this.upkeep.run(async () => {
       this.#isExpected = true;
-      await ground.space.left();
-      ground.space.ensure(this.#mtuBytes(ground));
+      await kernel.space.waitForRemoval();
+      kernel.space.ensure(this.#mtuBytes(kernel));
     });
   }
 
@@ -126,17 +126,17 @@ export class KeptFabric {
    * Sets or clears the node's overlay addresses. While they are set, replicas get addresses from the block
    * (running replicas get an additional one), and the fabric exists even without replicas.
    */
-  async settle(place: FleetPlace | undefined): Promise<void> {
+  async settle(place: OverlayAddresses | undefined): Promise<void> {
     const before = this.#ports.place.place;
     if (place !== undefined && before !== undefined && before.block !== place.block)
-      this.ground().joint.giveUp(before);
+      this.kernel().veth.releaseAddress(before);
     this.#ports.place.set(place);
     this.#isExpected = false;
-    if (place === undefined) return this.upkeep.run(() => this.#leave());
-    const strangers = this.#ports.allotment.moveIn(place.block);
+    if (place === undefined) return this.upkeep.run(() => this.#remove());
+    const readdressed = this.#ports.allocator.assignBlockAddresses(place.block);
     this.#compareAt = 0;
     await this.upkeep.adapt();
-    await this.ground().table.republish(strangers);
+    await this.kernel().table.republish(readdressed);
   }
 
   /** The networks that the host routes through the fabric, possibly from a previous agent run. */
@@ -145,67 +145,67 @@ export class KeptFabric {
   }
 
   /** True if this node is part of the overlay, possibly from a previous agent run. */
-  get isPlaced(): boolean {
-    this.ground();
+  get isInOverlay(): boolean {
+    this.kernel();
     return this.#ports.place.place !== undefined;
   }
 
   async replicasChanged(): Promise<void> {
-    await this.#guest?.replicasChanged();
+    await this.#extension?.replicasChanged();
   }
 
   get records(): readonly EndpointRecord[] {
     return this.#ports.records.all();
   }
 
-  takeIn(guest: FabricGuest): void {
-    this.#guest = guest;
+  register(extension: FabricExtension): void {
+    this.#extension = extension;
   }
 
   /** Creates the fabric if needed for a new replica. Returns the replica's MTU. */
-  ensureSpace(ground: Ground): number {
-    if (!ground.joint.isThere || ground.space.routing === undefined)
-      ground.space.ensure(this.#mtuBytes(ground));
-    return this.#replicaMtuBytes(ground);
+  ensureNamespace(kernel: KernelHandles): number {
+    if (!kernel.veth.exists || kernel.space.routing === undefined)
+      kernel.space.ensure(this.#mtuBytes(kernel));
+    return this.#replicaMtuBytes(kernel);
   }
 
   /**
    * Starts the DNS server in the fabric, then assigns the gateway address to the fabric. Until then, that
    * address is routed to the host.
    */
-  async answerNames({ space }: Ground): Promise<void> {
+  async serveDns({ space }: KernelHandles): Promise<void> {
     const { log, names } = this.#ports;
     try {
       const isAnswered = await names?.serveIn((open) => space.within(open));
       const { routing } = space;
       if (isAnswered !== true || routing === undefined) return;
-      isAdded(() => addAddress(routing, { address: `${replicaGateway.ipv4}/32`, link: loopback }));
+      addIfMissing(() => addAddress(routing, { address: `${replicaGateway.ipv4}/32`, link: loopback }));
     } catch (error) {
       log.warn("could not start the DNS server for replicas", { detail: errorMessage(error) });
     }
   }
 
-  async leaveAfterLast(): Promise<void> {
-    if (!this.#isNeeded) await this.upkeep.run(() => this.#leave());
+  async removeIfUnused(): Promise<void> {
+    if (!this.#isNeeded) await this.upkeep.run(() => this.#remove());
   }
 
   async close(): Promise<void> {
-    const ground = this.#ground;
-    if (ground === undefined) return;
+    const kernel = this.#kernel;
+    if (kernel === undefined) return;
     await this.upkeep.close();
-    await this.#guest?.close(this.#ports.records.all().length === 0);
+    await this.#extension?.close(this.#ports.records.all().length === 0);
     // Remove leftovers of a previous agent run that upkeep has not reached yet. If this fails, the next run
     // retries.
-    await this.leaveAfterLast().catch(() => {});
-    this.#ground = undefined;
-    ground.close();
+    await this.removeIfUnused().catch(() => {});
+    this.#kernel = undefined;
+    kernel.close();
   }
 
   /**
    * Deletes records that have neither a namespace nor a link. Records survive a reboot, but kernel state does
    * not.
    */
-  #forgetLost({ namespaces, wiring }: Ground): void {
+  #dropLostRecords({ namespaces, wiring }: KernelHandles): void {
     const { records } = this.#ports;
     for (const record of records.all()) {
       if (namespaces.exists(record.networkNamespace) || wiring.hasLink(record.id)) continue;
@@ -220,8 +220,8 @@ export class KeptFabric {
   }
 
   /** Removes the table and the fabric if nothing needs them. */
-  async #leave(): Promise<void> {
-    const { space, table } = this.ground();
+  async #remove(): Promise<void> {
+    const { space, table } = this.kernel();
     if (this.#isNeeded) return;
     await table.drop();
     // An endpoint may have been attached in the meantime.
@@ -230,30 +230,30 @@ export class KeptFabric {
     await space.remove();
   }
 
-  async #mend(): Promise<readonly string[] | undefined> {
-    if (this.#ground === undefined) return undefined;
+  async #repair(): Promise<readonly string[] | undefined> {
+    if (this.#kernel === undefined) return undefined;
     if (!this.#isNeeded) {
-      await this.#leave();
+      await this.#remove();
       return undefined;
     }
-    const ground = this.#ground;
-    const { space, table } = ground;
+    const kernel = this.#kernel;
+    const { space, table } = kernel;
     // A full comparison is slow with hundreds of replicas, and usually nothing has changed.
-    const isDue = ground.hasChanged() || this.#ports.clock.now() >= this.#compareAt || !space.isThere;
+    const isDue = kernel.hasChanged() || this.#ports.clock.now() >= this.#compareAt || !space.exists;
     // The kernel reports a change only once, so the comparison stays due until one completes.
     if (isDue) this.#compareAt = 0;
-    const ofSpace = isDue ? space.ensure(this.#mtuBytes(ground)) : [];
-    return mendEach([
-      () => ofSpace,
-      () => this.#restoreSettings(ground),
+    const namespaceRepairs = isDue ? space.ensure(this.#mtuBytes(kernel)) : [];
+    return repairEach([
+      () => namespaceRepairs,
+      () => this.#restoreSettings(kernel),
       () => space.repairFilter(),
       () => table.repair(),
       // This comes before the links: in a recreated fabric, isolation rules must be in place before any
       // replica is reachable.
-      () => this.#guest?.repair() ?? [],
+      () => this.#extension?.repair() ?? [],
       async () => {
-        if (this.#isNeeded) await this.answerNames(ground);
-        return this.#isNeeded && isDue ? this.#compare(ground) : [];
+        if (this.#isNeeded) await this.serveDns(kernel);
+        return this.#isNeeded && isDue ? this.#compare(kernel) : [];
       },
     ]);
   }
@@ -262,35 +262,35 @@ export class KeptFabric {
    * Restores sysctls on every pass, because the kernel sends no notification for most changes, such as by
    * `sysctl --system`.
    */
-  #restoreSettings({ joint, space }: Ground): readonly string[] {
-    const ofMachine = [...(this.#isForwarding ? enableForwarding() : []), ...joint.restoreSettings()];
+  #restoreSettings({ veth, space }: KernelHandles): readonly string[] {
+    const ofMachine = [...(this.#isForwarding ? enableForwarding() : []), ...veth.restoreSettings()];
     return [
       ...ofMachine.map((setting) => `the machine's setting ${setting}`),
       ...space.restoreSettings().map((setting) => `the fabric's setting ${setting}`),
     ];
   }
 
-  #compare(ground: Ground): readonly string[] {
-    const repairs = ground.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(ground));
+  #compare(kernel: KernelHandles): readonly string[] {
+    const repairs = kernel.wiring.repair(this.#ports.records.all(), this.#replicaMtuBytes(kernel));
     // Discard the notifications caused by these repairs.
-    ground.hasChanged();
-    this.#compareAt = this.#ports.clock.now() + sureMs;
+    kernel.hasChanged();
+    this.#compareAt = this.#ports.clock.now() + resyncIntervalMs;
     return repairs;
   }
 
   /** Returns an MTU that also fits the tunnel, so that replicas do not depend on path MTU discovery. */
-  #replicaMtuBytes(ground: Ground): number {
-    return Math.min(this.#mtuBytes(ground), this.#guest?.mtuBytes() ?? Infinity);
+  #replicaMtuBytes(kernel: KernelHandles): number {
+    return Math.min(this.#mtuBytes(kernel), this.#extension?.mtuBytes() ?? Infinity);
   }
 
   /**
    * Returns the uplink MTU. It is cached because the routing tables grow with the replica count, and replicas
    * often start in bursts.
    */
-  #mtuBytes({ machine }: Ground): number {
+  #mtuBytes({ machine }: KernelHandles): number {
     const now = this.#ports.clock.now();
     if (this.#uplink === undefined || now >= this.#uplink.until)
-      this.#uplink = { mtuBytes: uplinkMtuBytes(machine), until: now + uplinkHoldsMs };
+      this.#uplink = { mtuBytes: uplinkMtuBytes(machine), until: now + uplinkMtuTtlMs };
     return this.#uplink.mtuBytes;
   }
 }

@@ -2,9 +2,9 @@
 import { errorMessage } from "../../../model/error-message.ts";
 
 /** Repairs one component, and returns a human-readable description of each repair. */
-export type Mend = () => readonly string[] | Promise<readonly string[]>;
+export type RepairStep = () => readonly string[] | Promise<readonly string[]>;
 
-export class PartlyMendedError extends Error {
+export class PartialRepairError extends Error {
   /** The repairs that succeeded. */
   readonly repairs: readonly string[];
 
@@ -15,16 +15,16 @@ export class PartlyMendedError extends Error {
 }
 
 /** Runs all repairs in order. If any failed, throws PartlyMendedError at the end. */
-export async function mendEach(parts: readonly Mend[]): Promise<readonly string[]> {
+export async function repairEach(parts: readonly RepairStep[]): Promise<readonly string[]> {
   const repairs: string[] = [];
   const failures: unknown[] = [];
-  for (const mend of parts)
+  for (const repair of parts)
     try {
-      repairs.push(...(await mend()));
+      repairs.push(...(await repair()));
     } catch (error) {
       failures.push(error);
-      if (error instanceof PartlyMendedError) repairs.push(...error.repairs);
+      if (error instanceof PartialRepairError) repairs.push(...error.repairs);
     }
-  if (failures.length > 0) throw new PartlyMendedError(failures, repairs);
+  if (failures.length > 0) throw new PartialRepairError(failures, repairs);
   return repairs;
 }

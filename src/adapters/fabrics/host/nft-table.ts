@@ -104,7 +104,7 @@ export function nodeTableRules(options: NftTableOptions): string {
       `${from} ${notTo} masquerade`,
     ]),
   ];
-  return rulesAnew(options.table, chains, Object.values(sets));
+  return replaceRulesScript(options.table, chains, Object.values(sets));
 }
 
 /** Returns a script that deletes a table, and succeeds even if the table does not exist. */
@@ -117,7 +117,7 @@ export function dropTable(table: string): string {
  * outside the table block, because nft 0.9.8 segfaults if they are declared inside the block of a flushed
  * table.
  */
-export function rulesAnew(
+export function replaceRulesScript(
   table: string,
   chains: readonly string[],
   declared: readonly string[] = [],
@@ -141,8 +141,8 @@ function closed(from: string, ports: readonly number[]): string[] {
 
 function toResolver(from: string, resolver: string | undefined): string[] {
   if (resolver === undefined) return [];
-  const asked = `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport 53`;
-  return [`${asked} dnat ip to ${resolver}:53`];
+  const dnsMatch = `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport 53`;
+  return [`${dnsMatch} dnat ip to ${resolver}:53`];
 }
 
 function chain(name: string, hook: string, rules: readonly string[]): string[] {

@@ -12,7 +12,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
 import type { PacketFilter } from "./kernel/packet-filter.ts";
-import { KeptTable, type FilterSide } from "./services/kept-table.ts";
+import { ManagedTable, type NetfilterAccess } from "./services/kept-table.ts";
 import { loopbackResolver } from "./kernel/uplink.ts";
 
 export interface NodeTablePorts {
@@ -20,7 +20,7 @@ export interface NodeTablePorts {
   /** Returns the current endpoint records, which define the table's contents. */
   readonly records: () => readonly EndpointRecord[];
   readonly packetFilter: PacketFilter;
-  readonly side: FilterSide;
+  readonly side: NetfilterAccess;
   /** Returns the host's addresses as hexadecimal bytes. */
   readonly ownAddresses: () => ReadonlySet<string>;
 }
@@ -36,7 +36,7 @@ export interface NodeTableOptions extends Omit<NftTableOptions, "loopbackResolve
 export class NodeTable {
   readonly #ports: NodeTablePorts;
   readonly #options: NodeTableOptions;
-  readonly #table: KeptTable;
+  readonly #table: ManagedTable;
   readonly #marker: string;
   /** Endpoints that are being removed. Their records still exist, because they are deleted last. */
   readonly #withdrawn = new Set<string>();
@@ -46,7 +46,7 @@ export class NodeTable {
   constructor(ports: NodeTablePorts, options: NodeTableOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#table = new KeptTable(ports.side, { table: options.table, sets: publicationSets });
+    this.#table = new ManagedTable(ports.side, { table: options.table, sets: publicationSets });
     this.#marker = join(options.statePath, "table");
   }
 
@@ -64,7 +64,7 @@ export class NodeTable {
     this.#withdrawn.delete(record.id);
     await this.#ensure();
     await this.#sync(`publish ports of ${record.owner}`);
-    this.#forgetDatagrams(record);
+    this.#deleteUdpConntrack(record);
   }
 
   /**
@@ -75,7 +75,7 @@ export class NodeTable {
     if (this.#written === undefined) return;
     await this.#ensure();
     await this.#sync("publish ports");
-    for (const record of records) this.#forgetDatagrams(record);
+    for (const record of records) this.#deleteUdpConntrack(record);
   }
 
   async withdraw(record: EndpointRecord): Promise<void> {
@@ -83,10 +83,10 @@ export class NodeTable {
     this.#withdrawn.add(record.id);
     await this.#ensure();
     await this.#sync(`withdraw ports of ${record.owner}`);
-    this.#forget(record, (filter) => {
+    this.#deleteConntrack(record, (filter) => {
       if (record.ports.some(({ published }) => published !== undefined))
         for (const ipv4 of new Set([record.ipv4, record.fleetIpv4 ?? record.ipv4]))
-          filter.forgetReplica(ipv4, record.ipv6);
+          filter.deleteReplicaConntrack(ipv4, record.ipv6);
     });
   }
 
@@ -98,7 +98,7 @@ export class NodeTable {
     const isNew = this.#written === undefined;
     await this.#ensure();
     if (isNew) return [];
-    this.#tellOfFirewall();
+    this.#warnAboutFirewall();
     return this.#table.repair();
   }
 
@@ -119,7 +119,7 @@ export class NodeTable {
   async #write(): Promise<void> {
     mkdirSync(this.#options.statePath, { recursive: true, mode: 0o700 });
     writeFileSync(this.#marker, `${this.#options.table}\n`);
-    this.#tellOfFirewall();
+    this.#warnAboutFirewall();
     const resolver = loopbackResolver(this.#options.resolverPath);
     await this.#table.write(nodeTableRules({ ...this.#options, loopbackResolver: resolver }));
     await this.#sync("publish ports");
@@ -145,7 +145,7 @@ export class NodeTable {
    * Logs a warning if a firewall blocks forwarding. A firewall may start at any time, and Muster's tables
    * cannot override it.
    */
-  #tellOfFirewall(): void {
+  #warnAboutFirewall(): void {
     const { interfacePrefix } = this.#options;
     const chains = this.#ports.packetFilter
       .stoppingChains(interfacePrefix)
@@ -163,19 +163,19 @@ export class NodeTable {
     this.#stoppingChains = chains;
   }
 
-  #forgetDatagrams(record: EndpointRecord): void {
-    this.#forget(record, (filter) => {
+  #deleteUdpConntrack(record: EndpointRecord): void {
+    this.#deleteConntrack(record, (filter) => {
       const ports = record.ports.filter(({ protocol }) => protocol === "udp");
       const addresses = ports.length === 0 ? new Set<string>() : this.#ports.ownAddresses();
       for (const { published } of ports)
-        if (published !== undefined) filter.forgetDatagrams(published, addresses);
+        if (published !== undefined) filter.deleteUdpConntrack(published, addresses);
     });
   }
 
   /** Deletes conntrack entries. Failures are only logged, because a stale entry is not worth failing for. */
-  #forget({ id }: EndpointRecord, forget: (filter: PacketFilter) => void): void {
+  #deleteConntrack({ id }: EndpointRecord, deleteConntrack: (filter: PacketFilter) => void): void {
     try {
-      forget(this.#ports.packetFilter);
+      deleteConntrack(this.#ports.packetFilter);
     } catch (error) {
       this.#ports.log.warn("could not delete conntrack entries", { endpoint: id, detail: String(error) });
     }

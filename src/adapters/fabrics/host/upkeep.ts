@@ -5,7 +5,7 @@
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { OverlayView } from "../../../ports/overlay.ts";
-import { PartlyMendedError } from "./mending.ts";
+import { PartialRepairError } from "./mending.ts";
 
 export interface UpkeepPorts {
   readonly clock: Clock;
@@ -13,7 +13,7 @@ export interface UpkeepPorts {
   /**
    * Repairs everything and returns a description of each repair, or undefined if nothing is left to maintain.
    */
-  readonly mend: () => Promise<readonly string[] | undefined>;
+  readonly repair: () => Promise<readonly string[] | undefined>;
 }
 
 const periodMs = 2_000;
@@ -48,8 +48,8 @@ export class Upkeep {
     await running;
   }
 
-  async look(): Promise<void> {
-    await this.run(() => this.#look());
+  async reconcile(): Promise<void> {
+    await this.run(() => this.#reconcile());
   }
 
   /**
@@ -57,20 +57,20 @@ export class Upkeep {
    * repairs.
    */
   async adapt(): Promise<void> {
-    await this.run(async () => void (await this.#ports.mend()));
-    this.lookLater();
+    await this.run(async () => void (await this.#ports.repair()));
+    this.scheduleNext();
   }
 
-  lookLater(): void {
+  scheduleNext(): void {
     if (this.#isClosed) return;
     const { clock, log } = this.#ports;
     this.#cancel();
     this.#cancel = clock.at(clock.now() + periodMs, () => {
-      this.look().catch((error: unknown) => {
+      this.reconcile().catch((error: unknown) => {
         const detail = String(error);
         if (detail !== this.#failure) log.error("could not repair the replica network", { detail });
         this.#failure = detail;
-        this.lookLater();
+        this.scheduleNext();
       });
     });
   }
@@ -81,15 +81,15 @@ export class Upkeep {
     await this.#last.catch(() => {});
   }
 
-  async #look(): Promise<void> {
-    const repairs = await this.#ports.mend().catch((error: unknown) => {
-      if (error instanceof PartlyMendedError) this.#note(error.repairs);
+  async #reconcile(): Promise<void> {
+    const repairs = await this.#ports.repair().catch((error: unknown) => {
+      if (error instanceof PartialRepairError) this.#note(error.repairs);
       throw error;
     });
     this.#failure = undefined;
     if (repairs === undefined) return;
     this.#note(repairs);
-    this.lookLater();
+    this.scheduleNext();
   }
 
   #note(repairs: readonly string[]): void {

@@ -8,15 +8,15 @@
  * address.
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
-import { jointIpv4 } from "./fabric-table.ts";
-import { rulesAnew } from "./nft-table.ts";
-import { jointAddresses } from "./own-names.ts";
+import { vethIpv4 } from "./fabric-table.ts";
+import { replaceRulesScript } from "./nft-table.ts";
+import { vethAddresses } from "./own-names.ts";
 
 /**
  * Sysctls set in the namespace before it has a link. The order matters, because enabling forwarding resets
  * the others.
  */
-export const leadingSettings: readonly (readonly [string, string])[] = [
+export const forwardingSysctls: readonly (readonly [string, string])[] = [
   ["ipv4/ip_forward", "1"],
   ["ipv6/conf/all/forwarding", "1"],
   ["ipv4/conf/all/send_redirects", "0"],
@@ -26,14 +26,14 @@ export const leadingSettings: readonly (readonly [string, string])[] = [
 const nameServerPort = 53;
 
 /** Returns the `nft` script for the endpoint's namespace. `key` is the fabric's key. */
-export function wayToMachine(key: string): string {
+export function hostNetworkRules(key: string): string {
   const arrived = "fib daddr type local meta l4proto { tcp, udp }";
-  return rulesAnew("muster", [
+  return replaceRulesScript("muster", [
     "chain arriving { type nat hook prerouting priority dstnat; policy accept;",
     // The host's packets to replicas have the gateway address as their source.
     `ip saddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport ${nameServerPort} dnat ip to ${replicaGateway.ipv4}`,
-    `meta nfproto ipv4 ${arrived} dnat ip to ${jointIpv4.machine}`,
-    `meta nfproto ipv6 ${arrived} dnat ip6 to ${jointAddresses(key).machine}`,
+    `meta nfproto ipv4 ${arrived} dnat ip to ${vethIpv4.machine}`,
+    `meta nfproto ipv6 ${arrived} dnat ip6 to ${vethAddresses(key).machine}`,
     "}",
     "chain leaving { type nat hook postrouting priority srcnat; policy accept;",
     "ct status dnat masquerade",

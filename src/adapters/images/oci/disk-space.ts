@@ -13,7 +13,7 @@ export interface DiskLimits {
  * With this much free space a disk counts as below the high watermark, whatever its percentage; with twice as
  * much, below the low one.
  */
-const roomyBytes = 10 * 1024 ** 3;
+const ampleFreeBytes = 10 * 1024 ** 3;
 
 export class DiskSpace {
   readonly #path: string;
@@ -33,16 +33,16 @@ export class DiskSpace {
   /** Returns whether writing `bytes` more would exceed the high watermark. */
   async wouldOverflow(bytes: number): Promise<boolean> {
     const { percent, left } = await this.#after(bytes);
-    return percent > this.#limits.diskHighPercent && left < roomyBytes;
+    return percent > this.#limits.diskHighPercent && left < ampleFreeBytes;
   }
 
   /** Returns whether usage would be at or below the low watermark after writing `bytes` more. */
-  async isRelieved(bytes: number): Promise<boolean> {
+  async isBelowLowWatermark(bytes: number): Promise<boolean> {
     const { percent, left } = await this.#after(bytes);
-    return percent <= this.#limits.diskLowPercent || left >= 2 * roomyBytes;
+    return percent <= this.#limits.diskLowPercent || left >= 2 * ampleFreeBytes;
   }
 
-  async refusal(bytes: number): Promise<ImageError> {
+  async diskFullError(bytes: number): Promise<ImageError> {
     const { diskHighPercent } = this.#limits;
     const used = Math.round((await this.#after(0)).percent);
     const wanted = Math.ceil(bytes / 1e6);

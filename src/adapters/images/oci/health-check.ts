@@ -6,12 +6,12 @@ import * as v from "valibot";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
 
 /** A duration in nanoseconds; 0 means the default. */
-const spanSchema = v.nullish(v.pipe(v.number(), v.minValue(0)), 0);
+const durationSchema = v.nullish(v.pipe(v.number(), v.minValue(0)), 0);
 
 const healthSchema = v.object({
   Test: v.array(v.string()),
-  Interval: spanSchema,
-  Timeout: spanSchema,
+  Interval: durationSchema,
+  Timeout: durationSchema,
   Retries: v.nullish(v.pipe(v.number(), v.integer(), v.minValue(0)), 0),
 });
 
@@ -33,12 +33,12 @@ export function parseHealthCheck(health: unknown, shell: unknown): HealthCheck |
 }
 
 function commandOf(
-  [kind, ...words]: readonly string[],
+  [kind, ...args]: readonly string[],
   shell: readonly string[],
 ): readonly string[] | undefined {
-  if (words.length === 0) return undefined;
-  if (kind === "CMD") return words;
-  return kind === "CMD-SHELL" ? [...shell, ...words] : undefined;
+  if (args.length === 0) return undefined;
+  if (kind === "CMD") return args;
+  return kind === "CMD-SHELL" ? [...shell, ...args] : undefined;
 }
 
 function millisOf(nanoseconds: number): number {

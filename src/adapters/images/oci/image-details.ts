@@ -18,7 +18,7 @@ export async function readManifest(blobs: BlobStore, record: ImageRecord): Promi
 }
 
 /** Returns whether the image's manifest, config and layer blobs are all in the blob store. */
-export async function isWhole(blobs: BlobStore, record: ImageRecord): Promise<boolean> {
+export async function isComplete(blobs: BlobStore, record: ImageRecord): Promise<boolean> {
   const manifest = await readManifest(blobs, record).catch(() => undefined);
   if (manifest === undefined) return false;
   const found = await Promise.all([manifest.config, ...manifest.layers].map((blob) => blobs.has(blob)));

@@ -102,8 +102,11 @@ export class ImageIndex {
       const before = records.get(record.canonical);
       if (before !== undefined && before.digest !== record.digest) {
         const canonical = byDigest(before);
-        const twin = records.get(canonical) ?? { ...before, canonical, isReplaced: true };
-        records.set(canonical, { ...twin, earlierSources: earlierSourcesOf(twin, before) });
+        const byDigestRecord = records.get(canonical) ?? { ...before, canonical, isReplaced: true };
+        records.set(canonical, {
+          ...byDigestRecord,
+          earlierSources: earlierSourcesOf(byDigestRecord, before),
+        });
       }
       records.set(record.canonical, { ...record, earlierSources: earlierSourcesOf(record, before) });
       await write([...records.values()]);

@@ -14,7 +14,13 @@ import type { Holds } from "./holds.ts";
 import type { ImageRecord } from "./image-index.ts";
 import { writeBlob } from "./blob-file.ts";
 import type { ImageFiles } from "./image-source.ts";
-import { diskFull, isDiskFull, layerNames, type LayerPlace, type LayerStore } from "./layers/layer-store.ts";
+import {
+  diskFull,
+  isDiskFull,
+  layerNames,
+  type LayerIdentity,
+  type LayerStore,
+} from "./layers/layer-store.ts";
 import {
   badManifest,
   type Descriptor,
@@ -74,7 +80,7 @@ interface Resolved {
 /** Maximum nesting depth of indexes. */
 const indexDepthMax = 3;
 /** Maximum number of index entries without a platform to inspect when no entry matches this machine. */
-const unstatedMax = 16;
+const platformlessEntriesMax = 16;
 
 export class ImagePull {
   readonly #ports: ImagePullPorts;
@@ -104,7 +110,7 @@ export class ImagePull {
       await request.commit(record);
       return record;
     } catch (error) {
-      throw this.#explain(error, request.reference);
+      throw this.#toImageError(error, request.reference);
     } finally {
       for (const release of releases) release();
     }
@@ -125,7 +131,7 @@ export class ImagePull {
       hold([resolved.manifest.config.digest]);
       return await this.#config(request, resolved, signal);
     } catch (error) {
-      throw this.#explain(error, reference);
+      throw this.#toImageError(error, reference);
     } finally {
       for (const release of releases) release();
     }
@@ -144,7 +150,7 @@ export class ImagePull {
     const { manifest, digest, sourceDigest } = resolved;
     const blobs = [manifest.config, ...manifest.layers];
     hold(blobs.map((blob) => blob.digest));
-    await this.#requireRoom(blobs);
+    await this.#requireSpace(blobs);
     const parsed = await this.#config(request, resolved, signal);
     const wanted = layersOf(manifest, parsed);
     hold(wanted.flatMap(layerNames));
@@ -186,13 +192,13 @@ export class ImagePull {
   }
 
   /** Reserves twice the size of the missing blobs, since each is stored both as a blob and unpacked. */
-  async #requireRoom(blobs: readonly Descriptor[]): Promise<void> {
+  async #requireSpace(blobs: readonly Descriptor[]): Promise<void> {
     const { disk, makeRoom } = this.#ports;
     const isHere = await Promise.all(blobs.map((blob) => this.#ports.blobs.has(blob)));
     const bytes = blobs.reduce((sum, blob, at) => sum + (isHere[at] === true ? 0 : blob.size), 0) * 2;
     if (!(await disk.wouldOverflow(bytes))) return;
     await makeRoom(bytes);
-    if (await disk.wouldOverflow(bytes)) throw await disk.refusal(bytes);
+    if (await disk.wouldOverflow(bytes)) throw await disk.diskFullError(bytes);
   }
 
   /** Detects the platform lazily, because most agent runs pull no image. */
@@ -225,7 +231,7 @@ export class ImagePull {
     const follow = (entry: Descriptor) => this.#resolve(request, entry.digest, depth + 1, signal, hold);
     const chosen = choosePlatform(parsed.index, await this.#ownPlatform());
     if (chosen !== undefined) return { ...(await follow(chosen)), sourceDigest: digest, isChosen: true };
-    const found = await this.#lookInto(request, parsed.index, follow, signal, hold);
+    const found = await this.#findByConfig(request, parsed.index, follow, signal, hold);
     return { ...found, sourceDigest: digest };
   }
 
@@ -233,7 +239,7 @@ export class ImagePull {
    * Inspects the index entries that have no platform, and returns the first whose config matches this
    * machine.
    */
-  async #lookInto(
+  async #findByConfig(
     request: Origin,
     { manifests }: Index,
     follow: (entry: Descriptor) => Promise<Resolved>,
@@ -244,7 +250,9 @@ export class ImagePull {
       .flatMap(({ platform }) => (platform === undefined ? [] : [formatPlatform(platform)]))
       .filter((text) => !text.startsWith("unknown"));
     let fault: ImageError | undefined;
-    for (const entry of manifests.filter(({ platform }) => platform === undefined).slice(0, unstatedMax)) {
+    for (const entry of manifests
+      .filter(({ platform }) => platform === undefined)
+      .slice(0, platformlessEntriesMax)) {
       try {
         const found = await follow(entry);
         hold([found.manifest.config.digest]);
@@ -323,7 +331,7 @@ export class ImagePull {
     await blobs.add(descriptor.digest, (path) => writeBlob(path, descriptor, (sink) => sink.write(bytes)));
   }
 
-  #explain(error: unknown, reference: ImageReference): ImageError {
+  #toImageError(error: unknown, reference: ImageReference): ImageError {
     if (error instanceof ImageError) return error;
     if (isDiskFull(error)) return diskFull(this.#options.root);
     return new ImageError(
@@ -334,7 +342,7 @@ export class ImagePull {
   }
 }
 
-interface WantedLayer extends LayerPlace {
+interface WantedLayer extends LayerIdentity {
   readonly descriptor: Descriptor;
 }
 
@@ -371,15 +379,15 @@ class ProgressCount {
     this.#bytes += bytes;
     if (this.#bytes <= this.#reported) return;
     this.#reported = this.#bytes;
-    this.#tell();
+    this.#emit();
   }
 
   layerDone(): void {
     this.#layersDone += 1;
-    this.#tell();
+    this.#emit();
   }
 
-  #tell(): void {
+  #emit(): void {
     this.#report({
       bytes: this.#reported,
       bytesTotal: this.bytesTotal,

@@ -61,7 +61,7 @@ export class ImageSweep {
     const { disk, log } = this.#ports;
     const before = await disk.free();
     await this.sweep((records) => records.filter((one) => one.isReplaced && isUnused(one) && !isKept(one)));
-    while (!(await disk.isRelieved(bytes))) {
+    while (!(await disk.isBelowLowWatermark(bytes))) {
       const { images } = await this.sweep((records) =>
         records
           .filter(isUnused)

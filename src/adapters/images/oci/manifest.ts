@@ -74,11 +74,11 @@ export interface ParsedConfig {
   /** Digests of the unpacked layers, lowest first. */
   readonly diffIds: readonly string[];
   readonly config: ImageConfig;
-  readonly about: ImageAbout;
+  readonly about: ImageMetadata;
 }
 
 /** Image metadata that does not affect how a container is started. */
-export interface ImageAbout {
+export interface ImageMetadata {
   readonly created?: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly exposedPorts: readonly string[];

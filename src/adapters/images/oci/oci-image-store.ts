@@ -35,7 +35,7 @@ import { type RegistryOptions, RegistryProcess } from "../registry/registry-proc
 import { BlobStore } from "./blob-store.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { Holds } from "./holds.ts";
-import { isWhole, readDetails } from "./image-details.ts";
+import { isComplete, readDetails } from "./image-details.ts";
 import { OciImageExchange } from "./archives/image-exchange.ts";
 import { ImageIndex, type ImageRecord } from "./image-index.ts";
 import { ImagePull } from "./image-pull.ts";
@@ -248,8 +248,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
     this.#use = use;
   }
 
-  emptyDevicesWhile(isSo: () => boolean): void {
-    this.#emptiesDevices = isSo;
+  emptyDevicesWhile(isEnabled: () => boolean): void {
+    this.#emptiesDevices = isEnabled;
   }
 
   async remove(reference: string): Promise<PruneReport> {
@@ -309,16 +309,16 @@ export class OciImageStore implements ImageStore, ImageExchange {
     return this.#registries.during(async (source) => {
       const request = { reference, source, origin: "registry", report, commit } as const;
       if (digest !== undefined) {
-        const meant = await source.digestOf(reference, signal).catch(unlessNotFound);
-        if (meant === digest) return this.#puller.pull({ ...request, digest }, signal);
+        const currentDigest = await source.digestOf(reference, signal).catch(unlessNotFound);
+        if (currentDigest === digest) return this.#puller.pull({ ...request, digest }, signal);
         const nameless = { ...reference, version: digest, isDigest: true };
         const replaced = (record: ImageRecord) => commit({ ...record, isReplaced: true });
         return this.#puller.pull({ ...request, reference: nameless, commit: replaced }, signal);
       }
       const known = this.#index.get(formatReference(reference));
       if (known?.origin === "registry") {
-        const meant = await source.digestOf(reference, signal);
-        if (meant === known.sourceDigest && (await isWhole(this.#blobs, known))) return known;
+        const currentDigest = await source.digestOf(reference, signal);
+        if (currentDigest === known.sourceDigest && (await isComplete(this.#blobs, known))) return known;
       }
       return this.#puller.pull(request, signal);
     });
@@ -344,9 +344,9 @@ export class OciImageStore implements ImageStore, ImageExchange {
   #unused(counts: "needed" | "kept" = "kept"): (record: ImageRecord) => boolean {
     const { references, digests, kept = [] } = this.#use();
     const names = this.#namesInUse([...references, ...(counts === "kept" ? kept : [])].flatMap(parsedOf));
-    const numbers = new Set(digests);
+    const digestsInUse = new Set(digests);
     return (record) =>
-      !names.has(record.canonical) && !(numbers.has(record.digest) && this.#isLastOf(record, names));
+      !names.has(record.canonical) && !(digestsInUse.has(record.digest) && this.#isLastOf(record, names));
   }
 
   /**
@@ -367,8 +367,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
    * at least one remains.
    */
   #isLastOf(record: ImageRecord, names: ReadonlySet<string>): boolean {
-    const twins = this.#index.all().filter(({ digest }) => digest === record.digest);
-    return !twins.some(({ canonical }) => names.has(canonical));
+    const aliases = this.#index.all().filter(({ digest }) => digest === record.digest);
+    return !aliases.some(({ canonical }) => names.has(canonical));
   }
 
   #stored(record: ImageRecord, isInUse: boolean): StoredImage {

@@ -21,14 +21,14 @@ export class SharedTask<Result, Progress> {
     return this.#isAbandoned;
   }
 
-  /** Waits for the result. Rejects with `givenUp()` as soon as `signal` is aborted. */
+  /** Waits for the result. Rejects with `abortError()` as soon as `signal` is aborted. */
   async join(
     signal: AbortSignal,
-    givenUp: () => Error,
+    abortError: () => Error,
     onProgress?: (progress: Progress) => void,
   ): Promise<Result> {
     const { promise, reject } = Promise.withResolvers<never>();
-    const leave = () => reject(givenUp());
+    const leave = () => reject(abortError());
     this.#waiting += 1;
     if (signal.aborted) leave();
     signal.addEventListener("abort", leave, { once: true });

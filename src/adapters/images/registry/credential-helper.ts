@@ -15,15 +15,15 @@ export interface FoundLogin {
   readonly trouble?: string;
 }
 
-const answerSchema = v.object({ Username: v.string(), Secret: v.string() });
+const outputSchema = v.object({ Username: v.string(), Secret: v.string() });
 /** The user name that marks the secret as an identity token. */
 const tokenUser = "<token>";
 const timeoutMs = 30_000;
-const answerBytesMax = 1024 * 1024;
-const complaintLengthMax = 200;
+const outputBytesMax = 1024 * 1024;
+const errorLengthMax = 200;
 
 /** Runs the helper with the agent's user and environment. "Credentials not found" is not an error. */
-export async function askHelper(name: string, registry: string, signal: AbortSignal): Promise<FoundLogin> {
+export async function queryHelper(name: string, registry: string, signal: AbortSignal): Promise<FoundLogin> {
   const program = `docker-credential-${name}`;
   if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is not a valid credential helper name` };
   try {
@@ -32,13 +32,13 @@ export async function askHelper(name: string, registry: string, signal: AbortSig
       env: { HOME: homedir(), ...process.env },
       input: registry,
       timeoutMs,
-      outputBytesMax: answerBytesMax,
+      outputBytesMax,
       signal,
     });
-    if (exitCode === 0) return { login: parseAnswer(stdout) };
+    if (exitCode === 0) return { login: parseOutput(stdout) };
     if (/credentials not found/i.test(stdout)) return {};
-    const complaint = (stdout.trim() || stderr.trim()).slice(0, complaintLengthMax);
-    return { trouble: `the helper ${program} failed: ${complaint || `status ${exitCode}`}` };
+    const errorText = (stdout.trim() || stderr.trim()).slice(0, errorLengthMax);
+    return { trouble: `the helper ${program} failed: ${errorText || `status ${exitCode}`}` };
   } catch (error) {
     const isAbsent = isErrno(error, "ENOENT");
     const detail = isAbsent ? "it is not on the agent's PATH" : "its output cannot be parsed";
@@ -46,9 +46,9 @@ export async function askHelper(name: string, registry: string, signal: AbortSig
   }
 }
 
-function parseAnswer(output: string): Login {
+function parseOutput(output: string): Login {
   const json: unknown = JSON.parse(output);
-  const { Username: user, Secret: secret } = v.parse(answerSchema, json);
+  const { Username: user, Secret: secret } = v.parse(outputSchema, json);
   return user === tokenUser
     ? { kind: "identity-token", token: secret }
     : { kind: "password", user, password: secret };

@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { askHelper, type FoundLogin, type Login } from "./credential-helper.ts";
+import { queryHelper, type FoundLogin, type Login } from "./credential-helper.ts";
 
 const entrySchema = v.object({
   auth: v.optional(v.string(), ""),
@@ -42,12 +42,12 @@ export class DockerCredentials {
     const config = await this.#read();
     const helper = helperFor(config, registry);
     const key = registry === "docker.io" ? dockerHubKey : registry;
-    const told = helper === "" ? {} : await askHelper(helper, key, signal);
-    if (told.login !== undefined) return told;
+    const fromHelper = helper === "" ? {} : await queryHelper(helper, key, signal);
+    if (fromHelper.login !== undefined) return fromHelper;
     const login = entriesFor(config.auths, registry)
       .map(loginOf)
       .find((one) => one !== undefined);
-    return login === undefined ? told : { login };
+    return login === undefined ? fromHelper : { login };
   }
 
   async #read(): Promise<DockerConfig> {

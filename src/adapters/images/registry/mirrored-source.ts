@@ -56,11 +56,11 @@ export class MirroredSource implements ImageSource {
   async #first<T>(
     reference: ImageReference,
     signal: AbortSignal,
-    ask: (from: ImageReference) => Promise<T>,
+    request: (from: ImageReference) => Promise<T>,
   ): Promise<T> {
     for (const mirror of this.#mirrors.get(reference.registry) ?? []) {
       try {
-        return await ask({ ...reference, registry: mirror });
+        return await request({ ...reference, registry: mirror });
       } catch (error) {
         signal.throwIfAborted();
         if (!(error instanceof ImageError)) throw error;
@@ -71,6 +71,6 @@ export class MirroredSource implements ImageSource {
         });
       }
     }
-    return ask(reference);
+    return request(reference);
   }
 }

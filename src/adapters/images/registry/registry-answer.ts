@@ -9,75 +9,81 @@ import { type Exchange, TransientFailure } from "./registry-http.ts";
  * See "Error Codes" in the distribution spec. Some servers send only `details`, which the reference client
  * also reads.
  */
-const complaintSchema = v.object({
+const errorBodySchema = v.object({
   errors: v.optional(v.array(v.object({ message: v.nullish(v.string()), code: v.nullish(v.string()) })), []),
   details: v.optional(v.string()),
 });
-const complaintBytesMax = 64 * 1024;
-const wordsLengthMax = 300;
+const errorBodyBytesMax = 64 * 1024;
+const errorTextLengthMax = 300;
 
 /** Returns for a 2xx status. Otherwise throws TransientFailure, or an ImageError about `reference`. */
 export async function requireSuccess(exchange: Exchange, reference: string): Promise<void> {
   const { ok, status } = exchange.response;
   if (ok) return;
-  await requireNoPassing(exchange);
-  const words = await wordsOf(exchange);
+  await throwIfTransient(exchange);
+  const errorText = await errorTextOf(exchange);
   if (status === 404)
-    throw new ImageError(`${lacksImageWords(reference)}${said(words)}`, { code: "not-found", reference });
+    throw new ImageError(`${lacksImageWords(reference)}${quotedSuffix(errorText)}`, {
+      code: "not-found",
+      reference,
+    });
   if (status === 401 || status === 403)
-    throw new ImageError(`the registry ${refusesImageWords(reference)}${said(words)}`, {
+    throw new ImageError(`the registry ${refusesImageWords(reference)}${quotedSuffix(errorText)}`, {
       code: "unauthorized",
       reference,
     });
-  throw new ImageError(`the request for ${reference} failed: the registry answered ${status}${said(words)}`, {
-    code: "failed",
-    detail: `unexpected status ${status}`,
-  });
+  throw new ImageError(
+    `the request for ${reference} failed: the registry answered ${status}${quotedSuffix(errorText)}`,
+    {
+      code: "failed",
+      detail: `unexpected status ${status}`,
+    },
+  );
 }
 
 /** Throws TransientFailure if the status is retryable: 408, 429 or 5xx. */
-export async function requireNoPassing(exchange: Exchange): Promise<void> {
+export async function throwIfTransient(exchange: Exchange): Promise<void> {
   const { status, headers } = exchange.response;
   if (status !== 429 && status !== 408 && status < 500) return;
   const what = status === 429 ? "too many requests (429)" : `it answered ${status}`;
   const waitMs = retryAfterMs(headers);
   const when = waitMs === 0 ? "" : `, retry after ${Math.ceil(waitMs / 1000)} s`;
-  throw new TransientFailure(`${what}${when}${said(await wordsOf(exchange))}`, {
+  throw new TransientFailure(`${what}${when}${quotedSuffix(await errorTextOf(exchange))}`, {
     retryAfterMs: waitMs,
     isRateLimit: status === 429,
   });
 }
 
 /** Returns the response's error text, sanitized for use in a message, or an empty string. */
-export async function wordsOf(exchange: Exchange): Promise<string> {
-  const text = await beginningOf(exchange);
+export async function errorTextOf(exchange: Exchange): Promise<string> {
+  const text = await readBodyPrefix(exchange);
   const isPlain = exchange.response.headers.get("content-type")?.startsWith("text/plain") === true;
-  return (complaintIn(text) ?? (isPlain ? text : ""))
+  return (parseErrorBody(text) ?? (isPlain ? text : ""))
     .replace(/[\p{C}\p{Z}]+/gu, " ")
     .trim()
-    .slice(0, wordsLengthMax);
+    .slice(0, errorTextLengthMax);
 }
 
-function complaintIn(text: string): string | undefined {
-  const complaint = parseJson(complaintSchema, text);
-  if (complaint === undefined) return undefined;
-  const { errors, details } = complaint;
+function parseErrorBody(text: string): string | undefined {
+  const errorBody = parseJson(errorBodySchema, text);
+  if (errorBody === undefined) return undefined;
+  const { errors, details } = errorBody;
   return [...errors.map(({ message, code }) => message || code), details].filter(Boolean).join("; ");
 }
 
 /** Formats a server's error text as a quoted suffix for a message. */
-export function said(words: string): string {
-  return words === "" ? "" : `: "${words}"`;
+export function quotedSuffix(errorText: string): string {
+  return errorText === "" ? "" : `: "${errorText}"`;
 }
 
-async function beginningOf(exchange: Exchange): Promise<string> {
+async function readBodyPrefix(exchange: Exchange): Promise<string> {
   const pieces: Uint8Array[] = [];
   let length = 0;
   try {
     for await (const piece of exchange.body()) {
       pieces.push(piece);
       length += piece.length;
-      if (length > complaintBytesMax) break;
+      if (length > errorBodyBytesMax) break;
     }
   } catch {
     // The status code is enough if the body cannot be read.

@@ -30,7 +30,7 @@ export interface RegistryTls {
 export class RegistryCertificates {
   readonly #options: CertificateOptions;
   /** Hosts whose certificates failed verification without the system CAs. */
-  readonly #wide = new Set<string>();
+  readonly #hostsUsingSystemCas = new Set<string>();
 
   constructor(options: CertificateOptions) {
     this.#options = options;
@@ -43,14 +43,16 @@ export class RegistryCertificates {
   async tlsFor(host: string): Promise<RegistryTls> {
     const own = await this.#own(host);
     const authorities = own.ca ?? [];
-    const all = this.#wide.has(host) ? [...authorities, ...(await this.#system())] : authorities;
+    const all = this.#hostsUsingSystemCas.has(host)
+      ? [...authorities, ...(await this.#system())]
+      : authorities;
     return all.length === 0 ? own : { ...own, ca: all };
   }
 
   /** Adds the system CAs for `host` after a verification failure. Returns whether a retry could succeed. */
-  async widen(host: string): Promise<boolean> {
-    if (this.#wide.has(host) || (await this.#system()).length === 0) return false;
-    this.#wide.add(host);
+  async addSystemCas(host: string): Promise<boolean> {
+    if (this.#hostsUsingSystemCas.has(host) || (await this.#system()).length === 0) return false;
+    this.#hostsUsingSystemCas.add(host);
     return true;
   }
 

@@ -22,8 +22,8 @@ import { RegistryClient } from "./registry-client.ts";
 import { RegistryHttp } from "./registry-http.ts";
 import {
   type Failure,
-  type Order,
-  orderSchema,
+  type RegistryCommand,
+  commandSchema,
   registryOptionsSchema,
   type RegistryTask,
   type Report,
@@ -50,12 +50,12 @@ export async function registryMain(args: readonly string[]): Promise<number> {
   process.on("disconnect", () => end(0));
   const server = new RegistryServer(options);
   process.on("message", (message) => {
-    const order = v.safeParse(orderSchema, message);
-    if (order.success) return server.take(order.output);
+    const order = v.safeParse(commandSchema, message);
+    if (order.success) return server.handle(order.output);
     writeSync(2, "its version differs from the agent's: restart the agent\n");
     end(1);
   });
-  tell({ kind: "ready" });
+  sendReport({ kind: "ready" });
   return ended;
 }
 
@@ -65,7 +65,7 @@ class RegistryServer {
   readonly #running = new Map<number, AbortController>();
 
   constructor(options: v.InferOutput<typeof registryOptionsSchema>) {
-    const ports = { clock: new SystemClock(), entropy: new SystemEntropy(), log: agentsLog };
+    const ports = { clock: new SystemClock(), entropy: new SystemEntropy(), log: forwardingLog };
     const certificates = new RegistryCertificates({
       directory: options.certificatesDirectory,
       systemBundles: systemBundlesDefault,
@@ -81,7 +81,7 @@ class RegistryServer {
     this.#pusher = new RegistryPush({ session }, { parallelUploads, chunkBytes });
   }
 
-  take(order: Order): void {
+  handle(order: RegistryCommand): void {
     if (order.kind === "stop") this.#running.get(order.id)?.abort();
     else void this.#run(order.id, order.task);
   }
@@ -90,9 +90,9 @@ class RegistryServer {
     const controller = new AbortController();
     this.#running.set(id, controller);
     try {
-      tell({ kind: "done", id, ...(await this.#do(id, task, controller.signal)) });
+      sendReport({ kind: "done", id, ...(await this.#do(id, task, controller.signal)) });
     } catch (error) {
-      tell({ kind: "failed", id, failure: failureOf(error) });
+      sendReport({ kind: "failed", id, failure: failureOf(error) });
     } finally {
       this.#running.delete(id);
     }
@@ -110,14 +110,14 @@ class RegistryServer {
       case "digest":
         return { digest: await this.#source.digestOf(reference, signal) };
       case "blob": {
-        const count = new ByteCount((bytes) => tell({ kind: "received", id, bytes }));
+        const count = new ByteCount((bytes) => sendReport({ kind: "received", id, bytes }));
         const onBytes = (bytes: number): void => count.add(bytes);
         await asFiles(this.#source).blob(reference, task.descriptor, task.path, { signal, onBytes });
         count.flush();
         return {};
       }
       case "push": {
-        const report = (progress: PullProgress): void => tell({ kind: "sent", id, progress });
+        const report = (progress: PullProgress): void => sendReport({ kind: "sent", id, progress });
         await this.#pusher.push(reference, task.image, signal, report);
         return {};
       }
@@ -150,7 +150,7 @@ class ByteCount {
 }
 
 /** Sends a report, unless the agent has disconnected and this process is about to exit. */
-function tell(report: Report): void {
+function sendReport(report: Report): void {
   if (process.connected) process.send?.(report);
 }
 
@@ -162,7 +162,7 @@ function failureOf(error: unknown): Failure {
 }
 
 /** Forwards log entries to the agent. */
-const agentsLog: Pick<Logger, "warn" | "info"> = {
-  warn: (message, fields = {}) => tell({ kind: "log", level: "warn", message, fields }),
-  info: (message, fields = {}) => tell({ kind: "log", level: "info", message, fields }),
+const forwardingLog: Pick<Logger, "warn" | "info"> = {
+  warn: (message, fields = {}) => sendReport({ kind: "log", level: "warn", message, fields }),
+  info: (message, fields = {}) => sendReport({ kind: "log", level: "info", message, fields }),
 };

@@ -4,7 +4,7 @@ import { digestMismatch, sha256 } from "../oci/digest.ts";
 import type { BlobSink, ImageSource } from "../oci/image-source.ts";
 import { acceptedTypes, badManifest, type Descriptor, manifestBytesMax } from "../oci/manifest.ts";
 import { isDigest, type ImageReference } from "../oci/reference.ts";
-import { requireNoPassing, requireSuccess } from "./registry-answer.ts";
+import { throwIfTransient, requireSuccess } from "./registry-answer.ts";
 import { readAll, TransientFailure } from "./registry-http.ts";
 import type { RegistrySession } from "./registry-session.ts";
 
@@ -32,16 +32,16 @@ export class RegistryClient implements ImageSource {
   async digestOf(reference: ImageReference, signal: AbortSignal): Promise<string> {
     const { version } = reference;
     const request = { method: "HEAD", path: `manifests/${version}`, headers: acceptHeaders, signal } as const;
-    let isHeadAsked = false;
+    let hasTriedHead = false;
     return this.#session.retry(reference, signal, async () => {
-      if (isHeadAsked) return (await this.#manifest(reference, version, signal)).digest;
-      isHeadAsked = true;
+      if (hasTriedHead) return (await this.#manifest(reference, version, signal)).digest;
+      hasTriedHead = true;
       const claimed = await this.#session
         .once(reference, request, async (exchange) => {
-          await requireNoPassing(exchange);
+          await throwIfTransient(exchange);
           return exchange.response.ok ? exchange.response.headers.get("docker-content-digest") : null;
         })
-        .catch(unlessForGood);
+        .catch(ignorePermanentError);
       if (claimed !== null && isDigest(claimed)) return claimed;
       return (await this.#manifest(reference, version, signal)).digest;
     });
@@ -98,7 +98,7 @@ export class RegistryClient implements ImageSource {
  * Ignores a permanent failure of HEAD, so that GET is tried: a registry's storage may reject HEAD, and a HEAD
  * response has no error text.
  */
-function unlessForGood(error: unknown): null {
+function ignorePermanentError(error: unknown): null {
   if (error instanceof ImageError) return null;
   throw error;
 }

@@ -61,7 +61,7 @@ const uploadBytesPerMsMin = 64;
 /** Maximum amount of a body that may still be in local and proxy buffers after its last chunk was read. */
 const bufferedBytesMax = 16 * 1024 * 1024;
 /** Larger bodies are streamed, because `fetch` would load the whole file into memory. */
-const wholeBytesMax = 1024 * 1024;
+const unstreamedBytesMax = 1024 * 1024;
 
 export class RegistryHttp {
   readonly #ports: RegistryHttpPorts;
@@ -175,7 +175,7 @@ export class RegistryHttp {
     try {
       return await attempt();
     } catch (error) {
-      if (!isCertificateFailure(error) || !(await certificates.widen(target.host))) throw error;
+      if (!isCertificateFailure(error) || !(await certificates.addSystemCas(target.host))) throw error;
       return attempt();
     }
   }
@@ -236,7 +236,7 @@ class StallGuard {
   readonly #controller = new AbortController();
   readonly #onOwnerAbort = () => this.#controller.abort(this.#owner.reason);
   #cancelTimer: () => void;
-  #heardAt: number;
+  #lastProgressAt: number;
   #isStalled = false;
 
   constructor(clock: Clock, timeoutMs: number, owner: AbortSignal) {
@@ -245,7 +245,7 @@ class StallGuard {
     this.#timeoutMs = timeoutMs;
     this.#owner = owner;
     owner.addEventListener("abort", this.#onOwnerAbort, { once: true });
-    this.#heardAt = clock.now();
+    this.#lastProgressAt = clock.now();
     this.#cancelTimer = this.#arm();
   }
 
@@ -254,7 +254,7 @@ class StallGuard {
   }
 
   touch(): void {
-    this.#heardAt = this.#clock.now();
+    this.#lastProgressAt = this.#clock.now();
   }
 
   stallFailure(): TransientFailure | undefined {
@@ -272,8 +272,8 @@ class StallGuard {
    * Uses one timer and re-arms it if there was progress, because a timer per chunk would be too expensive.
    */
   #arm(): () => void {
-    return this.#clock.at(this.#heardAt + this.#timeoutMs, () => {
-      if (this.#clock.now() - this.#heardAt < this.#timeoutMs) {
+    return this.#clock.at(this.#lastProgressAt + this.#timeoutMs, () => {
+      if (this.#clock.now() - this.#lastProgressAt < this.#timeoutMs) {
         this.#cancelTimer = this.#arm();
         return;
       }
@@ -301,7 +301,7 @@ export async function readAll(
 
 /** Returns the body for one request. A large body is streamed, and each chunk resets the stall timeout. */
 function outgoing(body: Blob, headers: Headers, guard: StallGuard): Blob | ReadableStream<Uint8Array> {
-  if (body.size <= wholeBytesMax) return body;
+  if (body.size <= unstreamedBytesMax) return body;
   // Many registries reject a body of unknown length.
   headers.set("content-length", String(body.size));
   const noting = new TransformStream<Uint8Array, Uint8Array>({

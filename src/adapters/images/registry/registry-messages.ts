@@ -59,13 +59,13 @@ const taskSchema = v.variant("what", [
 export type RegistryTask = v.InferOutput<typeof taskSchema>;
 
 /** Commands from the agent to the child. The agent chooses `id` and never reuses it. */
-export const orderSchema = v.variant("kind", [
+export const commandSchema = v.variant("kind", [
   v.object({ kind: v.literal("do"), id: v.number(), task: taskSchema }),
   /** Cancels a task. The child still reports `failed`, once it has stopped writing. */
   v.object({ kind: v.literal("stop"), id: v.number() }),
 ]);
 
-export type Order = v.InferOutput<typeof orderSchema>;
+export type RegistryCommand = v.InferOutput<typeof commandSchema>;
 
 const imageErrorInfoSchema = v.variant("code", [
   v.object({ code: v.literal("bad-reference"), reference: v.string(), detail: v.string() }),

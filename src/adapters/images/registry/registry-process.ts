@@ -13,7 +13,7 @@ import type { Descriptor } from "../oci/manifest.ts";
 import type { ImageReference } from "../oci/reference.ts";
 import {
   type Failure,
-  type Order,
+  type RegistryCommand,
   type PushedImage,
   type registryOptionsSchema,
   type RegistryTask,
@@ -76,26 +76,26 @@ export class RegistryProcess {
 
 type Done = Extract<Report, { readonly kind: "done" }>;
 
-interface Asked {
+interface PendingCall {
   readonly onBytes?: (bytes: number) => void;
   readonly onProgress?: (progress: PullProgress) => void;
   readonly resolve: (done: Done) => void;
   readonly reject: (error: Error) => void;
 }
 
-const complaintLengthMax = 4096;
+const stderrLengthMax = 4096;
 /** Idle time after which the process exits. */
-const restMs = 3_000;
+const idleTimeoutMs = 3_000;
 /** Timeout for the process to start or to cancel a task, after which it is killed. */
-const patienceMs = 10_000;
+const killTimeoutMs = 10_000;
 
 class RegistryChild implements Registries {
   readonly #log: Logger;
   readonly #process: Subprocess<"ignore", "ignore", "pipe">;
   readonly #ready = Promise.withResolvers<void>();
-  readonly #asked = new Map<number, Asked>();
+  readonly #pending = new Map<number, PendingCall>();
   readonly #starting: Timer;
-  #resting: Timer | undefined;
+  #idleTimer: Timer | undefined;
   #lastId = 0;
   #users = 0;
   #isClosed = false;
@@ -108,9 +108,9 @@ class RegistryChild implements Registries {
       stdio: ["ignore", "ignore", "pipe"],
       env: environmentOfChild(process.env),
       serialization: "advanced",
-      ipc: (message) => this.#hear(message),
+      ipc: (message) => this.#onMessage(message),
     });
-    this.#starting = setTimeout(() => this.#process.kill("SIGKILL"), patienceMs);
+    this.#starting = setTimeout(() => this.#process.kill("SIGKILL"), killTimeoutMs);
     // Avoid an unhandled rejection if no call is waiting.
     this.#ready.promise.catch(() => {});
     void this.#watch();
@@ -123,7 +123,7 @@ class RegistryChild implements Registries {
 
   join(): void {
     this.#users += 1;
-    clearTimeout(this.#resting);
+    clearTimeout(this.#idleTimer);
     this.#process.ref();
   }
 
@@ -132,11 +132,11 @@ class RegistryChild implements Registries {
     if (this.#users > 0 || this.#isClosed) return;
     // An idle child must not keep the agent alive. It exits when the agent does.
     this.#process.unref();
-    this.#resting = setTimeout(() => {
+    this.#idleTimer = setTimeout(() => {
       this.#isClosed = true;
       this.#process.disconnect();
-    }, restMs);
-    this.#resting.unref();
+    }, idleTimeoutMs);
+    this.#idleTimer.unref();
   }
 
   async manifest(
@@ -144,12 +144,12 @@ class RegistryChild implements Registries {
     version: string,
     signal: AbortSignal,
   ): Promise<{ readonly bytes: Uint8Array; readonly digest: string }> {
-    const { bytes, digest } = await this.#ask({ what: "manifest", reference, version }, signal);
+    const { bytes, digest } = await this.#call({ what: "manifest", reference, version }, signal);
     return { bytes: defined(bytes, "the bytes of a manifest"), digest: defined(digest, "its digest") };
   }
 
   async digestOf(reference: ImageReference, signal: AbortSignal): Promise<string> {
-    const { digest } = await this.#ask({ what: "digest", reference }, signal);
+    const { digest } = await this.#call({ what: "digest", reference }, signal);
     return defined(digest, "the digest of a reference");
   }
 
@@ -159,7 +159,7 @@ class RegistryChild implements Registries {
     path: string,
     { signal, onBytes }: TransferOptions,
   ): Promise<void> {
-    await this.#ask({ what: "blob", reference, descriptor, path }, signal, { onBytes });
+    await this.#call({ what: "blob", reference, descriptor, path }, signal, { onBytes });
   }
 
   async push(
@@ -168,28 +168,28 @@ class RegistryChild implements Registries {
     signal: AbortSignal,
     onProgress: (progress: PullProgress) => void,
   ): Promise<void> {
-    await this.#ask({ what: "push", reference, image }, signal, { onProgress });
+    await this.#call({ what: "push", reference, image }, signal, { onProgress });
   }
 
-  async #ask(
+  async #call(
     task: RegistryTask,
     signal: AbortSignal,
-    hear: Pick<Asked, "onBytes" | "onProgress"> = {},
+    onMessage: Pick<PendingCall, "onBytes" | "onProgress"> = {},
   ): Promise<Done> {
     await this.#ready.promise;
     signal.throwIfAborted();
     if (this.#end !== undefined) throw this.#end;
     const id = (this.#lastId += 1);
     const { promise, resolve, reject } = Promise.withResolvers<Done>();
-    this.#asked.set(id, { ...hear, resolve, reject });
+    this.#pending.set(id, { ...onMessage, resolve, reject });
     let stopping: Timer | undefined;
     const stop = (): void => {
-      this.#tell({ kind: "stop", id });
-      stopping = setTimeout(() => this.#process.kill("SIGKILL"), patienceMs);
+      this.#send({ kind: "stop", id });
+      stopping = setTimeout(() => this.#process.kill("SIGKILL"), killTimeoutMs);
     };
     signal.addEventListener("abort", stop, { once: true });
     try {
-      this.#tell({ kind: "do", id, task });
+      this.#send({ kind: "do", id, task });
       return await promise;
     } catch (error) {
       signal.throwIfAborted();
@@ -197,11 +197,11 @@ class RegistryChild implements Registries {
     } finally {
       signal.removeEventListener("abort", stop);
       clearTimeout(stopping);
-      this.#asked.delete(id);
+      this.#pending.delete(id);
     }
   }
 
-  #tell(order: Order): void {
+  #send(order: RegistryCommand): void {
     try {
       this.#process.send(order);
     } catch {
@@ -209,7 +209,7 @@ class RegistryChild implements Registries {
     }
   }
 
-  #hear(message: unknown): void {
+  #onMessage(message: unknown): void {
     const parsed = v.safeParse(reportSchema, message);
     if (!parsed.success) {
       // The executable was replaced while this agent was running.
@@ -225,22 +225,22 @@ class RegistryChild implements Registries {
       case "log":
         return this.#log[report.level](report.message, report.fields);
       case "received":
-        return this.#asked.get(report.id)?.onBytes?.(report.bytes);
+        return this.#pending.get(report.id)?.onBytes?.(report.bytes);
       case "sent":
-        return this.#asked.get(report.id)?.onProgress?.(report.progress);
+        return this.#pending.get(report.id)?.onProgress?.(report.progress);
       case "done":
-        return this.#asked.get(report.id)?.resolve(report);
+        return this.#pending.get(report.id)?.resolve(report);
       case "failed":
-        return this.#asked.get(report.id)?.reject(errorOf(report.failure));
+        return this.#pending.get(report.id)?.reject(errorOf(report.failure));
     }
   }
 
   /** Rejects all pending calls when the process exits. */
   async #watch(): Promise<void> {
-    const complaint = (await this.#process.stderr.text()).slice(0, complaintLengthMax).trim();
+    const stderr = (await this.#process.stderr.text()).slice(0, stderrLengthMax).trim();
     const code = await this.#process.exited;
     const status = this.#process.signalCode ?? code;
-    this.#fail(failed(`the registry client process exited with ${status}${complaint && `: ${complaint}`}`));
+    this.#fail(failed(`the registry client process exited with ${status}${stderr && `: ${stderr}`}`));
   }
 
   /** Rejects all pending calls with the first error that occurred. */
@@ -248,9 +248,9 @@ class RegistryChild implements Registries {
     this.#end ??= error;
     this.#isClosed = true;
     clearTimeout(this.#starting);
-    clearTimeout(this.#resting);
+    clearTimeout(this.#idleTimer);
     this.#ready.reject(this.#end);
-    for (const { reject } of this.#asked.values()) reject(this.#end);
+    for (const { reject } of this.#pending.values()) reject(this.#end);
   }
 }
 

@@ -79,13 +79,13 @@ export class RegistryPush {
     // An interrupted upload restarts from the beginning; the registry cleans up the partial one.
     await this.#session.retry(destination, signal, async () => {
       signal.throwIfAborted();
-      const isThere = await this.#session.once(
+      const exists = await this.#session.once(
         destination,
         { ...scope, method: "HEAD", path: `blobs/${blob.digest}` },
         // A registry's storage may reject HEAD, so ignore errors here. The upload will report them.
         async ({ response }) => response.ok,
       );
-      if (isThere) return;
+      if (exists) return;
       const mount =
         from === undefined
           ? ""
@@ -93,16 +93,16 @@ export class RegistryPush {
       const upload = await this.#begin(destination, mount, scope);
       if (upload === undefined) return;
       const file = Bun.file(defined(image.files[blob.digest], "a file for each blob"));
-      const isTaken = await this.#session.once(
+      const isAccepted = await this.#session.once(
         destination,
-        closing(upload.location, blob, file, signal),
+        finalRequest(upload.location, blob, file, signal),
         async (exchange) => {
           if (exchange.response.status === 413 && blob.size > this.#options.chunkBytes) return false;
           await requireSuccess(exchange, destination.written);
           return true;
         },
       );
-      if (!isTaken) await this.#inPieces(destination, blob, file, signal);
+      if (!isAccepted) await this.#uploadChunked(destination, blob, file, signal);
     });
   }
 
@@ -125,7 +125,7 @@ export class RegistryPush {
    * Uploads in chunks, for registries behind a proxy that limits request size. This is only a fallback,
    * because some registries reject chunks or limit them to a few megabytes.
    */
-  async #inPieces(
+  async #uploadChunked(
     destination: ImageReference,
     blob: Descriptor,
     file: Blob,
@@ -149,7 +149,7 @@ export class RegistryPush {
       });
       sent = end;
     }
-    const last = closing(location, blob, file.slice(sent, blob.size), signal);
+    const last = finalRequest(location, blob, file.slice(sent, blob.size), signal);
     await this.#session.once(destination, last, (exchange) => requireSuccess(exchange, destination.written));
   }
 
@@ -165,7 +165,12 @@ export class RegistryPush {
 }
 
 /** Returns the PUT request that completes an upload, with the whole blob or its last chunk. */
-function closing(location: string, { digest }: Descriptor, body: Blob, signal: AbortSignal): RegistryRequest {
+function finalRequest(
+  location: string,
+  { digest }: Descriptor,
+  body: Blob,
+  signal: AbortSignal,
+): RegistryRequest {
   const path = `${location}${location.includes("?") ? "&" : "?"}digest=${encodeURIComponent(digest)}`;
   return { signal, actions: "pull,push", method: "PUT", path, headers: blobHeaders, body };
 }

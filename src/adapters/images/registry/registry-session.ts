@@ -9,7 +9,7 @@ import { chooseChallenge } from "./challenge.ts";
 import type { FoundLogin } from "./credential-helper.ts";
 import type { DockerCredentials } from "./credentials.ts";
 import type { ImageReference } from "../oci/reference.ts";
-import { requireNoPassing, said, wordsOf } from "./registry-answer.ts";
+import { throwIfTransient, quotedSuffix, errorTextOf } from "./registry-answer.ts";
 import {
   type Exchange,
   type HttpMethod,
@@ -78,23 +78,28 @@ export class RegistrySession {
     const url = this.#urlOf(reference, request.path);
     const { method = "GET", headers = {}, signal } = request;
     const body = request.body === undefined ? {} : { body: request.body };
-    const send = (authorization: string | undefined, take: (exchange: Exchange) => Promise<T | Refusal>) =>
-      this.#http.send(url, { method, headers, authorization, signal, ...body }, take);
+    const send = (
+      authorization: string | undefined,
+      take: (exchange: Exchange) => Promise<T | UnauthorizedResponse>,
+    ) => this.#http.send(url, { method, headers, authorization, signal, ...body }, take);
     // An upload URL on another host carries its own authorization, and must not receive our credentials.
     const isOwn = new URL(url).origin === this.#originOf(reference);
     if (!isOwn)
       return this.#http.send(url, { method, headers, authorization: undefined, signal, ...body }, use);
     const orChallenge = async (exchange: Exchange) =>
       exchange.response.status === 401
-        ? new Refusal(exchange.response.headers.get("www-authenticate") ?? "", await wordsOf(exchange))
+        ? new UnauthorizedResponse(
+            exchange.response.headers.get("www-authenticate") ?? "",
+            await errorTextOf(exchange),
+          )
         : use(exchange);
     const first = await send(this.#authorizations.get(scope), orChallenge);
-    if (!(first instanceof Refusal)) return first;
+    if (!(first instanceof UnauthorizedResponse)) return first;
     const found = await this.#credentials.loginFor(reference.registry, signal);
     const authorization = await this.#authorize(reference, first, { request, found });
     this.#authorizations.set(scope, authorization);
     const second = await send(authorization, orChallenge);
-    if (!(second instanceof Refusal)) return second;
+    if (!(second instanceof UnauthorizedResponse)) return second;
     this.#authorizations.delete(scope);
     throw unauthorized(reference, found, second.words);
   }
@@ -121,7 +126,7 @@ export class RegistrySession {
   /** Returns the Authorization header that the challenge demands: Basic or Bearer. */
   async #authorize(
     reference: ImageReference,
-    { header, words }: Refusal,
+    { header, words }: UnauthorizedResponse,
     attempt: LoginAttempt,
   ): Promise<string> {
     const refused = unauthorized(reference, attempt.found, words);
@@ -152,8 +157,8 @@ export class RegistrySession {
       for (const scope of scopes) url.searchParams.append("scope", scope);
     }
     const token = await this.#http.send(url.href, { ...request, signal }, async (exchange) => {
-      await requireNoPassing(exchange);
-      if (!exchange.response.ok) throw unauthorized(reference, attempt.found, await wordsOf(exchange));
+      await throwIfTransient(exchange);
+      if (!exchange.response.ok) throw unauthorized(reference, attempt.found, await errorTextOf(exchange));
       return parseToken(await readAll(exchange, tokenBytesMax, () => refused));
     });
     if (token === undefined) throw refused;
@@ -162,7 +167,7 @@ export class RegistrySession {
 }
 
 /** A 401 response: its challenge header and error text. */
-class Refusal {
+class UnauthorizedResponse {
   readonly header: string;
   readonly words: string;
   constructor(header: string, words: string) {
@@ -214,7 +219,7 @@ function unauthorized(
       ? `log in with "docker login ${registry}"`
       : "the stored login was refused, or lacks access to it");
   return new ImageError(
-    `the registry ${registry} ${refusesImageWords(written)}${said(words)}; it may be private or not exist (${hint})`,
+    `the registry ${registry} ${refusesImageWords(written)}${quotedSuffix(words)}; it may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },
   );
 }

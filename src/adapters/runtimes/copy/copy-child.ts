@@ -16,7 +16,7 @@ import * as v from "valibot";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { ArchiveError, TarReader } from "../../../linux/tar-reader.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { copyRequestSchema, PathRefusal, type CopyFailure } from "./copy-request.ts";
+import { copyRequestSchema, BadPathError, type CopyFailure } from "./copy-request.ts";
 import { packTree } from "./pack-tree.ts";
 import { TreeWriter } from "./tree-writer.ts";
 
@@ -31,7 +31,7 @@ export async function copyMain(args: readonly string[]): Promise<number> {
     return 0;
   } catch (error) {
     const failure: CopyFailure = {
-      isBadPath: error instanceof PathRefusal || error instanceof ArchiveError,
+      isBadPath: error instanceof BadPathError || error instanceof ArchiveError,
       detail: errorMessage(error),
     };
     writeSync(2, `${JSON.stringify(failure)}\n`);

@@ -22,7 +22,7 @@ export interface CopyTarget {
 const writtenBytesMax = 256 * 1024;
 
 export async function copyOut(target: CopyTarget): Promise<AsyncIterable<Uint8Array>> {
-  const child = Bun.spawn(wordsOf(target, "out"), { stdio: ["ignore", "pipe", "pipe"], env: {} });
+  const child = Bun.spawn(argvOf(target, "out"), { stdio: ["ignore", "pipe", "pipe"], env: {} });
   const failure = new Response(child.stderr).text();
   const chunks = child.stdout.values();
   const first = await chunks.next();
@@ -39,7 +39,7 @@ export async function copyOut(target: CopyTarget): Promise<AsyncIterable<Uint8Ar
 }
 
 export async function copyIn(target: CopyTarget, archive: AsyncIterable<Uint8Array>): Promise<void> {
-  const child = Bun.spawn(wordsOf(target, "in"), { stdio: ["pipe", "ignore", "pipe"], env: {} });
+  const child = Bun.spawn(argvOf(target, "in"), { stdio: ["pipe", "ignore", "pipe"], env: {} });
   const failure = new Response(child.stderr).text();
   let hasEnded = false;
   let waiting = 0;
@@ -70,7 +70,7 @@ export async function copyIn(target: CopyTarget, archive: AsyncIterable<Uint8Arr
   }
 }
 
-function wordsOf(
+function argvOf(
   { command, root, path, name, ownerBase }: CopyTarget,
   direction: CopyRequest["direction"],
 ): string[] {
@@ -78,10 +78,10 @@ function wordsOf(
   return [...command, JSON.stringify(request)];
 }
 
-function failureOf({ id, path }: CopyTarget, said: string): RuntimeError {
-  const { isBadPath, detail } = parseJson(copyFailureSchema, said) ?? {
+function failureOf({ id, path }: CopyTarget, stderr: string): RuntimeError {
+  const { isBadPath, detail } = parseJson(copyFailureSchema, stderr) ?? {
     isBadPath: false,
-    detail: said.trim() || "the copy process exited without an error message",
+    detail: stderr.trim() || "the copy process exited without an error message",
   };
   const message = `copy ${path} of ${id}: ${detail}`;
   return isBadPath

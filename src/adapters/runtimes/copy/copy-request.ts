@@ -25,6 +25,6 @@ export const copyFailureSchema = v.object({
 export type CopyFailure = v.InferOutput<typeof copyFailureSchema>;
 
 /** Thrown in the child when the caller gave an invalid path. */
-export class PathRefusal extends Error {
+export class BadPathError extends Error {
   override readonly name = "PathRefusal";
 }

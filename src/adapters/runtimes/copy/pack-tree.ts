@@ -17,7 +17,7 @@ import { basename, posix } from "node:path";
 import { isErrno } from "../../../linux/files.ts";
 import type { TarEntryKind } from "../../../linux/tar-reader.ts";
 import { tarEnd, tarHeader, tarPadding } from "../../../linux/tar-writer.ts";
-import { PathRefusal } from "./copy-request.ts";
+import { BadPathError } from "./copy-request.ts";
 import { insideId } from "./owner-ids.ts";
 
 export interface ArchiveSink {
@@ -50,8 +50,9 @@ export async function packTree(
   sink: ArchiveSink,
 ): Promise<void> {
   const clean = posix.normalize(path).replace(/(.)\/+$/, "$1");
-  if (!clean.startsWith("/")) throw new PathRefusal(`${path} is not an absolute path`);
-  if (lstatSync(clean, { throwIfNoEntry: false }) === undefined) throw new PathRefusal(`there is no ${path}`);
+  if (!clean.startsWith("/")) throw new BadPathError(`${path} is not an absolute path`);
+  if (lstatSync(clean, { throwIfNoEntry: false }) === undefined)
+    throw new BadPathError(`there is no ${path}`);
   const name = clean === "/" ? wholeName || wholeTreeName : basename(clean);
   const packing: Packing = { sink, waitingBytes: 0, ownerBase, firstNames: new Map() };
   await pack(packing, bytesOf(clean), bytesOf(name));
@@ -65,7 +66,7 @@ function write(packing: Packing, bytes: Uint8Array): void {
 }
 
 /** Waits for the reader once enough bytes are buffered. */
-async function keepPace(packing: Packing): Promise<void> {
+async function applyBackpressure(packing: Packing): Promise<void> {
   if (packing.waitingBytes < writtenBytesMax) return;
   packing.waitingBytes = 0;
   await packing.sink.flush();
@@ -77,7 +78,7 @@ function bytesOf(text: string): string {
 }
 
 async function pack(packing: Packing, path: string, name: string): Promise<void> {
-  await keepPace(packing);
+  await applyBackpressure(packing);
   const file = Buffer.from(path, "latin1");
   const stat = lstatSync(file, { throwIfNoEntry: false });
   // Skip files deleted since the directory was read, and sockets, which tar cannot store.
@@ -171,7 +172,7 @@ async function packFile(packing: Packing, file: Buffer, name: string): Promise<v
       const piece = bytes === 0 ? chunk : chunk.subarray(0, bytes);
       write(packing, piece);
       left -= piece.length;
-      await keepPace(packing);
+      await applyBackpressure(packing);
     }
     write(packing, tarPadding(stat.size));
   } finally {

@@ -33,7 +33,7 @@ import {
 import { posix } from "node:path";
 import { isErrno } from "../../../linux/files.ts";
 import { ArchiveError, displayName, type TarEntry, type TarSink } from "../../../linux/tar-reader.ts";
-import { PathRefusal } from "./copy-request.ts";
+import { BadPathError } from "./copy-request.ts";
 import { outsideId } from "./owner-ids.ts";
 
 export class TreeWriter implements TarSink {
@@ -59,15 +59,15 @@ export class TreeWriter implements TarSink {
     this.#ownerBase = ownerBase;
     const isDirectory = statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
     const clean = posix.normalize(path).replace(/(.)\/+$/, "$1");
-    if (!clean.startsWith("/")) throw new PathRefusal(`${path} is not an absolute path`);
+    if (!clean.startsWith("/")) throw new BadPathError(`${path} is not an absolute path`);
     if (isDirectory) {
       this.#directory = bytesOf(clean);
       return;
     }
-    if (path.endsWith("/")) throw new PathRefusal(`there is no directory ${path}`);
+    if (path.endsWith("/")) throw new BadPathError(`there is no directory ${path}`);
     const parent = posix.dirname(clean);
     if (statSync(parent, { throwIfNoEntry: false })?.isDirectory() !== true)
-      throw new PathRefusal(`there is no directory ${parent}`);
+      throw new BadPathError(`there is no directory ${parent}`);
     this.#directory = bytesOf(parent);
     const name = temporaryName();
     this.#renamed = { target: Buffer.from(clean), name, aside: Buffer.from(posix.join(parent, name)) };
@@ -222,8 +222,8 @@ function temporaryName(): string {
   return `.muster-copy-${randomBytes(8).toString("hex")}`;
 }
 
-function isDirectoryRefusal(path: Buffer): PathRefusal {
-  return new PathRefusal(`${path.toString()} is a directory, but the source is not`);
+function isDirectoryRefusal(path: Buffer): BadPathError {
+  return new BadPathError(`${path.toString()} is a directory, but the source is not`);
 }
 
 /** Removes a file, unless it is a mount point. */

@@ -9,7 +9,7 @@ import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases } from "./lease-file.ts";
 
 /** Poll interval. Timers pause during suspend, so this also limits the delay after a resume. */
-const lookMs = 1_000;
+const pollIntervalMs = 1_000;
 
 /** Entry point. The arguments are the lease file, the guard's pid file, and the containers' parent cgroup. */
 export async function guardMain([
@@ -19,7 +19,7 @@ export async function guardMain([
 ]: readonly string[]): Promise<number> {
   // Use a different process name, so that killing the agent by name spares the guard.
   writeFileSync("/proc/self/comm", "muster-guard");
-  spareFromMemoryShortage();
+  disableOomKill();
   const own = String(process.pid);
   writeFileSync(recordPath, own);
   writeFileSync(1, "ready\n");
@@ -29,15 +29,15 @@ export async function guardMain([
     const leases = readLeases(leasesPath);
     if (![...leases.values()].some(isGuarded)) return 0;
     const now = sinceBootMs();
-    const over = [...leases].filter(([, until]) => until <= now).map(([instance]) => instance);
-    if (over.length > 0) endAll(over, parent);
-    const next = Math.min(...[...leases.values()].filter((until) => until > now), now + lookMs);
+    const expired = [...leases].filter(([, until]) => until <= now).map(([instance]) => instance);
+    if (expired.length > 0) killAll(expired, parent);
+    const next = Math.min(...[...leases.values()].filter((until) => until > now), now + pollIntervalMs);
     Bun.sleepSync(Math.max(1, next - now));
   }
 }
 
 /** Exempts this process from the OOM killer, if permitted. */
-function spareFromMemoryShortage(): void {
+function disableOomKill(): void {
   try {
     writeFileSync("/proc/self/oom_score_adj", "-1000");
   } catch (error) {
@@ -45,7 +45,7 @@ function spareFromMemoryShortage(): void {
   }
 }
 
-function endAll(instances: readonly string[], parent: string): void {
+function killAll(instances: readonly string[], parent: string): void {
   const tree = readCgroupTree();
   for (const id of containersIn(tree, parent))
     if (instances.some((instance) => id.startsWith(`${instance}-`))) killCgroup(tree, `${parent}/${id}`);

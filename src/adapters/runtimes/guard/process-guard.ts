@@ -86,7 +86,7 @@ export class ProcessGuard implements Guard {
     if (done) throw new Error("the lease guard failed to start");
     void child.exited.then(() => {
       this.#guard = undefined;
-      if (this.#isNeeded) this.#renew(child.signalCode ?? child.exitCode);
+      if (this.#isNeeded) this.#restart(child.signalCode ?? child.exitCode);
     });
   }
 
@@ -94,13 +94,13 @@ export class ProcessGuard implements Guard {
     return !this.#isClosed && [...this.#leases.values()].some(isGuarded);
   }
 
-  #renew(how: unknown): void {
+  #restart(how: unknown): void {
     this.#log.warn("the lease guard exited; restarting it", { how: String(how) });
     this.#ensure().catch((error: unknown) => {
       this.#log.error("cannot restart the lease guard; instances that need it will stop on this node", {
         error: String(error),
       });
-      setTimeout(() => this.#isNeeded && this.#renew(error), retryMs).unref();
+      setTimeout(() => this.#isNeeded && this.#restart(error), retryMs).unref();
     });
   }
 }

@@ -29,11 +29,11 @@ export type CapabilitiesResult =
  * is an error.
  */
 export function grantCapabilities(
-  asked: Capabilities | undefined,
+  requested: Capabilities | undefined,
   own: ReadonlySet<string>,
 ): CapabilitiesResult {
-  const added = new Set((asked?.add ?? []).map(plainName));
-  const dropped = new Set((asked?.drop ?? []).map(plainName));
+  const added = new Set((requested?.add ?? []).map(plainName));
+  const dropped = new Set((requested?.drop ?? []).map(plainName));
   const known = new Set<string>([...names, everything]);
   const unknown = [...added, ...dropped].find((name) => !known.has(name));
   if (unknown !== undefined) return { ok: false, detail: `there is no capability ${unknown}` };

@@ -19,13 +19,13 @@ export interface ConmonOptions {
 }
 
 /** The pid of the container's init process, or the runtime's error message. */
-export type ConmonAnswer =
+export type ConmonResult =
   { readonly ok: true; readonly pid: number } | { readonly ok: false; readonly detail: string };
 
 /** A started conmon that waits on its start pipe, so that its startup overlaps with preparing the bundle. */
 export interface WaitingConmon {
   /** Lets conmon proceed, and resolves once the OCI runtime has created the container. */
-  create(): Promise<ConmonAnswer>;
+  create(): Promise<ConmonResult>;
   /** Kills conmon without creating a container. */
   abandon(): void;
 }
@@ -71,7 +71,7 @@ export function startConmon(
       stdio: ["ignore", "ignore", "pipe", "pipe", "pipe"],
     },
   );
-  const answerFd = defined(child.stdio[3], "a pipe from conmon");
+  const syncFd = defined(child.stdio[3], "a pipe from conmon");
   const startFd = defined(child.stdio[4], "a pipe to conmon");
   return {
     create: () => {
@@ -81,36 +81,36 @@ export function startConmon(
         // conmon has already exited, with the reason on stderr.
       }
       closeSync(startFd);
-      return answerOf(child, answerFd);
+      return readResult(child, syncFd);
     },
     abandon: () => {
       child.kill("SIGKILL");
       closeSync(startFd);
-      closeSync(answerFd);
+      closeSync(syncFd);
     },
   };
 }
 
-async function answerOf(
+async function readResult(
   child: Subprocess<"ignore", "ignore", "pipe">,
-  answerFd: number,
-): Promise<ConmonAnswer> {
+  syncFd: number,
+): Promise<ConmonResult> {
   try {
-    const line = await readLine(answerFd);
+    const line = await readLine(syncFd);
     if (line === undefined) {
-      const said = await new Response(child.stderr).text();
+      const stderr = await new Response(child.stderr).text();
       return {
         ok: false,
-        detail: said.trim() || `conmon exited with ${await child.exited}`,
+        detail: stderr.trim() || `conmon exited with ${await child.exited}`,
       };
     }
     // The initial process writes the daemon's pid file before it exits. With a fast runtime, that happens
     // after the response.
     await child.exited;
     await child.stderr.cancel();
-    return parseAnswer(line);
+    return parseResult(line);
   } finally {
-    closeSync(answerFd);
+    closeSync(syncFd);
   }
 }
 
@@ -131,8 +131,8 @@ async function readLine(fd: number): Promise<string | undefined> {
   return text === "" ? undefined : text;
 }
 
-function parseAnswer(line: string): ConmonAnswer {
-  const unclear: ConmonAnswer = {
+function parseResult(line: string): ConmonResult {
+  const unclear: ConmonResult = {
     ok: false,
     detail: `unexpected response from conmon: ${line}`,
   };

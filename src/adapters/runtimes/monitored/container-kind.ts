@@ -8,7 +8,7 @@ import type { CopyTarget } from "../copy/copy-process.ts";
 import type { BundleMetas } from "./bundle-metas.ts";
 import type { BundleMeta, BundlePaths, RuntimeDirectories } from "./bundle.ts";
 import type { CgroupTree } from "./cgroups/cgroups.ts";
-import type { ConmonAnswer, ConmonOptions, WaitingConmon } from "./conmon.ts";
+import type { ConmonResult, ConmonOptions, WaitingConmon } from "./conmon.ts";
 
 export interface MonitoredContainer {
   readonly id: string;
@@ -33,7 +33,7 @@ export interface ContainerKind {
   /**
    * Creates the container without starting its program. If this throws, the partial container is torn down.
    */
-  make(container: NewContainer): Promise<ConmonAnswer>;
+  make(container: NewContainer): Promise<ConmonResult>;
   /** Starts the program. `pid` is undefined while the container's cgroup has no process. */
   begin(container: MonitoredContainer, pid: number | undefined): Promise<void>;
   /** Sends a signal. The caller has checked that `pid` is alive and belongs to the container. */
@@ -56,7 +56,7 @@ export interface ContainerKind {
 }
 
 /** Host state shared by all container kinds. */
-export interface MonitoredPlace {
+export interface HostState {
   readonly directories: RuntimeDirectories;
   readonly tree: CgroupTree;
   /** Metadata of all existing containers. */

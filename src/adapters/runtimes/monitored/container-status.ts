@@ -5,7 +5,7 @@ import { readIfThere } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
-import { isThere, livesInCgroup, livesWithArgument } from "./processes.ts";
+import { pidExists, livesInCgroup, livesWithArgument } from "./processes.ts";
 
 const killedBySignal9 = 137;
 
@@ -56,7 +56,7 @@ function readExitCode(paths: BundlePaths): number | undefined {
 }
 
 /** A cached status of a container that was running at its last full check. */
-interface Seen {
+interface CachedStatus {
   readonly status: ContainerStatus;
   readonly pid: number;
   readonly conmonPid: number;
@@ -64,7 +64,7 @@ interface Seen {
 }
 
 /**
- * How long a pid alone is trusted to identify a process, unless `doubt` is called. Pids are reused only after
+ * How long a pid alone is trusted to identify a process, unless `invalidate` is called. Pids are reused only after
  * tens of thousands of others.
  */
 const trustMs = 240_000;
@@ -75,7 +75,7 @@ const trustMs = 240_000;
  */
 export class StatusReader {
   readonly #now: () => number;
-  readonly #running = new Map<string, Seen>();
+  readonly #running = new Map<string, CachedStatus>();
 
   /** `now` returns monotonic time in milliseconds. */
   constructor(now: () => number) {
@@ -84,7 +84,7 @@ export class StatusReader {
 
   read(id: string, paths: BundlePaths, tree: CgroupTree, cgroup: string): ContainerStatus | undefined {
     const seen = this.#running.get(id);
-    if (seen !== undefined && this.#isAsBefore(seen, paths)) return seen.status;
+    if (seen !== undefined && this.#isUnchanged(seen, paths)) return seen.status;
     const status = containerStatus(id, paths, tree, cgroup);
     const conmonPid = readPid(paths.conmonPid);
     if (status?.phase === "running" && status.pid !== undefined && conmonPid !== undefined)
@@ -97,12 +97,12 @@ export class StatusReader {
    * Invalidates the cached status. Needed after an event, because a process that just exited keeps its pid
    * briefly.
    */
-  doubt(id: string): void {
+  invalidate(id: string): void {
     this.#running.delete(id);
   }
 
-  #isAsBefore({ pid, conmonPid, atMs }: Seen, paths: BundlePaths): boolean {
+  #isUnchanged({ pid, conmonPid, atMs }: CachedStatus, paths: BundlePaths): boolean {
     if (this.#now() - atMs > trustMs) return false;
-    return isThere(pid) && isThere(conmonPid) && !existsSync(paths.exit);
+    return pidExists(pid) && pidExists(conmonPid) && !existsSync(paths.exit);
   }
 }

@@ -31,14 +31,14 @@ interface Limited {
 const pauseMaxMs = 60_000;
 /** The pause after a scan is this many times the scan's duration. */
 const pauseFactor = 100;
-const lookTimeoutMs = 60_000;
+const scanTimeoutMs = 60_000;
 
 export class DiskWatch {
   readonly #ports: DiskWatchPorts;
   readonly #options: DiskWatchOptions;
   readonly #limited = new Map<string, Limited>();
   #cancel: (() => void) | undefined;
-  #isLooking = false;
+  #isScanning = false;
 
   constructor(ports: DiskWatchPorts, options: DiskWatchOptions) {
     this.#ports = ports;
@@ -49,7 +49,7 @@ export class DiskWatch {
   add(id: string, limited: Limited): void {
     if (limited.bytesMax <= 0) return;
     this.#limited.set(id, limited);
-    if (this.#cancel === undefined && !this.#isLooking) this.#schedule(this.#options.pauseMinMs);
+    if (this.#cancel === undefined && !this.#isScanning) this.#schedule(this.#options.pauseMinMs);
   }
 
   remove(id: string): void {
@@ -66,18 +66,18 @@ export class DiskWatch {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + delayMs, () => {
       this.#cancel = undefined;
-      void this.#look();
+      void this.#scan();
     });
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { clock, log, onExcess } = this.#ports;
     const begunMs = clock.now();
-    this.#isLooking = true;
+    this.#isScanning = true;
     try {
       const used = await diskUsage(
         [...this.#limited.values()].flatMap(({ directories }) => directories),
-        lookTimeoutMs,
+        scanTimeoutMs,
       );
       for (const [id, { directories, bytesMax }] of this.#limited) {
         const bytes = directories.reduce((sum, directory) => sum + (used.get(directory) ?? 0), 0);
@@ -86,7 +86,7 @@ export class DiskWatch {
     } catch (error) {
       log.warn("cannot measure the disk usage of containers", { error: String(error) });
     }
-    this.#isLooking = false;
+    this.#isScanning = false;
     const tookMs = clock.now() - begunMs;
     if (this.#limited.size > 0)
       this.#schedule(Math.min(pauseMaxMs, Math.max(this.#options.pauseMinMs, tookMs * pauseFactor)));

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../../ports/clock.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
-import type { FileNews } from "./file-news.ts";
+import type { InotifyWatcher } from "./file-news.ts";
 
 export interface ExitWatchOptions {
   readonly exitsDirectory: string;
@@ -14,7 +14,7 @@ export interface ExitWatchOptions {
 
 export interface ExitWatchPorts {
   readonly clock: Clock;
-  readonly news: Pick<FileNews, "add" | "remove">;
+  readonly inotify: Pick<InotifyWatcher, "add" | "remove">;
   /** Returns a container's status, or undefined if it does not exist. */
   readonly statusOf: (id: string) => ContainerStatus | undefined;
   /** Returns the IDs of all containers. */
@@ -25,7 +25,7 @@ export class ExitWatch {
   readonly #ports: ExitWatchPorts;
   readonly #options: ExitWatchOptions;
   /** The exits already reported to each listener. A new listener also receives earlier exits. */
-  readonly #told = new Map<(status: ContainerStatus) => void, Set<string>>();
+  readonly #reported = new Map<(status: ContainerStatus) => void, Set<string>>();
   #cancelScan: (() => void) | undefined;
 
   constructor(ports: ExitWatchPorts, options: ExitWatchOptions) {
@@ -34,40 +34,40 @@ export class ExitWatch {
   }
 
   add(listener: (status: ContainerStatus) => void): () => void {
-    this.#told.set(listener, new Set());
-    if (this.#told.size === 1)
-      this.#ports.news.add(this.#options.exitsDirectory, (name) => {
+    this.#reported.set(listener, new Set());
+    if (this.#reported.size === 1)
+      this.#ports.inotify.add(this.#options.exitsDirectory, (name) => {
         if (name === undefined) this.#scan();
-        else this.look(name);
+        else this.check(name);
       });
     this.#cancelScan?.();
     this.#scheduleScan(0);
     return () => {
-      this.#told.delete(listener);
-      if (this.#told.size === 0) this.close();
+      this.#reported.delete(listener);
+      if (this.#reported.size === 0) this.close();
     };
   }
 
   /** Checks whether the container has exited, and notifies the listeners. */
-  look(id: string): void {
-    const untold = [...this.#told].filter(([, told]) => !told.has(id));
-    if (untold.length === 0) return;
+  check(id: string): void {
+    const pending = [...this.#reported].filter(([, reported]) => !reported.has(id));
+    if (pending.length === 0) return;
     const status = this.#ports.statusOf(id);
     if (status?.phase !== "exited" && status?.phase !== "unknown") return;
-    for (const [listener, told] of untold) {
-      told.add(id);
+    for (const [listener, reported] of pending) {
+      reported.add(id);
       listener(status);
     }
   }
 
   /** Forgets a removed container. */
   forget(id: string): void {
-    for (const told of this.#told.values()) told.delete(id);
+    for (const reported of this.#reported.values()) reported.delete(id);
   }
 
   close(): void {
-    this.#told.clear();
-    this.#ports.news.remove(this.#options.exitsDirectory);
+    this.#reported.clear();
+    this.#ports.inotify.remove(this.#options.exitsDirectory);
     this.#cancelScan?.();
     this.#cancelScan = undefined;
   }
@@ -80,6 +80,6 @@ export class ExitWatch {
   }
 
   #scan(): void {
-    for (const id of this.#ports.ids()) this.look(id);
+    for (const id of this.#ports.ids()) this.check(id);
   }
 }

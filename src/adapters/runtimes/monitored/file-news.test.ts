@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { FileNews } from "./file-news.ts";
+import { InotifyWatcher } from "./file-news.ts";
 
 let root: string;
-let news: FileNews;
+let news: InotifyWatcher;
 let timers: (() => void)[];
 
 const clock: Clock = {
@@ -31,7 +31,7 @@ beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "muster-news-"));
   timers = [];
   warnings.length = 0;
-  news = new FileNews({ clock, log });
+  news = new InotifyWatcher({ clock, log });
 });
 afterEach(() => {
   news.close();

@@ -11,9 +11,9 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
 /** `name` is the file that changed. If it is undefined, any file may have changed, or none. */
-export type Notice = (name: string | undefined) => void;
+export type ChangeCallback = (name: string | undefined) => void;
 
-export interface FileNewsPorts {
+export interface InotifyWatcherPorts {
   readonly clock: Clock;
   readonly log: Logger;
 }
@@ -25,7 +25,7 @@ const closedAfterWriting = 0x8;
 const movedTo = 0x80;
 const onlyDirectories = 0x100_0000;
 const headerBytes = 16;
-const lookIntervalMs = 1_000;
+const pollIntervalMs = 1_000;
 
 const calls = {
   inotify_init1: { args: ["i32"], returns: "i32" },
@@ -41,24 +41,24 @@ interface Queue {
 }
 
 interface Watched {
-  readonly notice: Notice;
+  readonly notice: ChangeCallback;
   /** The inotify watch descriptor, which is never reused; undefined if the watch could not be added. */
   watch: number | undefined;
 }
 
-export class FileNews {
-  readonly #ports: FileNewsPorts;
+export class InotifyWatcher {
+  readonly #ports: InotifyWatcherPorts;
   readonly #watched = new Map<string, Watched>();
   readonly #directories = new Map<number, string>();
   #queue: Queue | undefined;
-  #cancelLook: (() => void) | undefined;
+  #cancelPoll: (() => void) | undefined;
 
-  constructor(ports: FileNewsPorts) {
+  constructor(ports: InotifyWatcherPorts) {
     this.#ports = ports;
   }
 
   /** Starts reporting changes in the directory. */
-  add(directory: string, notice: Notice): void {
+  add(directory: string, notice: ChangeCallback): void {
     const watched: Watched = { notice, watch: undefined };
     this.#watched.set(directory, watched);
     try {
@@ -66,7 +66,7 @@ export class FileNews {
       watched.watch = startWatch(this.#queue, directory);
       this.#directories.set(watched.watch, directory);
     } catch (error) {
-      this.#lookInstead(error);
+      this.#fallBackToPolling(error);
     }
   }
 
@@ -82,8 +82,8 @@ export class FileNews {
   close(): void {
     this.#watched.clear();
     this.#directories.clear();
-    this.#cancelLook?.();
-    this.#cancelLook = undefined;
+    this.#cancelPoll?.();
+    this.#cancelPoll = undefined;
     const queue = this.#queue;
     this.#queue = undefined;
     if (queue === undefined) return;
@@ -110,46 +110,46 @@ export class FileNews {
     for (;;) {
       const read = await events.read().catch((error: unknown) => {
         for (const watched of this.#watched.values()) watched.watch = undefined;
-        this.#lookInstead(error);
+        this.#fallBackToPolling(error);
       });
       if (read?.value === undefined) return;
-      this.#tell(Buffer.from(read.value));
+      this.#dispatch(Buffer.from(read.value));
     }
   }
 
-  #tell(events: Buffer): void {
+  #dispatch(events: Buffer): void {
     /** Group the names by watch, so that repeated events for a file are reported once. */
-    const news = new Map<number, Set<string>>();
+    const namesByWatch = new Map<number, Set<string>>();
     for (let at = 0; at < events.length;) {
       const watch = events.readInt32LE(at);
       // The inotify queue has overflowed.
-      if (watch === -1) return this.#tellAll(() => true);
+      if (watch === -1) return this.#notifyAll(() => true);
       const end = at + headerBytes + events.readUInt32LE(at + 12);
       const name = events.toString("utf8", at + headerBytes, end).replace(/\0+$/, "");
-      news.set(watch, (news.get(watch) ?? new Set()).add(name));
+      namesByWatch.set(watch, (namesByWatch.get(watch) ?? new Set()).add(name));
       at = end;
     }
-    for (const [watch, names] of news)
+    for (const [watch, names] of namesByWatch)
       for (const name of names) this.#watched.get(this.#directories.get(watch) ?? "")?.notice(name);
   }
 
-  #tellAll(isMeant: (watched: Watched) => boolean): void {
-    for (const watched of [...this.#watched.values()].filter(isMeant)) watched.notice(undefined);
+  #notifyAll(matches: (watched: Watched) => boolean): void {
+    for (const watched of [...this.#watched.values()].filter(matches)) watched.notice(undefined);
   }
 
-  #lookInstead(error: unknown): void {
-    if (this.#cancelLook !== undefined) return;
+  #fallBackToPolling(error: unknown): void {
+    if (this.#cancelPoll !== undefined) return;
     const { clock, log } = this.#ports;
     log.warn("inotify cannot watch all containers; falling back to polling", { error: String(error) });
-    const isUntold = ({ watch }: Watched): boolean => watch === undefined;
-    const lookLater = (): void => {
-      this.#cancelLook = clock.at(clock.now() + lookIntervalMs, () => {
-        this.#cancelLook = undefined;
-        this.#tellAll(isUntold);
-        if ([...this.#watched.values()].some(isUntold)) lookLater();
+    const isUnwatched = ({ watch }: Watched): boolean => watch === undefined;
+    const schedulePoll = (): void => {
+      this.#cancelPoll = clock.at(clock.now() + pollIntervalMs, () => {
+        this.#cancelPoll = undefined;
+        this.#notifyAll(isUnwatched);
+        if ([...this.#watched.values()].some(isUnwatched)) schedulePoll();
       });
     };
-    lookLater();
+    schedulePoll();
   }
 }
 

@@ -4,7 +4,7 @@
 import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { join } from "node:path";
 
-export interface InsidePlace {
+export interface ResolvedInside {
   /** The path in the container, with symlinks resolved. */
   readonly path: string;
   readonly stat: Stats;
@@ -21,7 +21,7 @@ export function followInside(
   root: string,
   path: string,
   make?: (missing: string) => void,
-): InsidePlace | undefined {
+): ResolvedInside | undefined {
   const pending = path.split("/").toReversed();
   const resolved: string[] = [];
   let stat = lstatSync(root);

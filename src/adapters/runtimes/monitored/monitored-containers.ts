@@ -43,11 +43,11 @@ import {
   type CgroupTree,
 } from "./cgroups/cgroups.ts";
 import { startConmon } from "./conmon.ts";
-import type { ContainerKind, MonitoredContainer, MonitoredPlace, NewContainer } from "./container-kind.ts";
+import type { ContainerKind, MonitoredContainer, HostState, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
 import { DiskWatch } from "./disk-watch.ts";
 import { ExitWatch } from "./exit-watch.ts";
-import { FileNews } from "./file-news.ts";
+import { InotifyWatcher } from "./file-news.ts";
 import { readContainerLog } from "./logs/container-log.ts";
 import { inheritLog } from "./logs/inherited-log.ts";
 import { LogChanges } from "./logs/log-changes.ts";
@@ -64,7 +64,7 @@ export interface MonitoredContainersPorts {
   readonly clock: Clock;
   readonly log: Logger;
   /** Called once, on first use. */
-  readonly openKind: (place: MonitoredPlace) => ContainerKind;
+  readonly openKind: (place: HostState) => ContainerKind;
 }
 
 export interface MonitoredContainersOptions {
@@ -113,7 +113,7 @@ export class MonitoredContainers implements ContainerRuntime {
   readonly #options: MonitoredContainersOptions;
   readonly #directories: RuntimeDirectories;
   readonly #permits: Permits;
-  readonly #news: FileNews;
+  readonly #inotify: InotifyWatcher;
   readonly #exits: ExitWatch;
   readonly #statuses: StatusReader;
   readonly #rotation = new LogRotation();
@@ -131,46 +131,46 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#directories = runtimeDirectories(options.root);
     this.#permits = new Permits(options.parallelMax);
     this.#statuses = new StatusReader(() => clock.now());
-    this.#news = new FileNews(ports);
+    this.#inotify = new InotifyWatcher(ports);
     this.#disk = new DiskWatch(
-      { ...ports, onExcess: (id, used, limit) => this.#endForDisk(id, used, limit) },
+      { ...ports, onExcess: (id, used, limit) => this.#killForDiskUsage(id, used, limit) },
       { pauseMinMs: options.diskPauseMs },
     );
     this.#exits = new ExitWatch(
       {
         clock,
-        news: this.#news,
+        inotify: this.#inotify,
         ids: () => listIds(this.#directories.containers),
         statusOf: (id) => this.#status(id),
       },
       { exitsDirectory: this.#directories.exits, scanIntervalMs: options.scanIntervalMs },
     );
     const changed = (id: string): void => {
-      this.#rotation.look(id);
-      this.#statuses.doubt(id);
-      this.#exits.look(id);
+      this.#rotation.check(id);
+      this.#statuses.invalidate(id);
+      this.#exits.check(id);
     };
-    this.#logChanges = new LogChanges({ clock, news: this.#news, changed });
+    this.#logChanges = new LogChanges({ clock, inotify: this.#inotify, changed });
   }
 
   async create(spec: ContainerSpec): Promise<void> {
     const { paths } = this.#container(spec.id);
-    if (!existsSync(paths.pid) || this.#metas.read(paths) === undefined) await this.#createAnew(spec);
+    if (!existsSync(paths.pid) || this.#metas.read(paths) === undefined) await this.#createFresh(spec);
     if (spec.replaces !== undefined) await this.remove(spec.replaces);
   }
 
-  async #createAnew(spec: ContainerSpec): Promise<void> {
+  async #createFresh(spec: ContainerSpec): Promise<void> {
     const opened = this.#open();
     await this.#change("create", spec.id, async () => {
       await this.#tearDown(spec.id);
       try {
-        const answer = await opened.kind.make(this.#newContainer(spec, opened));
-        if (!answer.ok) throw describeFailure(spec.id, "create", answer.detail);
+        const result = await opened.kind.make(this.#newContainer(spec, opened));
+        if (!result.ok) throw describeFailure(spec.id, "create", result.detail);
       } catch (error) {
         await this.#tearDown(spec.id);
         throw error;
       }
-      this.#tend(this.#container(spec.id));
+      this.#startMonitoring(this.#container(spec.id));
     });
   }
 
@@ -225,7 +225,7 @@ export class MonitoredContainers implements ContainerRuntime {
   }
 
   async exec(id: string, request: ExecRequest): Promise<ExecSession> {
-    return this.#join("exec", id, (container) => this.#open().kind.exec(container, request));
+    return this.#openSession("exec", id, (container) => this.#open().kind.exec(container, request));
   }
 
   async attach(id: string, { terminal, ownsInput }: AttachOptions = {}): Promise<ExecSession> {
@@ -235,7 +235,7 @@ export class MonitoredContainers implements ContainerRuntime {
       const guardedPid = ownsInput === true ? readPid(paths.pid) : undefined;
       return attachTo(ports, { directory: paths.directory, terminal, isFromStart: true, guardedPid });
     }
-    return this.#join("attach to", id, ({ paths: { directory } }) =>
+    return this.#openSession("attach to", id, ({ paths: { directory } }) =>
       attachTo(ports, { directory, terminal }),
     );
   }
@@ -282,7 +282,7 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async close(): Promise<void> {
     this.#exits.close();
-    this.#news.close();
+    this.#inotify.close();
     this.#disk.close();
     const opened = this.#opened;
     if (opened === undefined) return;
@@ -304,7 +304,7 @@ export class MonitoredContainers implements ContainerRuntime {
     const containers = listIds(this.#directories.containers).map((id) => this.#container(id));
     const place = { directories: this.#directories, tree, metas: this.#metas };
     this.#opened = { tree, conmonPath, kind: this.#ports.openKind(place) };
-    for (const container of containers) this.#tend(container);
+    for (const container of containers) this.#startMonitoring(container);
     return this.#opened;
   }
 
@@ -321,7 +321,7 @@ export class MonitoredContainers implements ContainerRuntime {
   }
 
   /** Opens an exec or attach session with a running container. */
-  async #join(
+  async #openSession(
     attempt: string,
     id: string,
     open: (container: MonitoredContainer) => Promise<ExecSession>,
@@ -371,7 +371,7 @@ export class MonitoredContainers implements ContainerRuntime {
   }
 
   /** Starts log rotation and disk monitoring for a container, including one created by an earlier agent. */
-  #tend({ id, paths }: MonitoredContainer): void {
+  #startMonitoring({ id, paths }: MonitoredContainer): void {
     if (existsSync(paths.exit)) return;
     this.#logChanges.add(id, paths.directory);
     const meta = this.#metas.read(paths);
@@ -381,7 +381,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#disk.add(id, { directories: [paths.directory, volumes], bytesMax: meta.ephemeralBytes });
   }
 
-  async #endForDisk(id: string, usedBytes: number, limitBytes: number): Promise<void> {
+  async #killForDiskUsage(id: string, usedBytes: number, limitBytes: number): Promise<void> {
     if (this.#status(id)?.phase !== "running") return;
     const message = `it used ${mebibytes(usedBytes)} MiB of the node's disk, over its limit of ${mebibytes(limitBytes)} MiB`;
     this.#ports.log.warn("killing a container that exceeded its disk limit", {

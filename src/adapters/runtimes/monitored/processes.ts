@@ -16,7 +16,7 @@ export function livesInCgroup(pid: number, group: string): boolean {
 }
 
 /** Returns whether the pid exists, including as a zombie. Does not check identity. */
-export function isThere(pid: number): boolean {
+export function pidExists(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (error) {

@@ -11,16 +11,16 @@ const badSettingWords = /\/proc\/sys\/|sysctl/;
 
 /** `attempt` is the failed operation, such as "create". `detail` is the runtime's error output. */
 export function describeFailure(id: string, attempt: string, detail: string): RuntimeError {
-  const words = plainWords(detail);
-  const code = badCommandWords.test(words)
+  const reason = plainWords(detail);
+  const code = badCommandWords.test(reason)
     ? "bad-command"
-    : badSettingWords.test(words)
+    : badSettingWords.test(reason)
       ? "bad-spec"
       : "failed";
-  return new RuntimeError(`${attempt} ${id}: ${words}`, {
+  return new RuntimeError(`${attempt} ${id}: ${reason}`, {
     code,
     id,
-    detail: words,
+    detail: reason,
   });
 }
 
@@ -37,8 +37,8 @@ export function unavailable(program: string, cause: unknown): RuntimeError {
 function plainWords(detail: string): string {
   const line = detail.split("\n").findLast((text) => text.trim() !== "") ?? "";
   const message = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
-  const words = message === undefined ? line : message.replaceAll('\\"', '"');
-  return words
+  const reason = message === undefined ? line : message.replaceAll('\\"', '"');
+  return reason
     .replace(/^(runc|crun) create failed: /, "")
     .replace(/^unable to start container process: /, "")
     .trim();

@@ -22,9 +22,9 @@ const endTimeoutMs = 5_000;
 const pollMinMs = 2;
 const pollMaxMs = 40;
 /** Pause between process scans, to cover the time from fork to exec on a slow machine. */
-const becomingMs = 10;
+const forkToExecMs = 10;
 /** Time to wait for an exec to finish in a process with a known pid. */
-const executingMs = 50;
+const execTimeoutMs = 50;
 
 export interface TeardownPorts {
   readonly clock: Clock;
@@ -40,13 +40,13 @@ export async function tearDown(
 ): Promise<void> {
   const { id, paths, cgroup } = container;
   const pid = readPid(paths.pid);
-  if (pid === undefined) await endInterruptedCreate(paths, clock);
-  else await endProcess(pid, container, clock);
+  if (pid === undefined) await killInterruptedCreate(paths, clock);
+  else await killProcess(pid, container, clock);
   if (cgroupProcesses(tree, cgroup).length > 0) killCgroup(tree, cgroup);
   const isEmpty = () => cgroupProcesses(tree, cgroup).length === 0;
   if (!(await waitUntil(clock, isEmpty))) throw new Error(`processes of ${id} did not exit after SIGKILL`);
   // Wait for conmon, which records the exit in directories that are removed below.
-  await endMonitor(id, paths, clock);
+  await stopMonitor(id, paths, clock);
   await release();
   if (!(await waitUntil(clock, () => removeCgroup(tree, cgroup))))
     throw new Error(`the cgroup of ${id} is still in use`);
@@ -59,18 +59,18 @@ export async function tearDown(
  * config path as an argument. A process has no arguments during an exec, so wait briefly in that case. Other
  * arguments mean that the pid has been reused.
  */
-async function endProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
-  const end = clock.now() + executingMs;
+async function killProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
+  const end = clock.now() + execTimeoutMs;
   for (;;) {
     // Read the arguments once, because an exec may start or finish between two reads.
-    const words = argumentsOf(pid);
-    if (words.includes(paths.config) || livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
-    if (words.length > 0 || !hasThreads(pid) || clock.now() >= end) return;
+    const args = argumentsOf(pid);
+    if (args.includes(paths.config) || livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
+    if (args.length > 0 || !hasThreads(pid) || clock.now() >= end) return;
     await pause(clock, 1);
   }
 }
 
-async function endMonitor(id: string, paths: BundlePaths, clock: Clock): Promise<void> {
+async function stopMonitor(id: string, paths: BundlePaths, clock: Clock): Promise<void> {
   const pid = readPid(paths.conmonPid);
   if (pid === undefined) return;
   const isGone = () => !livesWithArgument(pid, id);
@@ -83,15 +83,15 @@ async function endMonitor(id: string, paths: BundlePaths, clock: Clock): Promise
  * Kills the conmon and OCI runtime left by an agent that died during create. Both have the bundle as an
  * argument. A process in the middle of an exec has no arguments, so two consecutive scans must find nothing.
  */
-async function endInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<void> {
-  for (let quietLooks = 0; quietLooks < 2; quietLooks += 1) {
-    if (quietLooks > 0) await pause(clock, becomingMs);
+async function killInterruptedCreate(paths: BundlePaths, clock: Clock): Promise<void> {
+  for (let emptyScans = 0; emptyScans < 2; emptyScans += 1) {
+    if (emptyScans > 0) await pause(clock, forkToExecMs);
     const working = processesWithArgument(paths.directory);
     if (working.length === 0) continue;
     for (const pid of working) sendSignal(pid, SIGKILL);
     // A process loses its arguments before its last thread exits, and that thread may still create a cgroup.
     await waitUntil(clock, () => working.every((pid) => !hasThreads(pid)));
-    quietLooks = -1;
+    emptyScans = -1;
   }
 }
 

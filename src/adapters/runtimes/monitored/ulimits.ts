@@ -57,7 +57,7 @@ export function rlimitsOf(
     if (hard > max)
       return {
         ok: false,
-        detail: `the limit ${name} can be at most ${max} on this node, not ${wordsOf(hard)}`,
+        detail: `the limit ${name} can be at most ${max} on this node, not ${formatAmount(hard)}`,
       };
     limits.push({ name, number, soft, hard });
   }
@@ -68,7 +68,7 @@ export function amountOf(text: string): bigint {
   return text === unlimited ? infinity : BigInt(text);
 }
 
-function wordsOf(amount: bigint): string {
+function formatAmount(amount: bigint): string {
   return amount === infinity ? unlimited : String(amount);
 }
 

@@ -62,7 +62,7 @@ export class AppArmor {
 
   /** Returns the profile name for a container, or undefined if none applies or it cannot be loaded. */
   async profileFor(spec: ContainerSpec, capabilities: readonly string[]): Promise<string | undefined> {
-    if (!this.#isOn || isOpen(spec, capabilities)) return undefined;
+    if (!this.#isOn || needsUnconfined(spec, capabilities)) return undefined;
     // Reload if needed: cleanup tools unload profiles that have no file under /etc.
     if (this.#loading !== undefined && (await this.#loading) && !this.#isLoaded()) this.#loading = undefined;
     this.#loading ??= this.#load();
@@ -74,15 +74,15 @@ export class AppArmor {
   }
 
   async #load(): Promise<boolean> {
-    const complaint = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
-    if (complaint === undefined) return true;
-    this.#log.warn("containers run without an AppArmor profile", { error: complaint });
+    const failure = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
+    if (failure === undefined) return true;
+    this.#log.warn("containers run without an AppArmor profile", { error: failure });
     return false;
   }
 }
 
 /** Returns whether the spec requests privileges that the profile would block. */
-function isOpen(
+function needsUnconfined(
   { privileged, allSystemCalls, mounts = [] }: ContainerSpec,
   capabilities: readonly string[],
 ): boolean {

@@ -10,7 +10,7 @@ import { commandName } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import { isMountTree } from "./staging.ts";
 
-export type CopyPlace =
+export type CopyLocation =
   | { readonly ok: true; readonly root: string; readonly path: string }
   | { readonly ok: false; readonly detail: string; readonly helps?: readonly Advice[] };
 
@@ -25,7 +25,7 @@ const mountsSchema = v.object({
   ),
 });
 
-export interface CopyPlaceInput {
+export interface CopyLocationInput {
   /** The overlay's merged directory. */
   readonly merged: string;
   /** The text of config.json. */
@@ -37,10 +37,16 @@ export interface CopyPlaceInput {
   readonly isSandboxed: boolean;
 }
 
-export function copyPlace({ merged, config, path, isWriting, isSandboxed }: CopyPlaceInput): CopyPlace {
+export function copyLocation({
+  merged,
+  config,
+  path,
+  isWriting,
+  isSandboxed,
+}: CopyLocationInput): CopyLocation {
   const clean = posix.normalize(path);
   const isIn = (directory: string): boolean => `${clean}/`.startsWith(`${directory}/`);
-  const memory = (directory: string): CopyPlace => ({
+  const memory = (directory: string): CopyLocation => ({
     ok: false,
     detail: `${directory} is a tmpfs that only the container can see; while it runs, use ${commandName("exec")} with tar`,
     helps: [{ kind: "exec" }],

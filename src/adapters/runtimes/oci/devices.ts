@@ -22,9 +22,9 @@ export type DevicesResult =
  * Resolves the requested devices. A directory such as /dev/dri expands to all devices in it. Of two devices
  * at one path, the later wins.
  */
-export function devicesOf(asked: readonly Device[] = []): DevicesResult {
+export function devicesOf(requested: readonly Device[] = []): DevicesResult {
   const devices: OciDevice[] = [];
-  for (const device of asked) {
+  for (const device of requested) {
     const parts = devicePartsOf(device);
     const found = nodesAt(parts);
     if (found === undefined) return { ok: false, detail: `there is no device ${parts.source} on this node` };

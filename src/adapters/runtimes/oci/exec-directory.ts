@@ -4,7 +4,7 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { isThere } from "../monitored/processes.ts";
+import { pidExists } from "../monitored/processes.ts";
 
 const sessionsDirectory = "/run/muster-exec";
 
@@ -12,7 +12,7 @@ const sessionsDirectory = "/run/muster-exec";
 export function makeExecDirectory(): string {
   mkdirSync(sessionsDirectory, { recursive: true, mode: 0o700 });
   for (const name of readdirSync(sessionsDirectory))
-    if (/^\d+-/.test(name) && !isThere(Number.parseInt(name, 10)))
+    if (/^\d+-/.test(name) && !pidExists(Number.parseInt(name, 10)))
       rmSync(join(sessionsDirectory, name), { recursive: true, force: true });
   return mkdtempSync(join(sessionsDirectory, `${process.pid}-`));
 }

@@ -11,7 +11,7 @@ import { killGroupCommand } from "../monitored/sessions/input-guard.ts";
 import { resolveImageUser, type ImageUser } from "../monitored/image-user.ts";
 import { effectiveCapabilities } from "../monitored/capabilities.ts";
 import { execEnvironment } from "../monitored/environment.ts";
-import { SIGKILL, isThere, sendSignal } from "../monitored/processes.ts";
+import { SIGKILL, pidExists, sendSignal } from "../monitored/processes.ts";
 import { describeFailure } from "../monitored/runtime-failure.ts";
 import { watchDirectory } from "../monitored/watch-directory.ts";
 import { configText } from "./config-text.ts";
@@ -45,7 +45,7 @@ export async function execInContainer(
   let local: LocalProcess | undefined;
   let pid: number | undefined;
   const hasProgramEnded = (): boolean =>
-    pid !== undefined && options.killInside === undefined && !isThere(pid);
+    pid !== undefined && options.killInside === undefined && !pidExists(pid);
   try {
     writeFileSync(processFile, configText(execProcess(id, paths, request)), { mode: 0o600 });
     const pidOption = options.killInside === undefined ? "--pid-file" : "--internal-pid-file";
@@ -123,16 +123,16 @@ async function startedPid(
 
 async function startFailure(id: string, local: LocalProcess, program: string): Promise<RuntimeError> {
   const decoder = new TextDecoder();
-  let said = "";
-  for await (const chunk of local.output) said += decoder.decode(chunk.data);
+  let output = "";
+  for await (const chunk of local.output) output += decoder.decode(chunk.data);
   // When gVisor cannot load a program it closes the streams, and so loses its own error message.
   // Do not reword "exec: ": agents of every release redact by this text (model/rights/withheld.ts).
-  if (said === "" && (await local.exited) === endedBySigpipe)
+  if (output === "" && (await local.exited) === endedBySigpipe)
     return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
-  const failure = describeFailure(id, "exec", said.trim());
+  const failure = describeFailure(id, "exec", output.trim());
   if (!failure.message.includes("setns process")) return failure;
-  const advice = "exec in a container with a user namespace requires crun, or runc 1.2.2 or later";
-  return describeFailure(id, "exec", `${failure.message}: ${advice}`);
+  const hint = "exec in a container with a user namespace requires crun, or runc 1.2.2 or later";
+  return describeFailure(id, "exec", `${failure.message}: ${hint}`);
 }
 
 /** Returns the `process` section of the container's config, with the request's overrides. */

@@ -29,7 +29,7 @@ export interface ImageVolumesInput {
 }
 
 /** Creates the missing image volumes. Returns their mounts, which must precede the user's. */
-export async function makeImageVolumes(
+export async function createImageVolumes(
   spec: ContainerSpec,
   { merged, root, owner, kept }: ImageVolumesInput,
 ): Promise<readonly ContainerMount[]> {
@@ -37,7 +37,7 @@ export async function makeImageVolumes(
     ...(spec.mounts ?? []).map(({ target }) => target),
     ...(spec.files ?? []).map(({ path }) => path),
   ];
-  const isLeftOut = (path: string): boolean =>
+  const isSkipped = (path: string): boolean =>
     isSystemPath(path) ||
     path.startsWith("/dev/") ||
     targets.some((target) => `${path}/`.startsWith(`${target}/`));
@@ -45,16 +45,16 @@ export async function makeImageVolumes(
     mkdirSync(missing, { mode: 0o755 });
     if (owner !== 0) chownSync(missing, owner, owner);
   };
-  const places = new Set<string>();
+  const paths = new Set<string>();
   for (const volume of spec.imageVolumes ?? []) {
     const path = posix.join("/", volume);
-    if (path.length > pathBytesMax || path.includes("\0") || isLeftOut(path)) continue;
+    if (path.length > pathBytesMax || path.includes("\0") || isSkipped(path)) continue;
     const found = followInside(merged, path, make);
     // Check again, because a symlink in the image may have led to a system path or a mount.
-    if (found?.stat.isDirectory() === true && !isLeftOut(found.path)) places.add(found.path);
+    if (found?.stat.isDirectory() === true && !isSkipped(found.path)) paths.add(found.path);
   }
   const mounts: ContainerMount[] = [];
-  for (const target of places) {
+  for (const target of paths) {
     if (kept === undefined && spec.readOnlyRoot !== true) continue;
     const source = kept === undefined ? join(root, target) : await keptVolume(spec.id, kept, merged, target);
     mounts.push({ kind: "bind", source, target, readOnly: false });

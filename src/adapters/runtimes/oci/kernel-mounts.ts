@@ -33,7 +33,7 @@ const cloneTree = 0x1 | 0x8_0000;
 const moveEmptyPath = 0x4;
 const emptyPath = 0x1000;
 /** AT_RECURSIVE. */
-const withAllBelow = 0x8000;
+const atRecursive = 0x8000;
 const readOnlyAttribute = 1n;
 const idMapAttribute = 0x10_0000n;
 
@@ -79,13 +79,13 @@ export class KernelMounts {
    * Makes the directory an unbindable mount, so that recursive binds of a parent do not copy the mounts in
    * it.
    */
-  setApart(directory: string): void {
+  makeUnbindable(directory: string): void {
     this.bind(directory, directory);
     this.#change(`make ${directory} unbindable`, "none", directory, unbindableFlag);
   }
 
   /** Sets recursive private propagation, or slave propagation if `isReceiving`. */
-  part(target: string, isReceiving = false): void {
+  isolatePropagation(target: string, isReceiving = false): void {
     const flag = isReceiving ? slaveFlag : privateFlag;
     this.#change(`set the mount propagation of ${target}`, "none", target, flag | recursiveFlag);
   }
@@ -95,7 +95,7 @@ export class KernelMounts {
     const path = cString(target);
     const attributes = new BigUint64Array([readOnlyAttribute, 0n, 0n, 0n]);
     const size = attributes.byteLength;
-    if (this.#call(mountSetattrCall, currentDirectory, path, withAllBelow, attributes, size) === 0) return;
+    if (this.#call(mountSetattrCall, currentDirectory, path, atRecursive, attributes, size) === 0) return;
     const errno = this.#libc.errno();
     if (errno !== constants.errno.ENOSYS) throw new SystemCallError(`make ${target} read-only`, errno);
     this.#change(`make ${target} read-only`, "none", target, remountFlag | bindFlag | readOnlyFlag);
@@ -111,7 +111,7 @@ export class KernelMounts {
    * Bind-mounts `source` with the ID mapping of the user namespace `namespaceFd` (mount_setattr(2),
    * "ID-mapped mounts"). Needs Linux 5.12 and filesystem support.
    */
-  bindShifted(source: string, target: string, namespaceFd: number): void {
+  bindIdMapped(source: string, target: string, namespaceFd: number): void {
     const from = cString(source);
     const path = cString(target);
     const nothing = cString("");

@@ -17,7 +17,7 @@ export interface Machine {
   /** The hard limit on open files for containers. */
   readonly filesMax: number;
   /** The CPUs' thermal_throttle directories, which are a side channel like /proc/interrupts. */
-  readonly heatCounters: readonly string[];
+  readonly thermalCounters: readonly string[];
   /** The agent's oom_score_adj, from -1000 to 1000. Lowering it needs a capability. */
   readonly oomScoreAdj: number;
   /** The agent's capabilities, which limit what it can grant. */
@@ -39,7 +39,7 @@ export function openMachine(tree: CgroupTree): Machine {
     hasRecursiveReadOnly: mounts.canSetAttributes(),
     hasSwapLimit: hasSwapLimit(tree),
     filesMax: Math.min(openFiles.hard, ownFilesMax()),
-    heatCounters: findHeatCounters(),
+    thermalCounters: findThermalCounters(),
     oomScoreAdj: Number(readFileSync("/proc/self/oom_score_adj", "utf8")),
     capabilities: ownCapabilities(),
     mustHave: (...names) => {
@@ -61,7 +61,7 @@ function missing(names: readonly string[]): RuntimeError {
   return unavailable(names.join(" or "), names.length > 1 ? "none is installed" : "it is not installed");
 }
 
-function findHeatCounters(): readonly string[] {
+function findThermalCounters(): readonly string[] {
   const processors = "/sys/devices/system/cpu";
   return readdirSync(processors)
     .filter((name) => /^cpu\d+$/.test(name))

@@ -18,7 +18,7 @@ import { configText } from "./config-text.ts";
 import { writeContainerFiles } from "./container-files.ts";
 import { devicesOf, everyDevice, type OciDevice } from "./devices.ts";
 import { freeIdRange, idRange, type IdRange } from "./id-ranges.ts";
-import { makeImageVolumes } from "./image-volumes.ts";
+import { createImageVolumes } from "./image-volumes.ts";
 import type { Machine } from "./machine.ts";
 import { mountProblem } from "./mount-check.ts";
 import { lastGroup, networkSettings, ociConfig } from "./oci-config.ts";
@@ -28,8 +28,8 @@ import type { RuntimeProgram } from "./runtime-program.ts";
 import type { KeyedLock } from "../../../linux/keyed-lock.ts";
 import type { Sandboxes } from "./sandbox.ts";
 import { fillVolumes } from "./volume-fill.ts";
-import { stageParts } from "./volume-parts.ts";
-import { ShiftedMounts, withUserNamespace } from "./shifted-mounts.ts";
+import { stageSubpaths } from "./volume-parts.ts";
+import { IdMappedMounts, withUserNamespace } from "./shifted-mounts.ts";
 import { makeStaging, stagingDirectory } from "./staging.ts";
 
 export interface BundlePorts {
@@ -92,10 +92,10 @@ export function openBundle(
 }
 
 function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeProgram): string | undefined {
-  const asked = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
-  if (asked.has("shared") && !program.canShareMounts)
+  const requested = new Set(mounts.map((mount) => (mount.kind === "bind" ? mount.propagation : undefined)));
+  if (requested.has("shared") && !program.canShareMounts)
     return `${program.name} cannot share mounts with this node: use slave propagation, or the runtime runc`;
-  return asked.has("slave") && !program.sharesKernel
+  return requested.has("slave") && !program.sharesKernel
     ? `${program.name} has its own kernel, which does not support slave mount propagation`
     : undefined;
 }
@@ -114,19 +114,22 @@ export async function fillBundle(
   }: OpenBundle & { readonly program: RuntimeProgram; readonly pidsMax: number },
 ): Promise<void> {
   await fillVolumes(given, paths, { mounts: machine.mounts, fills });
-  const declared = given.mounts?.map((mount) => receiving(mount, paths)) ?? [];
-  const staged = stageParts({ id: given.id, directory: paths.directory, mounts: declared }, machine.mounts);
+  const declared = given.mounts?.map((mount) => withDefaultPropagation(mount, paths)) ?? [];
+  const staged = stageSubpaths(
+    { id: given.id, directory: paths.directory, mounts: declared },
+    machine.mounts,
+  );
   const spec = { ...given, mounts: staged };
   const sandbox =
     spec.sandbox === undefined ? undefined : await sandboxes.ensure(spec.sandbox, spec.sharedMemoryBytes);
   const tree =
-    range === undefined ? plainTree(spec, paths, machine) : await shiftedTree(spec, paths, machine, range);
+    range === undefined ? plainTree(spec, paths, machine) : await idMappedTree(spec, paths, machine, range);
   if (range !== undefined && spec.networkNamespace !== undefined)
     await applyNetworkSettings(spec, spec.networkNamespace);
   const user = withGroups(paths.merged, resolveImageUser(paths.merged, spec.user), spec.groups);
   if (!user.ok) throw badCommand(spec.id, user.detail);
   const owner = range?.base ?? 0;
-  openMemoryMounts(spec, paths.merged);
+  chmodTmpfsTargets(spec, paths.merged);
   const { mounts, files } = nestMounts(
     {
       id: spec.id,
@@ -143,7 +146,7 @@ export async function fillBundle(
     root: tree.root,
     mounts,
     files,
-    imageVolumes: await makeImageVolumes(spec, {
+    imageVolumes: await createImageVolumes(spec, {
       merged: paths.merged,
       root: tree.root,
       owner,
@@ -160,7 +163,7 @@ export async function fillBundle(
     hasSwapLimit: machine.hasSwapLimit,
     sandbox,
     idRange: range,
-    heatCounters: machine.heatCounters,
+    thermalCounters: machine.thermalCounters,
     canRecurseReadOnly: program.knowsRecursiveReadOnly && machine.hasRecursiveReadOnly,
     sharesKernel: program.sharesKernel,
     appArmorProfile: program.sharesKernel ? await appArmor.profileFor(spec, capabilities) : undefined,
@@ -172,7 +175,7 @@ export async function fillBundle(
  * Defaults to slave propagation for a bind mount that contains the containers' roots. A private copy would
  * keep other containers' mounts busy and prevent their removal.
  */
-function receiving(mount: ContainerMount, paths: BundlePaths): ContainerMount {
+function withDefaultPropagation(mount: ContainerMount, paths: BundlePaths): ContainerMount {
   const isAround = mount.kind === "bind" && isWithin(paths.merged, mount.source);
   return isAround ? { propagation: "slave", ...mount } : mount;
 }
@@ -181,7 +184,7 @@ function receiving(mount: ContainerMount, paths: BundlePaths): ContainerMount {
  * Works around runc before 1.1.8, which gives a tmpfs the mode of the directory that it covers and ignores
  * the `mode` option. Changing that directory in the writable layer is harmless, because the tmpfs hides it.
  */
-function openMemoryMounts({ mounts = [] }: ContainerSpec, merged: string): void {
+function chmodTmpfsTargets({ mounts = [] }: ContainerSpec, merged: string): void {
   for (const { kind, target } of mounts) {
     const found = kind === "tmpfs" ? followInside(merged, target) : undefined;
     if (found?.stat.isDirectory() === true) chmodSync(join(merged, found.path), memoryMode);
@@ -213,7 +216,7 @@ function plainTree(spec: ContainerSpec, paths: BundlePaths, { mounts }: Machine)
   return { root: paths.merged, mounts: spec.mounts ?? [] };
 }
 
-function shiftedTree(
+function idMappedTree(
   spec: ContainerSpec,
   paths: BundlePaths,
   { mounts }: Machine,
@@ -224,7 +227,7 @@ function shiftedTree(
   return withUserNamespace(range, (namespaceFd) => {
     const staging = stagingDirectory(paths.directory);
     makeStaging(staging, range.base);
-    const shifted = new ShiftedMounts({ mounts }, staging, namespaceFd);
+    const shifted = new IdMappedMounts({ mounts }, staging, namespaceFd);
     try {
       shifted.withLayers(spec.layers, (layers) =>
         mountOverlay(mounts, paths.merged, { layers, upper: paths.upper, work: paths.work }),
@@ -248,7 +251,7 @@ function shiftedTree(
 async function applyNetworkSettings({ id, sysctls }: ContainerSpec, namespace: string): Promise<void> {
   const all = { ...networkSettings(lastGroup), ...sysctls };
   const settings = Object.entries(all).map(([name, value]) => `${name}=${value}`);
-  const words = ["nsenter", `--net=${namespace}`, "sysctl", "-q", "-w", ...settings];
-  const { exitCode, stderr } = await runProgram(words, { timeoutMs: settingsTimeoutMs });
+  const argv = ["nsenter", `--net=${namespace}`, "sysctl", "-q", "-w", ...settings];
+  const { exitCode, stderr } = await runProgram(argv, { timeoutMs: settingsTimeoutMs });
   if (exitCode !== 0) throw badSpec(id, `the network sysctls were refused: ${stderr.trim()}`);
 }

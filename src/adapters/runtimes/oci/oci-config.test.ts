@@ -32,7 +32,7 @@ function config(changes: Partial<ContainerSpec>, others: Partial<ConfigInput> = 
     filesMax: 4_096,
     oomScoreAdj: 0,
     hasSwapLimit: true,
-    heatCounters: ["/sys/devices/system/cpu/cpu0/thermal_throttle"],
+    thermalCounters: ["/sys/devices/system/cpu/cpu0/thermal_throttle"],
     files: [],
     sandbox: undefined,
     idRange: undefined,

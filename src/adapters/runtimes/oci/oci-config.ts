@@ -35,7 +35,7 @@ export interface ConfigInput {
   readonly filesMax: number;
   readonly oomScoreAdj: number;
   readonly hasSwapLimit: boolean;
-  readonly heatCounters: readonly string[];
+  readonly thermalCounters: readonly string[];
   readonly files: readonly ContainerFile[];
   readonly sandbox: Sandbox | undefined;
   /** The user namespace's range of host IDs; undefined without a user namespace. */
@@ -150,7 +150,7 @@ export function ociConfig(input: ConfigInput): object {
         : {
             maskedPaths: [
               ...maskedPaths,
-              ...input.heatCounters,
+              ...input.thermalCounters,
               ...(isNetworkForeign ? maskedForeignPaths : []),
             ],
             readonlyPaths,

@@ -9,11 +9,11 @@ import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
 import { isContainerId } from "../monitored/bundle.ts";
-import type { ConmonAnswer } from "../monitored/conmon.ts";
+import type { ConmonResult } from "../monitored/conmon.ts";
 import type {
   ContainerKind,
   MonitoredContainer,
-  MonitoredPlace,
+  HostState,
   NewContainer,
 } from "../monitored/container-kind.ts";
 import {
@@ -24,7 +24,7 @@ import {
 import { isProcessOf, sendSignal, SIGKILL } from "../monitored/processes.ts";
 import { badCommand, badSpec, describeFailure, failed } from "../monitored/runtime-failure.ts";
 import { AppArmor } from "./apparmor.ts";
-import { copyPlace } from "./copy-place.ts";
+import { copyLocation } from "./copy-place.ts";
 import { execInContainer } from "./exec.ts";
 import { openMachine, type Machine } from "./machine.ts";
 import { fillBundle, openBundle } from "./make-bundle.ts";
@@ -53,12 +53,12 @@ export const ociRuntimeDefaults = {
 } as const;
 
 export function ociRuntime(ports: OciRuntimePorts, options: OciRuntimeOptions): MonitoredContainers {
-  const openKind = (place: MonitoredPlace) => new OciContainers(place, ports, options);
+  const openKind = (place: HostState) => new OciContainers(place, ports, options);
   return new MonitoredContainers({ ...ports, openKind }, options);
 }
 
 class OciContainers implements ContainerKind {
-  readonly #place: MonitoredPlace;
+  readonly #place: HostState;
   readonly #options: OciRuntimeOptions;
   readonly #machine: Machine;
   readonly #commands: RuntimeCommands;
@@ -66,7 +66,7 @@ class OciContainers implements ContainerKind {
   readonly #fills = new KeyedLock();
   readonly #appArmor: AppArmor;
 
-  constructor(place: MonitoredPlace, { log }: OciRuntimePorts, options: OciRuntimeOptions) {
+  constructor(place: HostState, { log }: OciRuntimePorts, options: OciRuntimeOptions) {
     const { directories, metas, tree } = place;
     this.#place = place;
     this.#options = options;
@@ -85,7 +85,7 @@ class OciContainers implements ContainerKind {
     });
   }
 
-  async make(container: NewContainer): Promise<ConmonAnswer> {
+  async make(container: NewContainer): Promise<ConmonResult> {
     const { id, spec } = container;
     if (spec.layers.length === 0) throw failed(id, "create", "an image without layers has no root");
     if (spec.args.length === 0) throw badCommand(id, "no command is given");
@@ -163,7 +163,7 @@ class OciContainers implements ContainerKind {
       return { ...target, root: `/proc/${pid}/root` };
     const config = readIfThere(paths.config) ?? '{"mounts":[]}';
     const isSandboxed = pid !== undefined;
-    const place = copyPlace({ merged: paths.merged, config, path, isWriting, isSandboxed });
+    const place = copyLocation({ merged: paths.merged, config, path, isWriting, isSandboxed });
     if (place.ok) return { ...target, root: place.root, path: place.path };
     const { detail, helps } = place;
     throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, {

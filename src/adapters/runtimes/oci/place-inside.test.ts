@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { withPlaceInside } from "./place-inside.ts";
+import { withPathInside } from "./place-inside.ts";
 
 let here = "";
 beforeEach(() => {
@@ -23,10 +23,10 @@ afterEach(() => rmSync(here, { recursive: true }));
 test("missing directories and files are created once and then reused", () => {
   const shared = join(here, "shared");
   for (let round = 0; round < 2; round += 1) {
-    withPlaceInside(shared, { path: "a/b", isDirectory: true }, (place) =>
+    withPathInside(shared, { path: "a/b", isDirectory: true }, (place) =>
       writeFileSync(`${place}/round`, `${round}`),
     );
-    withPlaceInside(shared, { path: "a/c/file", isDirectory: false }, () => {});
+    withPathInside(shared, { path: "a/c/file", isDirectory: false }, () => {});
   }
   expect(readFileSync(join(shared, "a/b/round"), "utf8")).toBe("1");
   expect(readFileSync(join(shared, "a/c/file"), "utf8")).toBe("");
@@ -34,7 +34,7 @@ test("missing directories and files are created once and then reused", () => {
 
 test("swapping a directory for a symlink does not redirect an open path", () => {
   const shared = join(here, "shared");
-  withPlaceInside(shared, { path: "way/made", isDirectory: true }, (place) => {
+  withPathInside(shared, { path: "way/made", isDirectory: true }, (place) => {
     renameSync(join(shared, "way"), join(shared, "aside"));
     symlinkSync(join(here, "machine"), join(shared, "way"));
     writeFileSync(`${place}/x`, "");
@@ -48,7 +48,7 @@ test("symlinks and entries of the wrong type are refused", () => {
   symlinkSync("../machine", join(shared, "link"));
   writeFileSync(join(shared, "file"), "");
   const tryAt = (path: string, isDirectory: boolean) => () =>
-    withPlaceInside(shared, { path, isDirectory }, () => {});
+    withPathInside(shared, { path, isDirectory }, () => {});
   for (const path of ["link", "link/deeper"]) expect(tryAt(path, true)).toThrow("link is a link");
   expect(tryAt("file/deeper", true)).toThrow("file is not a directory");
   expect(tryAt("file", true)).toThrow("file is not a directory");

@@ -22,7 +22,7 @@ const step = pathOnly | constants.O_NOFOLLOW;
 const newFile = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
 
 /** Thrown when a path component is a symlink or has the wrong type. The message names the component. */
-export class PlaceRefusal extends Error {
+export class UnsafePathError extends Error {
   override readonly name = "PlaceRefusal";
   readonly isLink: boolean;
 
@@ -32,7 +32,7 @@ export class PlaceRefusal extends Error {
   }
 }
 
-export interface PlaceWanted {
+export interface PathRequest {
   /** A normalized path relative to the directory. */
   readonly path: string;
   /** Undefined accepts either type, and creates a directory if the path is missing. */
@@ -45,17 +45,17 @@ export interface PlaceWanted {
  * Calls `use` with a /proc/self/fd path that stays valid despite renames. As in Docker, missing directories
  * or an empty file are created.
  */
-export function withPlaceInside<T>(directory: string, wanted: PlaceWanted, use: (place: string) => T): T {
-  using place = openPlaceInside(directory, wanted);
+export function withPathInside<T>(directory: string, wanted: PathRequest, use: (place: string) => T): T {
+  using place = openPathInside(directory, wanted);
   return use(place.path);
 }
 
-export interface OpenPlace extends Disposable {
+export interface OpenPath extends Disposable {
   /** A /proc/self/fd path, valid until this object is disposed. */
   readonly path: string;
 }
 
-export function openPlaceInside(directory: string, wanted: PlaceWanted): OpenPlace {
+export function openPathInside(directory: string, wanted: PathRequest): OpenPath {
   const names = wanted.path.split("/");
   let fd = openSync(directory, pathOnly | constants.O_DIRECTORY);
   try {
@@ -69,7 +69,7 @@ export function openPlaceInside(directory: string, wanted: PlaceWanted): OpenPla
       const problem = problemOf(fstatSync(fd), isDirectory);
       if (problem === undefined) continue;
       const shown = names.slice(0, index + 1).join("/");
-      throw new PlaceRefusal(`${shown} is ${problem.words}`, problem.isLink);
+      throw new UnsafePathError(`${shown} is ${problem.words}`, problem.isLink);
     }
   } catch (error) {
     closeSync(fd);

@@ -18,9 +18,9 @@ const upstreamFiles = [
   "/run/dnsmasq/resolv.conf",
 ] as const;
 
-type Asking = Pick<ContainerSpec, "names" | "resolvers" | "machineNamespaces">;
+type DnsSpec = Pick<ContainerSpec, "names" | "resolvers" | "machineNamespaces">;
 
-export function isInMachineNetwork({ machineNamespaces = [] }: Asking): boolean {
+export function isInMachineNetwork({ machineNamespaces = [] }: DnsSpec): boolean {
   return machineNamespaces.includes("network");
 }
 
@@ -28,10 +28,10 @@ export function isInMachineNetwork({ machineNamespaces = [] }: Asking): boolean 
  * Returns the text of a container's /etc/resolv.conf. `read` returns a host file's text, or undefined if it
  * is missing.
  */
-export function resolverFile(read: (path: string) => string | undefined, spec: Asking = {}): string {
+export function resolverFile(read: (path: string) => string | undefined, spec: DnsSpec = {}): string {
   const { names, resolvers = {} } = spec;
   const written = read(machineFile) ?? "";
-  const machine = withOwn(names === undefined ? written : withoutPatience(written), resolvers);
+  const machine = withOverrides(names === undefined ? written : withoutRetryOptions(written), resolvers);
   if (names !== undefined) {
     // List only the node: musl queries all nameservers in parallel and accepts the first response, even
     // NXDOMAIN.
@@ -57,14 +57,14 @@ export function resolverFile(read: (path: string) => string | undefined, spec: A
  * Removes the host's `timeout` and `attempts` options, which are meant for a single upstream server. The node
  * fronts all of them, and fails over within the resolver libraries' default timeout.
  */
-function withoutPatience(machine: string): string {
+function withoutRetryOptions(machine: string): string {
   return machine.replaceAll(/^\s*options\s.*$/gm, (line) =>
     line.replaceAll(/\s+(?:timeout|attempts):\S*/g, ""),
   );
 }
 
 /** Replaces the host's search domains and options with the spec's. */
-function withOwn(machine: string, { domains, options }: Resolvers): string {
+function withOverrides(machine: string, { domains, options }: Resolvers): string {
   const replaced = [...(domains === undefined ? [] : ["search", "domain"]), ...(options ? ["options"] : [])];
   const searched = domains?.filter((domain) => domain !== noDomain) ?? [];
   return [

@@ -101,7 +101,7 @@ export class RuntimeCommands {
     this.#gateReaders.get(id)?.abandon();
     this.#gateReaders.delete(id);
     await this.#deleteFiles(id, paths);
-    if (!this.#started.delete(id)) this.#endOldStart(id, paths);
+    if (!this.#started.delete(id)) this.#killStaleStart(id, paths);
   }
 
   async #deleteFiles(id: string, paths: BundlePaths): Promise<void> {
@@ -124,7 +124,7 @@ export class RuntimeCommands {
    * and does so forever once the FIFO is unlinked. Runs after the unlink, so that no command can start
    * waiting later.
    */
-  #endOldStart(id: string, paths: BundlePaths): void {
+  #killStaleStart(id: string, paths: BundlePaths): void {
     try {
       if (this.programOf(paths).hasStartGate) return;
     } catch {

@@ -75,7 +75,7 @@ export function runtimeProgram(name: string, tree: CgroupTree, locate: Locate): 
     hasVisibleProcess: !isSandbox,
     hasStartGate: family === "runc",
     knowsRecursiveReadOnly: family === "runc" || family === "crun",
-    canShareMounts: !isSandbox && !(family === "crun" && hasBothVersions(tree)),
+    canShareMounts: !isSandbox && !(family === "crun" && isHybridCgroups(tree)),
     unknownCapabilities: isSandbox ? ["PERFMON", "BPF", "CHECKPOINT_RESTORE"] : [],
     sharesKernel: !isSandbox,
   };
@@ -88,12 +88,12 @@ function familyOf(path: string): string {
     env: { GOMAXPROCS: "1" },
     timeout: versionTimeoutMs,
   });
-  const said = /^(\S+) version /.exec(stdout.toString())?.[1];
-  return said ?? basename(path).split(/[-.]/, 1)[0] ?? "";
+  const reported = /^(\S+) version /.exec(stdout.toString())?.[1];
+  return reported ?? basename(path).split(/[-.]/, 1)[0] ?? "";
 }
 
 /** Returns whether cgroup v1 and v2 are both mounted (hybrid mode). */
-function hasBothVersions(tree: CgroupTree): tree is CgroupTree & { readonly unified: string } {
+function isHybridCgroups(tree: CgroupTree): tree is CgroupTree & { readonly unified: string } {
   return !tree.isV2 && tree.unified !== undefined;
 }
 
@@ -104,6 +104,6 @@ function commandOf(
 ): RuntimeProgram["command"] {
   if (family === "runsc") return [path, "--network=host"];
   if (family !== "crun") return [path];
-  if (!hasBothVersions(tree)) return ["/bin/sh", "-c", ownInput, "sh", path];
+  if (!isHybridCgroups(tree)) return ["/bin/sh", "-c", ownInput, "sh", path];
   return [unshare, "--mount", "--propagation", "slave", "/bin/sh", "-c", withoutUnified, tree.unified, path];
 }

@@ -18,7 +18,7 @@ import { unmountAll } from "./staging.ts";
 
 const holderTimeoutMs = 10_000;
 
-export class ShiftedMounts {
+export class IdMappedMounts {
   readonly #mounts: KernelMounts;
   readonly #directory: string;
   readonly #namespaceFd: number;
@@ -60,7 +60,7 @@ export class ShiftedMounts {
   #bind(source: string, target: string): string {
     if (isDirectory(source)) mkdirSync(target, { mode: 0o711 });
     else writeFileSync(target, "", { mode: 0o600 });
-    this.#mounts.bindShifted(source, target, this.#namespaceFd);
+    this.#mounts.bindIdMapped(source, target, this.#namespaceFd);
     return target;
   }
 }

@@ -23,7 +23,7 @@ import { followInside } from "../monitored/inside-path.ts";
 import { badSpec } from "../monitored/runtime-failure.ts";
 import type { KernelMounts } from "./kernel-mounts.ts";
 import { mountOverlay } from "./overlay.ts";
-import { isPart, openPart } from "./volume-parts.ts";
+import { isSubpathMount, openSubpath } from "./volume-parts.ts";
 
 const permissionBits = 0o7777;
 
@@ -57,17 +57,17 @@ export async function fillVolumes(
   const fillAll = sources.reduceRight(
     (next, source) => () => fills.run(source, next),
     async () => {
-      const wholes = volumes.filter((volume) => !isPart(volume));
+      const wholes = volumes.filter((volume) => !isSubpathMount(volume));
       await fillEmpty(
         spec,
-        wholes.map((volume) => ({ ...volume, whole: wholeCopyOf(volume) })),
+        wholes.map((volume) => ({ ...volume, whole: completedCopyOf(volume) })),
         paths,
         mounts,
       );
       // Subpaths come last, because creating one makes its volume non-empty.
-      for (const part of volumes.filter(isPart)) {
-        using place = openPart(spec.id, part);
-        const fillable = { source: place.path, target: part.target, whole: wholeCopyOf(part) };
+      for (const part of volumes.filter(isSubpathMount)) {
+        using place = openSubpath(spec.id, part);
+        const fillable = { source: place.path, target: part.target, whole: completedCopyOf(part) };
         if (statSync(place.path).isDirectory()) await fillEmpty(spec, [fillable], paths, mounts);
       }
     },
@@ -112,18 +112,18 @@ async function fill(
   copy: string,
 ): Promise<void> {
   await copyTree(id, from, copy);
-  if (hasMoved(copy, whole)) return moveIn(whole, volume);
+  if (tryRename(copy, whole)) return moveIn(whole, volume);
   // The volumes are on another filesystem. With this prefix, the next volume removal cleans up after a crash.
   const beside = join(dirname(whole), `.removed-${Bun.randomUUIDv7()}`);
   try {
     await copyTree(id, from, beside);
-    if (hasMoved(beside, whole)) await moveIn(whole, volume);
+    if (tryRename(beside, whole)) await moveIn(whole, volume);
   } finally {
     await rm(beside, { recursive: true, force: true });
   }
 }
 
-function wholeCopyOf({ source, subpath }: Volume): string {
+function completedCopyOf({ source, subpath }: Volume): string {
   const part = subpath === undefined ? "" : `.${Bun.hash(subpath).toString(16)}`;
   return join(dirname(source), `.filling-${basename(source)}${part}`);
 }
@@ -133,7 +133,7 @@ async function moveIn(whole: string, volume: string): Promise<void> {
     const place = join(volume, name);
     // Skip entries that another container has created meanwhile. A volume that is itself a mount point stays
     // empty.
-    if (lstatSync(place, { throwIfNoEntry: false }) === undefined) hasMoved(join(whole, name), place);
+    if (lstatSync(place, { throwIfNoEntry: false }) === undefined) tryRename(join(whole, name), place);
   }
   const { uid, gid, mode } = statSync(whole);
   chownSync(volume, uid, gid);
@@ -142,7 +142,7 @@ async function moveIn(whole: string, volume: string): Promise<void> {
 }
 
 /** Renames `from` to `to`. Returns false if they are on different filesystems. */
-function hasMoved(from: string, to: string): boolean {
+function tryRename(from: string, to: string): boolean {
   try {
     renameSync(from, to);
     return true;

@@ -8,21 +8,21 @@ import { join } from "node:path";
 import type { ContainerMount } from "../../../ports/container-runtime.ts";
 import { badSpec } from "../monitored/runtime-failure.ts";
 import type { KernelMounts } from "./kernel-mounts.ts";
-import { openPlaceInside, PlaceRefusal, type OpenPlace } from "./place-inside.ts";
+import { openPathInside, UnsafePathError, type OpenPath } from "./place-inside.ts";
 import { makeStaging, partsName, stagingDirectory } from "./staging.ts";
 
-export type VolumePart = Extract<ContainerMount, { readonly kind: "bind" }> & { readonly subpath: string };
+export type SubpathMount = Extract<ContainerMount, { readonly kind: "bind" }> & { readonly subpath: string };
 
-export function isPart(mount: ContainerMount): mount is VolumePart {
+export function isSubpathMount(mount: ContainerMount): mount is SubpathMount {
   return mount.kind === "bind" && mount.subpath !== undefined;
 }
 
 /** Opens a volume's subpath. Throws RuntimeError for container `id` if it cannot be opened safely. */
-export function openPart(id: string, { source, subpath, target }: VolumePart): OpenPlace {
+export function openSubpath(id: string, { source, subpath, target }: SubpathMount): OpenPath {
   try {
-    return openPlaceInside(source, { path: subpath, isDirectory: undefined, inherits: true });
+    return openPathInside(source, { path: subpath, isDirectory: undefined, inherits: true });
   } catch (error) {
-    if (!(error instanceof PlaceRefusal || (error instanceof Error && "syscall" in error))) throw error;
+    if (!(error instanceof UnsafePathError || (error instanceof Error && "syscall" in error))) throw error;
     throw badSpec(id, `${target} cannot be mounted: in its volume, ${error.message}`);
   }
 }
@@ -30,7 +30,7 @@ export function openPart(id: string, { source, subpath, target }: VolumePart): O
 /**
  * Returns the mounts with each subpath replaced by a staged bind mount. `directory` is the bundle directory.
  */
-export function stageParts(
+export function stageSubpaths(
   {
     id,
     directory,
@@ -38,21 +38,21 @@ export function stageParts(
   }: { readonly id: string; readonly directory: string; readonly mounts: readonly ContainerMount[] },
   kernel: KernelMounts,
 ): readonly ContainerMount[] {
-  if (!mounts.some(isPart)) return mounts;
+  if (!mounts.some(isSubpathMount)) return mounts;
   const staging = stagingDirectory(directory);
   const parts = join(staging, partsName);
   makeStaging(staging);
   mkdirSync(parts, { mode: 0o700 });
   // Keep these mounts out of containers that mount a parent such as /run.
-  kernel.setApart(parts);
+  kernel.makeUnbindable(parts);
   return mounts.map((mount, index) => {
-    if (!isPart(mount)) return mount;
-    using place = openPart(id, mount);
+    if (!isSubpathMount(mount)) return mount;
+    using place = openSubpath(id, mount);
     const source = join(parts, String(index));
     if (statSync(place.path).isDirectory()) mkdirSync(source);
     else writeFileSync(source, "");
     kernel.bind(place.path, source);
-    kernel.part(source);
+    kernel.isolatePropagation(source);
     const { subpath: _subpath, ...whole } = mount;
     return { ...whole, source };
   });

@@ -26,9 +26,9 @@ export function launchRequestOf(
   const [program] = spec.args;
   if (program === undefined) return { ok: false, detail: "no command is given" };
   const workingDirectory = spec.workingDirectory === "" ? "/" : spec.workingDirectory;
-  const who = userOf(spec.user);
-  if (!who.ok) return who;
-  const env = withDefaults(spec.env, [defaultPath, `HOSTNAME=${spec.hostname}`, `HOME=${who.home}`]);
+  const user = userOf(spec.user);
+  if (!user.ok) return user;
+  const env = withDefaults(spec.env, [defaultPath, `HOSTNAME=${spec.hostname}`, `HOME=${user.home}`]);
   const why = whyNoDirectory(workingDirectory);
   if (why !== undefined) return { ok: false, detail: why };
   const found = findProgram(program, env, workingDirectory);
@@ -45,7 +45,7 @@ export function launchRequestOf(
       args: [...spec.args],
       env,
       workingDirectory,
-      ...who.ids,
+      ...user.ids,
       capabilities: granted.names.map(capabilityNumber),
       noNewPrivileges: spec.allowNewPrivileges !== true,
       ...(spec.networkNamespace === undefined ? {} : { networkNamespace: spec.networkNamespace }),
@@ -67,14 +67,14 @@ export function execRequestOf(base: LaunchRequest, request: ExecRequest): Launch
   const env = execEnvironment(base.env, request);
   const workingDirectory = request.workingDirectory ?? base.workingDirectory;
   const found = findProgram(program, env, workingDirectory);
-  const who = request.user === undefined ? undefined : userOf(request.user);
-  if (who?.ok === false) return who;
+  const user = request.user === undefined ? undefined : userOf(request.user);
+  if (user?.ok === false) return user;
   const { gate: _gate, ...rest } = base;
   return {
     ok: true,
     request: {
       ...rest,
-      ...(who === undefined ? {} : who.ids),
+      ...(user === undefined ? {} : user.ids),
       // Let the launcher report a missing program, with a shell's exit code.
       path: found.ok ? found.path : program.includes("/") ? program : "",
       args: [...request.args],
@@ -85,7 +85,7 @@ export function execRequestOf(base: LaunchRequest, request: ExecRequest): Launch
   };
 }
 
-type Who =
+type ResolvedUser =
   | {
       readonly ok: true;
       readonly ids: Pick<LaunchRequest, "uid" | "gid" | "additionalGids">;
@@ -94,7 +94,7 @@ type Who =
   | { readonly ok: false; readonly detail: string };
 
 /** Resolves a user in the host's passwd and group files. */
-function userOf(name: string): Who {
+function userOf(name: string): ResolvedUser {
   const result = resolveImageUser("/", name, "on this machine");
   if (!result.ok) return result;
   const { uid, gid, additionalGids } = result.user;

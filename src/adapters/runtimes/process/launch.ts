@@ -64,7 +64,7 @@ function launch(request: LaunchRequest): never {
   for (let capability = 0; capability < capabilitiesMax; capability += 1)
     if (!kept.has(capability)) libc.prctl(capabilityBoundDrop, capability, 0, 0, 0);
   libc.prctl(capabilityAmbient, capabilityAmbientClearAll, 0, 0, 0);
-  const words = [cString(request.path), ...request.args.map(cString)];
+  const strings = [cString(request.path), ...request.args.map(cString)];
   const lines = request.env.map(cString);
   limitOpenFiles(libc);
   for (const [number, soft, hard] of request.rlimits)
@@ -80,7 +80,7 @@ function launch(request: LaunchRequest): never {
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
   libc.pthread_sigmask(setMask, ptr(new Uint8Array(128)), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
-  const [path = cString(""), ...argumentWords] = words;
+  const [path = cString(""), ...argumentWords] = strings;
   check(
     // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
     `exec: "${request.args[0] ?? request.path}"`,

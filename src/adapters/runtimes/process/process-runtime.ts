@@ -13,9 +13,9 @@ import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { endedSession } from "../ended-session.ts";
 import { readPid, type BundlePaths } from "../monitored/bundle.ts";
-import { makeCgroup } from "../monitored/cgroups/make-cgroup.ts";
+import { createCgroup } from "../monitored/cgroups/make-cgroup.ts";
 import type { CgroupTree } from "../monitored/cgroups/cgroups.ts";
-import type { ConmonAnswer } from "../monitored/conmon.ts";
+import type { ConmonResult } from "../monitored/conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "../monitored/container-kind.ts";
 import {
   MonitoredContainers,
@@ -70,14 +70,14 @@ class ProcessContainers implements ContainerKind {
     this.#options = options;
   }
 
-  async make({ id, spec, paths, cgroup, open, monitor }: NewContainer): Promise<ConmonAnswer> {
+  async make({ id, spec, paths, cgroup, open, monitor }: NewContainer): Promise<ConmonResult> {
     const refused = refusedField(spec);
     if (refused !== undefined) throw badCommand(id, refused);
     const { launchCommand, pidsMax } = this.#options;
     const plan = launchRequestOf(spec, { gate: gatePath(paths), pidsMax });
     if (!plan.ok) throw badCommand(id, plan.detail);
     open();
-    const groupFiles = makeCgroup(this.#tree, cgroup, plan.request.limits);
+    const groupFiles = createCgroup(this.#tree, cgroup, plan.request.limits);
     const request = { ...plan.request, groupFiles: [...groupFiles] };
     writeFileSync(paths.config, JSON.stringify(request), { mode: 0o600 });
     const runtimeArgs = ["-c", createScript, paths.pid, ...launchCommand, paths.config];
@@ -87,7 +87,7 @@ class ProcessContainers implements ContainerKind {
   async begin({ id, paths, cgroup }: MonitoredContainer): Promise<void> {
     const pid = defined(readPid(paths.pid), "a created container has a process");
     // Recreate the cgroup: while it is empty, it may have been removed along with its parents.
-    makeCgroup(this.#tree, cgroup, launchRequestIn(paths).limits);
+    createCgroup(this.#tree, cgroup, launchRequestIn(paths).limits);
     // A process has no arguments during an exec, so also require that it has joined the cgroup.
     const hasLeft = (): boolean =>
       existsSync(paths.exit) ||

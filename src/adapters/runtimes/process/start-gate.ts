@@ -16,14 +16,14 @@ export async function openGate(path: string, hasLeft: () => boolean, clock: Cloc
   let isOpen = false;
   while (!hasLeft()) {
     if (clock.now() >= end) return false;
-    if (!isOpen) isOpen = passed(path);
+    if (!isOpen) isOpen = tryRelease(path);
     await pause(clock, pauseMs);
   }
   return true;
 }
 
 /** Writes to the FIFO. Returns false if the launcher has not opened it yet. */
-function passed(path: string): boolean {
+function tryRelease(path: string): boolean {
   let fd: number;
   try {
     fd = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);

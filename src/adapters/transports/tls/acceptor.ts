@@ -45,8 +45,8 @@ export interface ServerCredentials {
  * Maximum number of unauthenticated connections. At the limit, the oldest is closed, so that idle connections
  * cannot lock members out.
  */
-const strangersMax = 128;
-const strangerMs = 5_000;
+const unauthenticatedMax = 128;
+const authTimeoutMs = 5_000;
 export const joinBytesMax = 8 * 1024;
 const idleMs = 90_000;
 const quietStreamMs = 4_000;
@@ -75,7 +75,7 @@ export class Acceptor {
   readonly #bound: Bound[] = [];
   readonly #accepted = new Set<Accepted>();
   readonly #newest = new Map<NodeId, Connection>();
-  readonly #strangers = new Set<Accepted>();
+  readonly #unauthenticated = new Set<Accepted>();
   readonly #joins = new JoinRateLimit<Accepted>();
   readonly #refusals: JoinRefusals;
 
@@ -99,16 +99,16 @@ export class Acceptor {
 
   /**
    * Applies new keys. A listener's roots cannot change, so each listener is replaced within the same turn of
-   * the event loop. Existing connections stay open unless `isWelcome` rejects their peer.
+   * the event loop. Existing connections stay open unless `isMember` rejects their peer.
    */
-  change(credentials: ServerCredentials, isWelcome: (peer: NodeId) => boolean): void {
+  change(credentials: ServerCredentials, isMember: (peer: NodeId) => boolean): void {
     this.#credentials = credentials;
     for (const bound of this.#bound) {
       bound.listener.stop(false);
       this.#listenAgain(bound);
     }
     for (const { peer, connection } of [...this.#accepted])
-      if (peer !== undefined && !isWelcome(peer)) connection?.close("the fleet's keys have changed");
+      if (peer !== undefined && !isMember(peer)) connection?.close("the fleet's keys have changed");
   }
 
   #listenAgain(bound: Bound): void {
@@ -186,19 +186,19 @@ export class Acceptor {
     };
     socket.data = accepted;
     this.#accepted.add(accepted);
-    const [oldest] = this.#strangers;
-    if (oldest !== undefined && this.#strangers.size >= strangersMax) {
-      this.#known(oldest);
+    const [oldest] = this.#unauthenticated;
+    if (oldest !== undefined && this.#unauthenticated.size >= unauthenticatedMax) {
+      this.#clearUnauthenticated(oldest);
       oldest.socket.terminate();
     }
-    this.#strangers.add(accepted);
+    this.#unauthenticated.add(accepted);
     socket.setNoDelay(true);
-    this.#endSoon(accepted);
+    this.#setDeadline(accepted);
   }
 
-  #endSoon(accepted: Accepted): void {
+  #setDeadline(accepted: Accepted): void {
     clearTimeout(accepted.deadline);
-    accepted.deadline = setTimeout(() => accepted.socket.terminate(), strangerMs);
+    accepted.deadline = setTimeout(() => accepted.socket.terminate(), authTimeoutMs);
   }
 
   #handshake(socket: AcceptedSocket): void {
@@ -214,7 +214,7 @@ export class Acceptor {
     const verdict = this.#credentials.roots.memberOf(certificate, Date.now());
     if (!socket.authorized || "fault" in verdict) {
       const fault = "fault" in verdict ? verdict.fault : "its certificate does not verify";
-      const refusing = new Connection(socket, this.#silentEvents(), joinBytesMax);
+      const refusing = new Connection(socket, this.#noopEvents(), joinBytesMax);
       refusing.send("urgent", frameTypes.refuse, 0, encodeText(fault));
       refusing.close("refused");
       return;
@@ -223,7 +223,7 @@ export class Acceptor {
   }
 
   #admit(accepted: Accepted, socket: AcceptedSocket, peer: NodeId): void {
-    this.#known(accepted);
+    this.#clearUnauthenticated(accepted);
     const connection: Connection = new Connection(socket, {
       message: (message) => session.message(message),
       silent: () => undefined,
@@ -253,21 +253,21 @@ export class Acceptor {
   }
 
   #guest(socket: AcceptedSocket): ConnectionEvents {
-    let hasAsked = false;
+    let hasRequested = false;
     return {
-      ...this.#silentEvents(),
+      ...this.#noopEvents(),
       message: (message) => {
         const { connection } = socket.data;
         if (
           connection === undefined ||
-          hasAsked ||
+          hasRequested ||
           message.type !== frameTypes.join ||
           this.#ports.join === undefined
         ) {
           connection?.close("a client without a certificate may only send a join request");
           return;
         }
-        hasAsked = true;
+        hasRequested = true;
         void this.#join(this.#ports.join, socket.data, message.body);
       },
     };
@@ -288,10 +288,10 @@ export class Acceptor {
       const id = isObjection ? joinRefusals.objection : joinRefusals.ofMember;
       connection?.send("urgent", frameTypes.refuse, id, encodeText(reason));
     }
-    if (this.#accepted.has(accepted)) this.#endSoon(accepted);
+    if (this.#accepted.has(accepted)) this.#setDeadline(accepted);
   }
 
-  #silentEvents(): ConnectionEvents {
+  #noopEvents(): ConnectionEvents {
     return {
       message: () => undefined,
       silent: () => undefined,
@@ -300,8 +300,8 @@ export class Acceptor {
     };
   }
 
-  #known(accepted: Accepted): void {
-    this.#strangers.delete(accepted);
+  #clearUnauthenticated(accepted: Accepted): void {
+    this.#unauthenticated.delete(accepted);
     clearTimeout(accepted.deadline);
   }
 
@@ -309,7 +309,7 @@ export class Acceptor {
     if (accepted === undefined) return;
     this.#accepted.delete(accepted);
     this.#joins.leave(accepted);
-    this.#known(accepted);
+    this.#clearUnauthenticated(accepted);
     accepted.connection?.lost("the peer closed the connection");
   }
 }

@@ -14,7 +14,7 @@ export const postQueueBytesMax = 8 * 1024 * 1024;
 const callQueueBytesMax = 64 * 1024 * 1024;
 const idsEnd = 0x1_0000_0000;
 
-export interface Answer<T> {
+export interface PendingResponse<T> {
   resolve(value: T): void;
   reject(error: TransportError): void;
 }
@@ -22,8 +22,8 @@ export interface Answer<T> {
 export class ClientSession {
   readonly connection: Connection;
   readonly #peer: NodeId;
-  readonly #calls = new Map<number, Answer<Uint8Array>>();
-  readonly #opens = new Map<number, Answer<StreamEnd>>();
+  readonly #calls = new Map<number, PendingResponse<Uint8Array>>();
+  readonly #opens = new Map<number, PendingResponse<StreamEnd>>();
   readonly #streams: SessionStreams;
   #nextId = 1;
 
@@ -52,26 +52,26 @@ export class ClientSession {
   }
 
   /** Sends a call. Returns a function that cancels it, after which a late response is ignored. */
-  call(method: string, payload: Uint8Array, answer: Answer<Uint8Array>): () => void {
-    if (!this.#hasRoom(payload)) {
-      answer.reject(this.#overfull());
+  call(method: string, payload: Uint8Array, pending: PendingResponse<Uint8Array>): () => void {
+    if (!this.#fitsInQueue(payload)) {
+      pending.reject(this.#queueFullError());
       return () => undefined;
     }
     const id = this.#freshId();
-    this.#calls.set(id, answer);
+    this.#calls.set(id, pending);
     const lane = payload.byteLength > fragmentBytes ? "bulk" : "urgent";
     this.connection.send(lane, frameTypes.call, id, encodeNamed(method), payload);
     return () => this.#calls.delete(id);
   }
 
   /** Opens a stream. Returns a function that aborts the pending open. */
-  open(method: string, header: Uint8Array, answer: Answer<StreamEnd>): () => void {
-    if (!this.#hasRoom(header)) {
-      answer.reject(this.#overfull());
+  open(method: string, header: Uint8Array, pending: PendingResponse<StreamEnd>): () => void {
+    if (!this.#fitsInQueue(header)) {
+      pending.reject(this.#queueFullError());
       return () => undefined;
     }
     const id = this.#freshId();
-    this.#opens.set(id, answer);
+    this.#opens.set(id, pending);
     this.connection.send("urgent", frameTypes.open, id, encodeNamed(method), header);
     return () => {
       if (this.#opens.delete(id)) this.connection.send("urgent", frameTypes.abort, id, new Uint8Array());
@@ -111,24 +111,24 @@ export class ClientSession {
 
   /** Fails all pending calls and streams after the connection is lost. */
   fail(error: TransportError): void {
-    for (const answer of [...this.#calls.values(), ...this.#opens.values()]) answer.reject(error);
+    for (const pending of [...this.#calls.values(), ...this.#opens.values()]) pending.reject(error);
     this.#calls.clear();
     this.#opens.clear();
     this.#streams.failAll(error);
   }
 
-  #takeCall(id: number): Answer<Uint8Array> | undefined {
-    const answer = this.#calls.get(id);
+  #takeCall(id: number): PendingResponse<Uint8Array> | undefined {
+    const pending = this.#calls.get(id);
     this.#calls.delete(id);
-    return answer;
+    return pending;
   }
 
-  #hasRoom(payload: Uint8Array): boolean {
+  #fitsInQueue(payload: Uint8Array): boolean {
     const { queuedBytes } = this.connection;
     return queuedBytes === 0 || queuedBytes + payload.byteLength <= callQueueBytesMax;
   }
 
-  #overfull(): TransportError {
+  #queueFullError(): TransportError {
     return new TransportError("the send queue for the peer is full", {
       code: "unreachable",
       peer: this.#peer,

@@ -24,9 +24,9 @@ const tickMs = 250;
 const silentTicks = 4;
 const deadTicks = 20;
 /** Posts have no response, so a peer that receives only posts is pinged this long after its last data. */
-const calmMs = 1_000;
+const postKeepaliveMs = 1_000;
 /** Time allowed for the peer to read the last bytes on close. */
-const farewellMs = 1_000;
+const closeGraceMs = 1_000;
 
 const empty = new Uint8Array();
 
@@ -50,7 +50,7 @@ export class Connection {
   #tickAtMs = Infinity;
   /** When a response is due. Infinity while nothing is outstanding. */
   #dueAtMs = Infinity;
-  #heardSinceSend = true;
+  #receivedSinceSend = true;
   #pingSent = false;
   #quietTicks = 0;
   /**
@@ -75,7 +75,7 @@ export class Connection {
   }
 
   /** Switches the connection to new event handlers and a new message size limit. */
-  become(events: ConnectionEvents, messageBytesMax?: number): void {
+  setHandlers(events: ConnectionEvents, messageBytesMax?: number): void {
     this.#events = events;
     this.#decoder = new FrameDecoder(messageBytesMax);
   }
@@ -83,11 +83,11 @@ export class Connection {
   send(lane: Lane, type: FrameType, id: number, ...parts: readonly Uint8Array[]): void {
     if (this.#isClosed) return;
     this.#outbox.push(lane, type, id, ...parts);
-    this.#heardSinceSend = false;
+    this.#receivedSinceSend = false;
     if (type !== frameTypes.pong && type !== frameTypes.ping) {
       const nowMs = performance.now();
       this.usedAtMs = nowMs;
-      const calmUntilMs = type === frameTypes.post ? this.heardAtMs + calmMs : 0;
+      const calmUntilMs = type === frameTypes.post ? this.heardAtMs + postKeepaliveMs : 0;
       this.#dueAtMs = Math.min(this.#dueAtMs, Math.max(nowMs + tickMs, calmUntilMs));
       this.#watch(this.#dueAtMs);
     }
@@ -112,7 +112,7 @@ export class Connection {
     if (this.#isClosed) return;
     this.heardAtMs = performance.now();
     this.#dueAtMs = Infinity;
-    this.#heardSinceSend = true;
+    this.#receivedSinceSend = true;
     this.#pingSent = false;
     const wasSilent = this.#quietTicks >= silentTicks;
     this.#quietTicks = 0;
@@ -139,7 +139,7 @@ export class Connection {
     if (!this.#isBlocked) this.#flush();
     this.#end(reason);
     this.#socket.end();
-    setTimeout(() => this.#socket.terminate(), farewellMs).unref();
+    setTimeout(() => this.#socket.terminate(), closeGraceMs).unref();
   }
 
   /** Closes immediately. Used if the peer is gone or violates the protocol. */
@@ -196,7 +196,7 @@ export class Connection {
   }
 
   #onTick(): void {
-    if (this.#isClosed || this.#heardSinceSend) return;
+    if (this.#isClosed || this.#receivedSinceSend) return;
     const nowMs = performance.now();
     if (!this.#pingSent) {
       if (nowMs < this.#dueAtMs) this.#watch(this.#dueAtMs);

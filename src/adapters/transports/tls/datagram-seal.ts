@@ -13,11 +13,11 @@ import { idPattern, type NodeId } from "../../../model/ids.ts";
 import { assert } from "../../../model/assert.ts";
 
 const version = 1;
-const headBytes = 18;
+const headerBytes = 18;
 const nonceBytes = 12;
 const tagBytes = 16;
 const innerBytes = 13;
-export const sealBytes = headBytes + nonceBytes + innerBytes + tagBytes;
+export const sealBytes = headerBytes + nonceBytes + innerBytes + tagBytes;
 
 /** Size of the anti-replay window behind the highest sequence number. */
 const windowSize = 64;
@@ -29,7 +29,7 @@ const bootForgetMs = 10_000;
 /** Maximum number of tracked senders. The least recently seen one is evicted. */
 const sendersMax = 16_384;
 /** Rate limit for failed decryptions from unknown senders, which cost as much as those from members. */
-const strangersPerSecond = 1_000;
+const unknownSendersPerSecond = 1_000;
 const secondMs = 1_000;
 
 export type DatagramKind = "payload" | "knock" | "answer";
@@ -55,14 +55,14 @@ function keyOf(fleetKey: Uint8Array, sender: NodeId): Uint8Array {
 }
 
 export class DatagramSealer {
-  readonly #head: Uint8Array;
+  readonly #header: Uint8Array;
   readonly #key: Uint8Array;
   readonly #boot: number;
   #sequence = 0;
 
   constructor(options: { readonly sender: NodeId; readonly fleetKey: Uint8Array; readonly bootMs: number }) {
     assert(idPattern.test(options.sender), "a node id is 32 hex digits");
-    this.#head = Buffer.concat([Buffer.from([version, 0]), Buffer.from(options.sender, "hex")]);
+    this.#header = Buffer.concat([Buffer.from([version, 0]), Buffer.from(options.sender, "hex")]);
     this.#key = keyOf(options.fleetKey, options.sender);
     this.#boot = options.bootMs;
   }
@@ -75,9 +75,9 @@ export class DatagramSealer {
     this.#sequence += 1;
     const nonce = crypto.getRandomValues(new Uint8Array(nonceBytes));
     const cipher = createCipheriv("aes-256-gcm", this.#key, nonce);
-    cipher.setAAD(this.#head);
+    cipher.setAAD(this.#header);
     return Buffer.concat([
-      this.#head,
+      this.#header,
       nonce,
       cipher.update(inner),
       cipher.update(payload),
@@ -106,9 +106,9 @@ export class DatagramOpener {
   open(datagram: Uint8Array, nowMs: number): OpenedDatagram | undefined {
     if (datagram.byteLength < sealBytes || datagram[0] !== version || datagram[1] !== 0) return undefined;
     const bytes = Buffer.from(datagram.buffer, datagram.byteOffset, datagram.byteLength);
-    const id = bytes.toString("hex", 2, headBytes);
+    const id = bytes.toString("hex", 2, headerBytes);
     const known = this.#senders.get(id);
-    if (known === undefined && this.#hasTooManyStrangers(nowMs)) return undefined;
+    if (known === undefined && this.#isRateLimited(nowMs)) return undefined;
     const key = known?.key ?? keyOf(this.#fleetKey, id);
     const inner = decrypt(key, bytes);
     if (inner === undefined) {
@@ -129,21 +129,21 @@ export class DatagramOpener {
     return { sender: id, kind, payload: new Uint8Array(inner.subarray(innerBytes)) };
   }
 
-  #hasTooManyStrangers(nowMs: number): boolean {
+  #isRateLimited(nowMs: number): boolean {
     if (nowMs - this.#strangersSinceMs >= secondMs) {
       this.#strangersSinceMs = nowMs;
       this.#strangers = 0;
     }
-    return this.#strangers >= strangersPerSecond;
+    return this.#strangers >= unknownSendersPerSecond;
   }
 }
 
 function decrypt(key: Uint8Array, bytes: Buffer): Buffer | undefined {
-  const nonce = bytes.subarray(headBytes, headBytes + nonceBytes);
+  const nonce = bytes.subarray(headerBytes, headerBytes + nonceBytes);
   const decipher = createDecipheriv("aes-256-gcm", key, nonce);
-  decipher.setAAD(bytes.subarray(0, headBytes));
+  decipher.setAAD(bytes.subarray(0, headerBytes));
   decipher.setAuthTag(bytes.subarray(bytes.byteLength - tagBytes));
-  const inner = decipher.update(bytes.subarray(headBytes + nonceBytes, bytes.byteLength - tagBytes));
+  const inner = decipher.update(bytes.subarray(headerBytes + nonceBytes, bytes.byteLength - tagBytes));
   try {
     decipher.final();
   } catch {

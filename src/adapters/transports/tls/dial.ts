@@ -34,7 +34,7 @@ export interface DialEvents {
   /** Called when TCP has connected, before it is known whether an agent responds. */
   accepted?(): void;
   /** Called when the first attempt is refused, before the single retry. */
-  turnedAway?(): void;
+  refusedOnce?(): void;
   /** Called with a verified connection. The receiver owns it and must call `become` immediately. */
   connected(connection: Connection): void;
   failed(failure: DialFailure): void;
@@ -127,9 +127,9 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
       },
     }).catch((error: unknown) => {
       const code = error instanceof Error && "code" in error ? String(error.code) : String(error);
-      const isTurnedAway = code === "ECONNREFUSED" || code === "ECONNRESET";
-      if (isTurnedAway && !isSecond) {
-        events.turnedAway?.();
+      const isRefused = code === "ECONNREFUSED" || code === "ECONNRESET";
+      if (isRefused && !isSecond) {
+        events.refusedOnce?.();
         setTimeout(() => {
           if (!isOver) connect(true);
         }, listenerChangeMs);

@@ -8,8 +8,8 @@ const pauseMs = 60_000;
 
 export class JoinRefusals {
   readonly #logger: Pick<Logger, "warn">;
-  #saidAtMs = Number.NEGATIVE_INFINITY;
-  #unsaid = 0;
+  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  #unlogged = 0;
   #last: { readonly from: string; readonly error: string } | undefined;
 
   constructor(logger: Pick<Logger, "warn">) {
@@ -17,7 +17,7 @@ export class JoinRefusals {
   }
 
   add(from: string, error: string, nowMs: number): void {
-    this.#unsaid += 1;
+    this.#unlogged += 1;
     this.#last = { from, error };
     this.sweep(nowMs);
   }
@@ -27,9 +27,9 @@ export class JoinRefusals {
    * arrive.
    */
   sweep(nowMs: number): void {
-    if (this.#unsaid === 0 || nowMs - this.#saidAtMs < pauseMs) return;
-    this.#logger.warn("a request to join was refused", { ...this.#last, refusedSince: this.#unsaid });
-    this.#unsaid = 0;
-    this.#saidAtMs = nowMs;
+    if (this.#unlogged === 0 || nowMs - this.#loggedAtMs < pauseMs) return;
+    this.#logger.warn("a request to join was refused", { ...this.#last, refusedSince: this.#unlogged });
+    this.#unlogged = 0;
+    this.#loggedAtMs = nowMs;
   }
 }

@@ -7,7 +7,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { TransportError, type Address, type Duplex } from "../../../ports/transport.ts";
-import { ClientSession, postQueueBytesMax, type Answer } from "./client-session.ts";
+import { ClientSession, postQueueBytesMax, type PendingResponse } from "./client-session.ts";
 import type { Connection } from "./connection.ts";
 import { DialRound } from "./dial-round.ts";
 import type { DialEvents, DialFailure } from "./dial.ts";
@@ -28,7 +28,7 @@ const backoffMaxMs = 1_000;
 const idleMs = 60_000;
 const quietStreamMs = 4_000;
 /** A timer that is this late means that this process stalled, possibly along with the peer. */
-const standstillMs = 100;
+const stallMs = 100;
 const catchUpMs = 1_000;
 
 interface Waiter {
@@ -46,7 +46,7 @@ export class PeerLink {
   readonly #waiters = new Set<Waiter>();
   #posts: { readonly channel: string; readonly payload: Uint8Array }[] = [];
   #postBytes = 0;
-  #isSilent = false;
+  #isUnresponsive = false;
   #overdue: ReturnType<typeof setTimeout> | undefined;
   #knocking: ReturnType<typeof setTimeout> | undefined;
   #lastDialMs = -Infinity;
@@ -68,7 +68,7 @@ export class PeerLink {
       this.#session.post(channel, payload);
       return;
     }
-    if (this.#isSilent) {
+    if (this.#isUnresponsive) {
       this.#knockSoon();
       return;
     }
@@ -86,7 +86,7 @@ export class PeerLink {
     payload: Uint8Array,
     timeoutMs: number,
   ): Promise<Uint8Array> {
-    return this.#ask<Uint8Array>(addresses, timeoutMs, (session, answer) =>
+    return this.#request<Uint8Array>(addresses, timeoutMs, (session, answer) =>
       session.call(method, payload, answer),
     );
   }
@@ -97,13 +97,15 @@ export class PeerLink {
     header: Uint8Array,
     timeoutMs: number,
   ): Promise<Duplex> {
-    return this.#ask<Duplex>(addresses, timeoutMs, (session, answer) => session.open(method, header, answer));
+    return this.#request<Duplex>(addresses, timeoutMs, (session, answer) =>
+      session.open(method, header, answer),
+    );
   }
 
   /** Called when other traffic shows that the peer is up. */
-  heard(): void {
-    if (!this.#isSilent) return;
-    this.#isSilent = false;
+  markAlive(): void {
+    if (!this.#isUnresponsive) return;
+    this.#isUnresponsive = false;
     clearTimeout(this.#knocking);
     this.#knocking = undefined;
     if (this.#waiters.size > 0 || performance.now() - this.#usedAtMs < overdueMs) this.#dial();
@@ -142,15 +144,15 @@ export class PeerLink {
     this.#addresses = addresses;
   }
 
-  #ask<T>(
+  #request<T>(
     addresses: readonly Address[],
     timeoutMs: number,
-    ask: (session: ClientSession, answer: Answer<T>) => () => void,
+    request: (session: ClientSession, answer: PendingResponse<T>) => () => void,
   ): Promise<T> {
     this.#use(addresses);
     return new Promise<T>((resolve, reject) => {
       let forget: () => void = () => undefined;
-      const cancel = afterOwnTime(timeoutMs, () => {
+      const cancel = stallAwareTimeout(timeoutMs, () => {
         this.#waiters.delete(waiter);
         forget();
         reject(
@@ -161,7 +163,7 @@ export class PeerLink {
           }),
         );
       });
-      const answer: Answer<T> = {
+      const answer: PendingResponse<T> = {
         resolve: (value) => {
           cancel();
           resolve(value);
@@ -173,7 +175,7 @@ export class PeerLink {
       };
       const waiter: Waiter = {
         begin: (session) => {
-          forget = ask(session, answer);
+          forget = request(session, answer);
         },
         fail: (failure) => answer.reject(this.#errorOf(failure)),
       };
@@ -182,7 +184,7 @@ export class PeerLink {
         return;
       }
       this.#waiters.add(waiter);
-      if (this.#isSilent) this.#knockSoon();
+      if (this.#isUnresponsive) this.#knockSoon();
       else this.#dial();
     });
   }
@@ -201,7 +203,7 @@ export class PeerLink {
     );
     this.#rounds.add(round);
     clearTimeout(this.#overdue);
-    this.#overdue = setTimeout(() => this.#becomeSilent(), overdueMs);
+    this.#overdue = setTimeout(() => this.#markUnresponsive(), overdueMs);
     round.start();
   }
 
@@ -211,14 +213,14 @@ export class PeerLink {
     clearTimeout(this.#overdue);
     clearTimeout(this.#knocking);
     this.#knocking = undefined;
-    this.#isSilent = false;
+    this.#isUnresponsive = false;
     this.#backoffMs = 0;
     const session = new ClientSession(connection, this.#peer);
     this.#session = session;
-    connection.become({
+    connection.setHandlers({
       message: (message) => session.message(message),
       silent: () => this.#setAside(session),
-      awake: () => this.#takeBack(session),
+      awake: () => this.#reuse(session),
       closed: (reason) => this.#lost(session, reason),
     });
     connection.send("urgent", frameTypes.bind, 0, new Uint8Array());
@@ -236,10 +238,10 @@ export class PeerLink {
   }
 
   /** Reuses a connection that responds again, unless a newer one has replaced it. */
-  #takeBack(session: ClientSession): void {
+  #reuse(session: ClientSession): void {
     if (this.#session !== undefined || !this.#aside.delete(session)) return;
     this.#session = session;
-    this.#isSilent = false;
+    this.#isUnresponsive = false;
     for (const round of this.#rounds) round.cancel();
     this.#rounds.clear();
     clearTimeout(this.#overdue);
@@ -263,13 +265,13 @@ export class PeerLink {
     this.#backoffMs = Math.min(backoffMaxMs, Math.max(backoffMinMs, this.#backoffMs * 2));
     this.#dropPosts();
     // `unreachable` adds no information, but any other failure shows that the machine itself responds.
-    if (failure.kind !== "unreachable") this.#isSilent = false;
+    if (failure.kind !== "unreachable") this.#isUnresponsive = false;
     this.#failWaiters(failure);
   }
 
-  #becomeSilent(): void {
+  #markUnresponsive(): void {
     if (this.#session !== undefined) return;
-    this.#isSilent = true;
+    this.#isUnresponsive = true;
     this.#dropPosts();
     this.#knockSoon();
   }
@@ -281,7 +283,7 @@ export class PeerLink {
     if (performance.now() - this.#lastDialMs > silentRedialMs) this.#dial();
     this.#knocking = setTimeout(() => {
       this.#knocking = undefined;
-      if (this.#isSilent && this.#waiters.size > 0) this.#knockSoon();
+      if (this.#isUnresponsive && this.#waiters.size > 0) this.#knockSoon();
     }, knockMs);
   }
 
@@ -322,8 +324,8 @@ export class PeerLink {
  * Starts a timeout that is extended if this process stalled, because the response may have arrived unread.
  * Returns a function that cancels it.
  */
-function afterOwnTime(timeoutMs: number, expire: () => void): () => void {
-  const latestAtMs = performance.now() + timeoutMs + standstillMs;
+function stallAwareTimeout(timeoutMs: number, expire: () => void): () => void {
+  const latestAtMs = performance.now() + timeoutMs + stallMs;
   let timer = setTimeout(() => {
     if (performance.now() < latestAtMs) expire();
     else timer = setTimeout(expire, Math.min(timeoutMs, catchUpMs));

@@ -13,7 +13,7 @@ import { SessionStreams } from "./session-streams.ts";
 const callsMax = 1_024;
 const streamsMax = 1_024;
 /** A peer with this many bytes of unread responses is disconnected. */
-const answerBytesMax = 128 * 1024 * 1024;
+const responseBytesMax = 128 * 1024 * 1024;
 const errorTextMax = 4_096;
 
 export interface ServerSessionPorts {
@@ -79,29 +79,29 @@ export class ServerSession {
       return;
     }
     this.#calls += 1;
-    const answering = async (): Promise<void> => {
+    const handle = async (): Promise<void> => {
       try {
-        this.#answer(message.id, await this.#ports.handlers.call(this.#peer, name, payload));
+        this.#respond(message.id, await this.#ports.handlers.call(this.#peer, name, payload));
       } catch (error) {
         this.#refuse(message.id, errorMessage(error));
       } finally {
         this.#calls -= 1;
       }
     };
-    void answering();
+    void handle();
   }
 
-  #answer(id: number, answer: Uint8Array): void {
-    if (answer.byteLength > frameBytesMax) {
-      this.#refuse(id, `the response of ${answer.byteLength} bytes is too large`);
+  #respond(id: number, respond: Uint8Array): void {
+    if (respond.byteLength > frameBytesMax) {
+      this.#refuse(id, `the response of ${respond.byteLength} bytes is too large`);
       return;
     }
     const { connection } = this.#ports;
-    if (connection.queuedBytes + answer.byteLength > answerBytesMax) {
+    if (connection.queuedBytes + respond.byteLength > responseBytesMax) {
       connection.abort("the peer is not reading its responses");
       return;
     }
-    connection.send(answer.byteLength > fragmentBytes ? "bulk" : "urgent", frameTypes.answer, id, answer);
+    connection.send(respond.byteLength > fragmentBytes ? "bulk" : "urgent", frameTypes.answer, id, respond);
   }
 
   #refuse(id: number, detail: string): void {

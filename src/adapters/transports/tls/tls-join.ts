@@ -42,15 +42,15 @@ export interface JoinDialOptions {
  * Response timeout. It is long because many machines may join at once and get their certificates in turn.
  * Keepalives detect a dead member sooner.
  */
-const answerMs = 25_000;
+const responseTimeoutMs = 25_000;
 
 /** The response includes all past keys of the fleet, and the members under each. */
-const answerBytesMax = 16 * 1024 * 1024;
+const responseBytesMax = 16 * 1024 * 1024;
 
 const pemPattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 /** Sends a join request and resolves with the member's response. Rejects with JoinDialError. */
-export function askToJoin(address: Address, options: JoinDialOptions): Promise<Uint8Array> {
+export function requestJoin(address: Address, options: JoinDialOptions): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     let certificate: X509Certificate | undefined;
     let connection: Connection | undefined;
@@ -62,19 +62,19 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
     };
     const fail = (code: JoinFault, message: string): void =>
       end(() => reject(new JoinDialError(code, message)));
-    const giveUpAfter = (ms: number): ReturnType<typeof setTimeout> =>
+    const startTimeout = (ms: number): ReturnType<typeof setTimeout> =>
       setTimeout(() => fail("silent", `no answer within ${ms} ms`), ms);
-    let timer = giveUpAfter(options.timeoutMs);
+    let timer = startTimeout(options.timeoutMs);
     const receive = (message: Message): void => {
       switch (message.type) {
         case frameTypes.root: {
-          const fault = faultOf(decodeText(message.body), certificate, options);
+          const fault = verifyServer(decodeText(message.body), certificate, options);
           if (fault !== undefined) {
             fail("wrong-fleet", fault);
             return;
           }
           clearTimeout(timer);
-          timer = giveUpAfter(answerMs);
+          timer = startTimeout(responseTimeoutMs);
           connection?.send("urgent", frameTypes.join, 0, options.request);
           return;
         }
@@ -98,19 +98,19 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
         },
         helloMs: options.timeoutMs,
         expectsHello: false,
-        messageBytesMax: answerBytesMax,
+        messageBytesMax: responseBytesMax,
       },
       {
         connected: (made) => {
           connection = made;
-          made.become(
+          made.setHandlers(
             {
               message: receive,
               silent: () => undefined,
               awake: () => undefined,
               closed: (reason) => fail("unreachable", reason),
             },
-            answerBytesMax,
+            responseBytesMax,
           );
         },
         failed: ({ kind, detail }) =>
@@ -129,7 +129,7 @@ function refusalIn({ id, body }: Message): JoinDialError {
  * must certify the server's TLS key. The proof is the connection's certificate or, if the fleet's keys were
  * rotated after the member joined, another certificate sent with the roots.
  */
-function faultOf(
+function verifyServer(
   greeting: string,
   certificate: X509Certificate | undefined,
   { fingerprint, kin }: Pick<JoinDialOptions, "fingerprint" | "kin">,

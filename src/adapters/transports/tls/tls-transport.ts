@@ -103,7 +103,7 @@ export class TlsTransport implements Transport {
         logger: this.#ports.logger,
         handlers,
         join: this.#ports.join,
-        memberSeen: (id) => this.#links.get(id)?.heard(),
+        memberSeen: (id) => this.#links.get(id)?.markAlive(),
       },
       this.#credentials(),
     );
@@ -214,9 +214,9 @@ export class TlsTransport implements Transport {
       const timer = setTimeout(() => setImmediate(() => end(verdict())), options.timeoutMs);
       for (const address of to.addresses)
         cancels.push(
-          this.#dial(address, (id) => strangeness(to.id, id), {
+          this.#dial(address, (id) => identityMismatch(to.id, id), {
             accepted: () => void accepted.add(address),
-            turnedAway: () => void (isRefused = true),
+            refusedOnce: () => void (isRefused = true),
             connected: (connection) => {
               connection.close("a probe");
               end("answered");
@@ -302,7 +302,7 @@ export class TlsTransport implements Transport {
     if (known !== undefined) return known;
     const link = new PeerLink(
       {
-        dial: (address, events) => this.#dial(address, (id) => strangeness(peer, id), events),
+        dial: (address, events) => this.#dial(address, (id) => identityMismatch(peer, id), events),
         knock: (addresses) => {
           for (const address of addresses) this.#datagrams.send(address, this.#seal("knock"));
         },
@@ -321,7 +321,7 @@ export class TlsTransport implements Transport {
     const handlers = this.#handlers;
     const opened = handlers === undefined ? undefined : this.#seals.open(bytes, performance.now());
     if (opened === undefined || forgottenIn(this.#keys.chain, opened.sender) !== undefined) return;
-    this.#links.get(opened.sender)?.heard();
+    this.#links.get(opened.sender)?.markAlive();
     if (opened.kind === "knock") this.#datagrams.send(from, this.#seal("answer"));
     if (opened.kind !== "payload") return;
     try {
@@ -352,7 +352,7 @@ function datagramKeyOf({ founding, changes }: KeyChain): Uint8Array {
   return new Uint8Array(Buffer.from((changes.at(-1) ?? founding).datagramKey, "hex"));
 }
 
-function strangeness(wanted: NodeId, id: NodeId): string | undefined {
+function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {
   return id === wanted ? undefined : `it is node ${id}`;
 }
 

@@ -3,7 +3,7 @@ import { isErrno } from "../../../linux/files.ts";
 import { hasErrno } from "../../../linux/libc.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 
-class PlacedError extends Error {
+class PathError extends Error {
   override readonly name = "PlacedError";
 }
 
@@ -13,12 +13,12 @@ const pathLengthMax = 300;
  * Adds the path in the volume to an error, unless it already has one. The path is quoted because a container
  * chose its names.
  */
-export function failureAt(way: readonly string[], error: unknown): Error {
-  if (error instanceof PlacedError) return error;
-  const path = Buffer.from(`/${way.join("/")}`, "latin1")
+export function failureAt(components: readonly string[], error: unknown): Error {
+  if (error instanceof PathError) return error;
+  const path = Buffer.from(`/${components.join("/")}`, "latin1")
     .toString()
     .slice(-pathLengthMax);
-  return new PlacedError(`${JSON.stringify(path)}: ${reasonOf(error)}`);
+  return new PathError(`${JSON.stringify(path)}: ${reasonOf(error)}`);
 }
 
 function reasonOf(error: unknown): string {

@@ -127,15 +127,15 @@ export class FileCalls {
    * Flushes a file's dirty pages, because a write through mmap(2) updates the timestamps only if the page was
    * clean. Returns false if that is not possible.
    */
-  makeWritesShow(fd: number): boolean {
+  flushDirtyPages(fd: number): boolean {
     if (this.#system === tmpfs) return false;
-    if (plainSystems.has(this.#system)) this.startWriting(fd);
+    if (plainSystems.has(this.#system)) this.startWriteback(fd);
     else fdatasyncSync(fd);
     return true;
   }
 
   /** Waits for writeback in progress, then starts writeback of the remaining dirty pages. */
-  startWriting(fd: number): void {
+  startWriteback(fd: number): void {
     this.#check("sync_file_range", this.#libc.symbols.sync_file_range(fd, 0, 0, waitBeforeAndWrite));
   }
 

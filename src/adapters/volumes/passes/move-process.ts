@@ -15,14 +15,14 @@ const sentSchema = v.union([
   v.object({ readBytes: countSchema, sentBytes: countSchema, files: countSchema, bytes: countSchema }),
 ]);
 const receivedSchema = v.union([failureSchema, v.object({ isWhole: v.boolean() })]);
-const answerSchema = v.object({ failure: v.exactOptional(v.string()) });
+const responseSchema = v.object({ failure: v.exactOptional(v.string()) });
 
 export class SendingProcess implements VolumeSender {
   readonly #stream: Duplex;
   readonly #volume: string;
   readonly #child: Bun.Subprocess<"pipe", "pipe", "pipe">;
   readonly #reports: JsonLines<typeof sentSchema>;
-  readonly #answers: JsonLines<typeof answerSchema>;
+  readonly #responses: JsonLines<typeof responseSchema>;
   sentBytes = 0;
 
   constructor(stream: Duplex, options: { readonly words: readonly string[]; readonly volume: string }) {
@@ -30,14 +30,14 @@ export class SendingProcess implements VolumeSender {
     this.#volume = options.volume;
     this.#child = Bun.spawn([...options.words], { stdio: ["pipe", "pipe", "pipe"], env: {} });
     this.#reports = new JsonLines(this.#child.stderr, sentSchema);
-    this.#answers = new JsonLines(stream.incoming, answerSchema);
+    this.#responses = new JsonLines(stream.incoming, responseSchema);
     // Aborting the stream fails the pass that is waiting for its response.
     this.#forward().catch(() => stream.abort());
   }
 
   async pass({ isLast }: { readonly isLast: boolean }): Promise<PassCounts> {
     try {
-      const [counts] = await Promise.all([this.#report(isLast), this.#answer()]);
+      const [counts] = await Promise.all([this.#report(isLast), this.#awaitResponse()]);
       return counts;
     } catch (error) {
       this.close();
@@ -66,8 +66,8 @@ export class SendingProcess implements VolumeSender {
     return report;
   }
 
-  async #answer(): Promise<void> {
-    const { failure } = await this.#answers.next();
+  async #awaitResponse(): Promise<void> {
+    const { failure } = await this.#responses.next();
     if (failure !== undefined) throw new Error(`at the target: ${failure}`);
   }
 }
@@ -79,7 +79,7 @@ export class SendingProcess implements VolumeSender {
 export async function receivePasses(words: readonly string[], stream: Duplex): Promise<void> {
   const child = Bun.spawn([...words], { stdio: ["pipe", "ignore", "pipe"], env: {} });
   const reports = new JsonLines(child.stderr, receivedSchema);
-  const answer = async (): Promise<void> => {
+  const awaitResponse = async (): Promise<void> => {
     for (;;) {
       const report = await reports.next();
       if ("failure" in report) throw new Error(report.failure);
@@ -94,7 +94,7 @@ export async function receivePasses(words: readonly string[], stream: Duplex): P
     throw new Error("the sender aborted the copy");
   };
   try {
-    await Promise.race([answer(), forward()]);
+    await Promise.race([awaitResponse(), forward()]);
   } finally {
     child.kill("SIGKILL");
     await child.exited;

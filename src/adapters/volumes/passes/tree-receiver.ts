@@ -34,14 +34,14 @@ export class TreeReceiver {
 
   take(record: PassRecord, data: Uint8Array): void {
     try {
-      this.#carryOut(record, data);
+      this.#apply(record, data);
     } catch (error) {
       const name = "name" in record ? record.name : this.#file?.name;
       throw failureAt([...this.#above.map((one) => one.name), ...(name === undefined ? [] : [name])], error);
     }
   }
 
-  #carryOut(record: PassRecord, data: Uint8Array): void {
+  #apply(record: PassRecord, data: Uint8Array): void {
     const [tree, directory] = [this.#tree, this.#directory];
     switch (record.op) {
       case "open":
@@ -111,7 +111,7 @@ export class TreeReceiver {
     this.#unwrittenBytes += data.length;
     if (this.#unwrittenBytes < unwrittenBytesMax) return;
     this.#unwrittenBytes = 0;
-    this.#calls.startWriting(this.#fd);
+    this.#calls.startWriteback(this.#fd);
   }
 
   /**

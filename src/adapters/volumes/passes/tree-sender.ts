@@ -31,7 +31,7 @@ interface Sent {
   pass: number;
 }
 
-interface Place {
+interface DirectoryEntry {
   readonly directory: number;
   readonly names: Map<string, Sent>;
   readonly name: string;
@@ -51,7 +51,7 @@ export class TreeSender {
   readonly #numbered = new Map<string, Sent>();
   #numbers = 0;
   /** The walk's current path. The receiver is told to enter a directory only if something in it changed. */
-  readonly #way: string[] = [];
+  readonly #path: string[] = [];
   #entered = 0;
   #pass = 0;
   #isLast = false;
@@ -78,7 +78,7 @@ export class TreeSender {
 
   #sendDirectory(directory: number, sent: Sent): void {
     const { calls, out } = this.#ports;
-    if (this.#way.length > depthMax) throw new Error(`it is more than ${depthMax} directories deep`);
+    if (this.#path.length > depthMax) throw new Error(`it is more than ${depthMax} directories deep`);
     const status = calls.status(directory);
     const stamp = status && settledStampOf(status);
     const names = (sent.names ??= new Map<string, Sent>());
@@ -90,16 +90,16 @@ export class TreeSender {
       try {
         this.#sendName({ directory, names, name });
       } catch (error) {
-        throw failureAt([...this.#way, name], error);
+        throw failureAt([...this.#path, name], error);
       }
     // Any change at the receiver updates the directory's times, so they must be set again.
     if (status !== undefined && (stamp === undefined || stamp !== sent.stamp || out.records !== sentBefore))
       this.#sendTraits(directory, undefined, status);
     sent.stamp = stamp;
-    this.#checkAtRest(directory, status);
+    this.#checkUnchanged(directory, status);
   }
 
-  #sendName(place: Place): void {
+  #sendName(place: DirectoryEntry): void {
     const { tree, calls } = this.#ports;
     const { directory, names, name } = place;
     const known = names.get(name);
@@ -120,24 +120,24 @@ export class TreeSender {
     }
   }
 
-  #sendBelow(place: Place, handle: number): void {
+  #sendBelow(place: DirectoryEntry, handle: number): void {
     const { names, name } = place;
     if (names.get(name)?.type !== nodeTypes.directory) this.#remove(place);
     const sent = names.get(name) ?? { type: nodeTypes.directory, stamp: undefined, pass: 0 };
     names.set(name, sent);
-    this.#way.push(name);
+    this.#path.push(name);
     try {
       this.#sendDirectory(handle, sent);
     } finally {
-      this.#way.pop();
+      this.#path.pop();
     }
-    if (this.#entered <= this.#way.length) return;
+    if (this.#entered <= this.#path.length) return;
     this.#entered -= 1;
     this.#ports.out.put({ op: "leave" });
   }
 
   /** Sends any entry that is not a directory. */
-  #sendInode(place: Place, handle: number, status: Status): void {
+  #sendInode(place: DirectoryEntry, handle: number, status: Status): void {
     const { names, name } = place;
     // Only a regular file can be updated in place.
     const fits = (sent: Sent): boolean =>
@@ -163,14 +163,14 @@ export class TreeSender {
     this.#put({ op: "number", name, number: sent.number });
   }
 
-  #sendContent({ name }: Place, handle: number, status: Status, sent: Sent): void {
+  #sendContent({ name }: DirectoryEntry, handle: number, status: Status, sent: Sent): void {
     const { tree, calls } = this.#ports;
     const { type, major, minor } = status;
     sent.stamp = settledStampOf(status);
     if (type === nodeTypes.file) {
       const fd = calls.reopen(handle);
       try {
-        if (sent.stamp !== undefined && !this.#isLast && !calls.makeWritesShow(fd)) sent.stamp = undefined;
+        if (sent.stamp !== undefined && !this.#isLast && !calls.flushDirtyPages(fd)) sent.stamp = undefined;
         this.#put({ op: "open", name });
         // Do not truncate a new file, or ext4 would flush it to disk when it is closed.
         const before = sent.pass === 0 ? this.#blocks.ofNewFile(status) : sent.blocks;
@@ -179,7 +179,7 @@ export class TreeSender {
       } finally {
         tree.close(fd);
       }
-      this.#checkAtRest(handle, status);
+      this.#checkUnchanged(handle, status);
     } else if (type === nodeTypes.symlink) this.#put({ op: "symlink", name, target: tree.readLink(handle) });
     else this.#put({ op: "node", name, type, major, minor });
     this.#sendTraits(handle, name, status);
@@ -193,7 +193,7 @@ export class TreeSender {
     this.#put(name === undefined ? { op: "traits", traits } : { op: "traits", name, traits });
   }
 
-  #checkAtRest(fd: number, before: Status | undefined): void {
+  #checkUnchanged(fd: number, before: Status | undefined): void {
     if (!this.#isLast) return;
     const after = this.#ports.calls.status(fd);
     if (before === undefined || after === undefined || stampOf(before) !== stampOf(after))
@@ -205,7 +205,7 @@ export class TreeSender {
     if (type === nodeTypes.file) this.#counts.bytes += size;
   }
 
-  #remove({ names, name }: Place): void {
+  #remove({ names, name }: DirectoryEntry): void {
     if (names.delete(name)) this.#put({ op: "remove", name });
   }
 
@@ -217,8 +217,8 @@ export class TreeSender {
 
   #put(record: PassRecord): void {
     const { out } = this.#ports;
-    for (const name of this.#way.slice(this.#entered)) out.put({ op: "enter", name });
-    this.#entered = this.#way.length;
+    for (const name of this.#path.slice(this.#entered)) out.put({ op: "enter", name });
+    this.#entered = this.#path.length;
     out.put(record);
   }
 

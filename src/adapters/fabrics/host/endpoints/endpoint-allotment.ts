@@ -6,18 +6,18 @@ import type { EndpointRecord, EndpointRecords } from "./endpoint-records.ts";
 import { isInRange, type Ipv4Pool } from "./ipv4-pool.ts";
 import type { PortClaims } from "./port-claims.ts";
 
-export interface EndpointAllotmentPorts {
+export interface EndpointAllocatorPorts {
   readonly records: EndpointRecords;
   readonly pool: Ipv4Pool;
   /** Returns the node's IPv4 block, or undefined while replica addresses are only node-local. */
   readonly block: () => string | undefined;
 }
 
-export class EndpointAllotment {
-  readonly #ports: EndpointAllotmentPorts;
+export class EndpointAllocator {
+  readonly #ports: EndpointAllocatorPorts;
   readonly #namespaces: string;
 
-  constructor(ports: EndpointAllotmentPorts, options: { readonly statePath: string }) {
+  constructor(ports: EndpointAllocatorPorts, options: { readonly statePath: string }) {
     this.#ports = ports;
     this.#namespaces = join(options.statePath, "netns");
   }
@@ -30,7 +30,7 @@ export class EndpointAllotment {
     const ports = [...spec.ports.filter(({ published }) => published !== anyPort), ...chosenPorts];
     const block = this.#ports.block();
     const isKept = before !== undefined && (block === undefined || isInRange(before.ipv4, block));
-    const ipv4 = isKept ? before.ipv4 : this.#take(block);
+    const ipv4 = isKept ? before.ipv4 : this.#allocate(block);
     const networkNamespace = join(this.#namespaces, id);
     const record = {
       ...{ id, ipv6, ipv4, networkNamespace, ports, chosenPorts, owner },
@@ -44,24 +44,24 @@ export class EndpointAllotment {
    * Gives each endpoint that has no address in `block` an additional one from it. Returns the affected
    * records.
    */
-  moveIn(block: string): readonly EndpointRecord[] {
+  assignBlockAddresses(block: string): readonly EndpointRecord[] {
     const { records } = this.#ports;
-    const strangers = records
+    const outsideBlock = records
       .all()
       .filter(({ fleetIpv4 }) => fleetIpv4 === undefined || !isInRange(fleetIpv4, block));
-    for (const record of strangers) records.put({ ...record, fleetIpv4: this.#take(block) });
-    return strangers;
+    for (const record of outsideBlock) records.put({ ...record, fleetIpv4: this.#allocate(block) });
+    return outsideBlock;
   }
 
-  #take(block: string | undefined): string {
+  #allocate(block: string | undefined): string {
     const { pool, records } = this.#ports;
     const held = records.all().flatMap(({ ipv4, fleetIpv4 }) => [ipv4, fleetIpv4 ?? ipv4]);
-    return pool.take(new Set(held), block);
+    return pool.allocate(new Set(held), block);
   }
 }
 
 /** Returns true if the endpoint matches `spec`, ignoring the values that the node allocated. */
-export function isAsAsked(record: EndpointRecord, spec: EndpointSpec): boolean {
+export function matchesSpec(record: EndpointRecord, spec: EndpointSpec): boolean {
   const given = record.ports.filter((port) => !record.chosenPorts.some((one) => Bun.deepEquals(one, port)));
   const chosen = record.chosenPorts.map((port) => ({ ...port, published: anyPort }));
   if (record.ipv6 !== spec.ipv6 || record.networkMode !== spec.networkMode) return false;

@@ -6,7 +6,7 @@
 import { runProgram } from "../../../../linux/run-program.ts";
 import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import type { Ground } from "../ground.ts";
+import type { KernelHandles } from "../ground.ts";
 
 /** Time allowed for the kernel to destroy a namespace. After that, its link is deleted explicitly. */
 const linkGoneTimeoutMs = 100;
@@ -15,8 +15,12 @@ const pollMinMs = 2;
 const pollMaxMs = 32;
 
 /** Removes everything except the record. The namespace is removed even if the nftables update fails. */
-export async function removeEndpoint(record: EndpointRecord, ground: Ground, clock: Clock): Promise<void> {
-  const { machine, namespaces, space, table, wiring } = ground;
+export async function removeEndpoint(
+  record: EndpointRecord,
+  kernel: KernelHandles,
+  clock: Clock,
+): Promise<void> {
+  const { machine, namespaces, space, table, wiring } = kernel;
   try {
     await table.withdraw(record);
   } finally {

@@ -6,25 +6,25 @@ import { defined } from "../../../../model/assert.ts";
 import { addressFamilies, type AddressFamily } from "../../../../model/network/endpoints.ts";
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import { dockerResolver, enclosedGroup } from "../fabric-table.ts";
-import type { FabricSpace } from "../fabric-space.ts";
-import type { Joint } from "../joint.ts";
+import { dockerResolver, internalGroup } from "../fabric-table.ts";
+import type { FabricNamespace } from "../fabric-space.ts";
+import type { FabricVeth } from "../joint.ts";
 import { addressBytes } from "../kernel/addresses.ts";
-import { addLinkPair } from "../kernel/link-pairs.ts";
+import { addVethPair } from "../kernel/link-pairs.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
-import { writeSetting } from "../kernel/machine-network.ts";
+import { writeSysctl } from "../kernel/machine-network.ts";
 import type { NetworkCalls } from "../kernel/network-calls.ts";
 import { NetlinkSocket } from "../kernel/netlink.ts";
 import type { NetworkNamespaces } from "../kernel/network-namespace.ts";
 import { interfaceGroup, replicaLink } from "../own-names.ts";
-import { leadingSettings } from "../way-to-machine.ts";
+import { forwardingSysctls } from "../way-to-machine.ts";
 import {
   addAddress,
   addRoute,
   deleteListedRoute,
   deleteRoute,
   heldAddresses,
-  isAdded,
+  addIfMissing,
   listedKey,
   listRoutes,
   replaceRoute,
@@ -53,8 +53,8 @@ export interface EndpointWiringPorts {
   readonly namespaces: NetworkNamespaces;
   /** A socket in the agent's own network namespace. */
   readonly machine: NetlinkSocket;
-  readonly joint: Joint;
-  readonly space: FabricSpace;
+  readonly veth: FabricVeth;
+  readonly space: FabricNamespace;
 }
 
 export class EndpointWiring {
@@ -107,14 +107,14 @@ export class EndpointWiring {
   wire(record: EndpointRecord, mtuBytes: number): void {
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.create(record.networkNamespace, () => {
-      const settings = record.networkMode === "host" ? leadingSettings : [];
-      for (const [name, value] of [...replicaSettings, ...settings]) writeSetting(name, value);
+      const settings = record.networkMode === "host" ? forwardingSysctls : [];
+      for (const [name, value] of [...replicaSettings, ...settings]) writeSysctl(name, value);
       return new NetlinkSocket(libc);
     });
     this.#connect(record, replica, mtuBytes);
     // Stale routes remain if the namespace was removed by something other than the agent.
     this.unroute(record);
-    for (const route of this.#ports.joint.routesTo(record)) addRoute(this.#ports.machine, route);
+    for (const route of this.#ports.veth.routesTo(record)) addRoute(this.#ports.machine, route);
   }
 
   /**
@@ -122,8 +122,8 @@ export class EndpointWiring {
    * namespace.
    */
   unroute(record: EndpointRecord): void {
-    const { joint, machine } = this.#ports;
-    if (joint.isThere) for (const route of joint.routesTo(record)) deleteRoute(machine, route);
+    const { veth, machine } = this.#ports;
+    if (veth.exists) for (const route of veth.routesTo(record)) deleteRoute(machine, route);
   }
 
   /**
@@ -131,15 +131,15 @@ export class EndpointWiring {
    * repair.
    */
   repair(records: readonly EndpointRecord[], mtuBytes: number): readonly string[] {
-    const { joint, namespaces } = this.#ports;
-    const living = records.filter(({ networkNamespace }) => namespaces.exists(networkNamespace));
+    const { veth, namespaces } = this.#ports;
+    const existing = records.filter(({ networkNamespace }) => namespaces.exists(networkNamespace));
     const inside = keysOf(this.#fabric);
-    const repairs = living.flatMap((record) => {
+    const repairs = existing.flatMap((record) => {
       const change = this.#repairLink(record, mtuBytes, inside);
       this.#addFleetAddress(record);
       return change === undefined ? [] : [`${change} of ${record.owner} was gone`];
     });
-    const routes = [...living.flatMap((record) => joint.routesTo(record)), ...joint.routesToFleet()];
+    const routes = [...existing.flatMap((record) => veth.routesTo(record)), ...veth.routesToFleet()];
     return [...repairs, ...this.#repairMachine(routes)];
   }
 
@@ -149,7 +149,7 @@ export class EndpointWiring {
 
   /** Repairs the endpoint's link and routes in the fabric. Returns the name of the missing part, if any. */
   #repairLink(record: EndpointRecord, mtuBytes: number, routes: ReadonlySet<string>): string | undefined {
-    const { joint, libc, machine, namespaces, space } = this.#ports;
+    const { veth, libc, machine, namespaces, space } = this.#ports;
     const name = this.linkName(record.id);
     const found = this.#fabric.link(name);
     if (found !== undefined) {
@@ -166,18 +166,18 @@ export class EndpointWiring {
     // Moving the link drops its routes in the host namespace, but keeps its peer and all connections.
     moveLink(machine, old.index, space.path);
     this.#wireNode(record);
-    for (const route of joint.routesTo(record)) isAdded(() => addRoute(machine, route));
+    for (const route of veth.routesTo(record)) addIfMissing(() => addRoute(machine, route));
     return undefined;
   }
 
   /** Reconciles the host's routes into the fabric: adds the missing ones and deletes all others. */
   #repairMachine(wanted: readonly Route[]): readonly string[] {
-    const { joint, machine } = this.#ports;
+    const { veth, machine } = this.#ports;
     const keys = new Set(wanted.map(routeKey));
-    const found = joint.routes();
+    const found = veth.routes();
     for (const [key, listed] of found) if (!keys.has(key)) deleteListedRoute(machine, listed);
     return wanted
-      .filter((route) => !found.has(routeKey(route)) && isAdded(() => addRoute(machine, route)))
+      .filter((route) => !found.has(routeKey(route)) && addIfMissing(() => addRoute(machine, route)))
       .map(({ to }) => `the machine's route to ${to} was gone`);
   }
 
@@ -191,7 +191,7 @@ export class EndpointWiring {
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
     try {
       const { index: link } = defined(replica.link(linkInside), "a replica's link");
-      isAdded(() => addAddress(replica, { address: `${fleetIpv4}/32`, link }));
+      addIfMissing(() => addAddress(replica, { address: `${fleetIpv4}/32`, link }));
       replaceRoute(replica, { to: `${replicaGateway.ipv4}/32`, link, source: fleetIpv4 });
       replaceRoute(replica, { to: "0.0.0.0/0", link, via: replicaGateway.ipv4, source: fleetIpv4 });
       this.#added.add(`${id} ${fleetIpv4}`);
@@ -206,9 +206,9 @@ export class EndpointWiring {
    */
   #connect(record: EndpointRecord, replica: NetlinkSocket, mtuBytes: number): void {
     try {
-      addLinkPair(this.#fabric, {
+      addVethPair(this.#fabric, {
         name: this.linkName(record.id),
-        group: record.networkMode === "internal" ? enclosedGroup : interfaceGroup(this.#key),
+        group: record.networkMode === "internal" ? internalGroup : interfaceGroup(this.#key),
         mtuBytes,
         peer: { name: linkInside, namespace: record.networkNamespace },
       });
@@ -217,7 +217,7 @@ export class EndpointWiring {
       // Needed for Docker's resolver address. It is set only on this link: the fabric forwards nothing to a
       // loopback address, but another network might.
       this.#ports.namespaces.within(record.networkNamespace, () =>
-        writeSetting(`ipv4/conf/${linkInside}/route_localnet`, "1"),
+        writeSysctl(`ipv4/conf/${linkInside}/route_localnet`, "1"),
       );
     } finally {
       replica.close();
@@ -229,10 +229,10 @@ export class EndpointWiring {
     const name = this.linkName(record.id);
     const { index: link } = defined(fabric.link(name), "the node's end of a replica's link");
     // By default, the kernel delays proxy ARP replies by up to a second.
-    this.#ports.space.within(() => writeSetting(`ipv4/neigh/${name}/proxy_delay`, "0"));
+    this.#ports.space.within(() => writeSysctl(`ipv4/neigh/${name}/proxy_delay`, "0"));
     setUp(fabric, link);
-    isAdded(() => addAddress(fabric, { address: `${replicaGateway.ipv6}/64`, link }));
-    for (const route of routesOf(record, link)) isAdded(() => addRoute(fabric, route));
+    addIfMissing(() => addAddress(fabric, { address: `${replicaGateway.ipv6}/64`, link }));
+    for (const route of routesOf(record, link)) addIfMissing(() => addRoute(fabric, route));
   }
 }
 

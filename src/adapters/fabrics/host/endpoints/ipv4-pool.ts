@@ -33,7 +33,7 @@ export class Ipv4Pool {
    * Allocates an address that is not in `held`. Freed addresses are reused as late as possible, because
    * clients may have cached them.
    */
-  take(held: ReadonlySet<string>, block: string | undefined): string {
+  allocate(held: ReadonlySet<string>, block: string | undefined): string {
     const range = block === undefined ? (this.#range ??= this.#chooseRange()) : rangeOf(block);
     const first = range.base + (block === undefined ? 0 : reservedInBlock);
     // Host routes inside the range belong to another agent on this machine.

@@ -8,14 +8,14 @@ import type { OverlayReplica } from "../../../../ports/overlay.ts";
 
 const lingerMs = 3_600_000;
 
-interface Left {
+interface Lingering {
   readonly replica: OverlayReplica;
   readonly until: number;
 }
 
-export class LeftReplicas {
+export class LingeringReplicas {
   readonly #clock: Clock;
-  readonly #left = new Map<DeploymentId, readonly Left[]>();
+  readonly #left = new Map<DeploymentId, readonly Lingering[]>();
 
   constructor(ports: { readonly clock: Clock }) {
     this.#clock = ports.clock;

@@ -39,24 +39,26 @@ export class PortClaims {
    * If `isBalanced`, replicas of one deployment may share a published port, because it is load-balanced
    * across them.
    */
-  refuseClashes(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
+  rejectConflicts(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
-    const twin = others.find((other) => other.ipv6 === spec.ipv6);
+    const duplicate = others.find((other) => other.ipv6 === spec.ipv6);
     // Do not reword "taken by": agents of every release redact by this text (server/rights/redact.ts).
-    if (twin !== undefined)
-      throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${twin.owner}`, {
+    if (duplicate !== undefined)
+      throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${duplicate.owner}`, {
         code: "address-taken",
         address: spec.ipv6,
-        holder: twin.owner,
+        holder: duplicate.owner,
       });
-    const rivals = others.filter(({ ipv6 }) => !isBalanced || deploymentOf(ipv6) !== deploymentOf(spec.ipv6));
+    const competitors = others.filter(
+      ({ ipv6 }) => !isBalanced || deploymentOf(ipv6) !== deploymentOf(spec.ipv6),
+    );
     const seen = new Set<string>();
     for (const port of spec.ports) {
       const { published, protocol } = port;
       if (published === undefined || published === anyPort) continue;
       const place = placeOf(port);
       const key = placeWords(place);
-      const holder = seen.has(key) ? `${spec.owner} itself` : this.holder(place, rivals);
+      const holder = seen.has(key) ? `${spec.owner} itself` : this.holder(place, competitors);
       seen.add(key);
       if (holder !== undefined)
         throw new FabricError(`attach ${spec.id}: port ${key} is taken by ${holder}`, {
@@ -96,7 +98,7 @@ export class PortClaims {
     // A listening host process counts as the holder even if a replica also publishes the port.
     const program = listenerName(this.#ports.libc, place, except);
     // The process may belong to a replica that uses host networking.
-    if (program !== undefined) return records.find((record) => isInMachine(record, place))?.owner ?? program;
+    if (program !== undefined) return records.find((record) => usesHostPort(record, place))?.owner ?? program;
     const own = records.find((record) =>
       record.ports.some((held) => held.published !== undefined && areOne(placeOf(held), place)),
     );
@@ -126,7 +128,7 @@ export class PortClaims {
   }
 }
 
-function isInMachine({ networkMode, ports }: EndpointRecord, { port, protocol }: PortPlace): boolean {
+function usesHostPort({ networkMode, ports }: EndpointRecord, { port, protocol }: PortPlace): boolean {
   return networkMode === "host" && ports.some((own) => own.container === port && own.protocol === protocol);
 }
 

@@ -10,13 +10,13 @@ import { addressBytes } from "./addresses.ts";
 import { findAttribute, type NetlinkSocket } from "./netlink.ts";
 
 /** Netlink family NETLINK_SOCK_DIAG. */
-export const socketDiagnosis = 4;
+export const sockDiagFamily = 4;
 
 const getSockets = 20;
 const headerBytes = 16;
 const addressAt = headerBytes + 8;
 /** Size of a response without its attributes (inet_diag.h, struct inet_diag_msg). */
-const answerBytes = 72;
+const responseBytes = 72;
 const isIpv6Only = 11;
 const families = [2, 10] as const;
 /**
@@ -28,17 +28,17 @@ const kinds = [
   { protocol: "udp", number: 17, states: 1 << 7 },
 ] as const;
 
-interface DiagnosedSocket {
+interface SocketInfo {
   readonly protocol: Protocol;
   readonly family: (typeof families)[number];
   /** The message with its header, valid until the next request. */
   readonly message: Buffer;
 }
 
-function* diagnosed(
+function* dumpSockets(
   socket: NetlinkSocket,
   protocols: readonly Protocol[] = ["tcp", "udp"],
-): Generator<DiagnosedSocket, void> {
+): Generator<SocketInfo, void> {
   for (const { protocol, number, states } of kinds.filter((kind) => protocols.includes(kind.protocol)))
     for (const family of families) {
       const request = Buffer.alloc(56);
@@ -56,9 +56,9 @@ function portOf(message: Buffer): number {
 }
 
 /** Takes a snapshot of the listening sockets. Returns a function that tests whether a port is in use. */
-export function heldPlaces(socket: NetlinkSocket): (place: PortPlace) => boolean {
+export function portsInUse(socket: NetlinkSocket): (place: PortPlace) => boolean {
   const held = new Map<string, string[]>();
-  for (const { protocol, family, message } of diagnosed(socket)) {
+  for (const { protocol, family, message } of dumpSockets(socket)) {
     const key = `${protocol} ${portOf(message)}`;
     const address = message.toString("hex", addressAt, addressAt + (family === 2 ? 4 : 16));
     held.set(key, [...(held.get(key) ?? []), address]);
@@ -73,7 +73,7 @@ export function heldPlaces(socket: NetlinkSocket): (place: PortPlace) => boolean
 
 /** Returns the listeners that are reachable from outside the namespace. */
 export function listenersOf(socket: NetlinkSocket, protocols: readonly Protocol[]): readonly Listener[] {
-  return [...diagnosed(socket, protocols)].flatMap(({ protocol, family, message }) => {
+  return [...dumpSockets(socket, protocols)].flatMap(({ protocol, family, message }) => {
     const reached = family === 2 ? familiesOfIpv4(message) : familiesOfIpv6(message);
     return reached.length === 0 ? [] : [{ port: portOf(message), protocol, families: reached }];
   });
@@ -87,7 +87,7 @@ function familiesOfIpv4(message: Buffer): readonly AddressFamily[] {
 function familiesOfIpv6(message: Buffer): readonly AddressFamily[] {
   const address = message.toString("hex", addressAt, addressAt + 16);
   if (address === "0".repeat(32)) {
-    const isOnlyIpv6 = findAttribute(message, headerBytes + answerBytes, isIpv6Only)?.readUInt8(0) === 1;
+    const isOnlyIpv6 = findAttribute(message, headerBytes + responseBytes, isIpv6Only)?.readUInt8(0) === 1;
     return isOnlyIpv6 ? ["ipv6"] : ["ipv4", "ipv6"];
   }
   const ofIpv4 = "00000000000000000000ffff";

@@ -2,7 +2,7 @@
 import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
-import { areGatewaysSilent, askGateways } from "./gateways.ts";
+import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
 import { openNetworkCalls } from "./network-calls.ts";
 import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
 
@@ -57,6 +57,6 @@ export const machineNetwork = {
   networks,
   addresses,
   lookUp,
-  isLinked: (own: readonly string[]): boolean => isLinked(own) && !areGatewaysSilent(),
-  askGateways: (): void => askGateways(openNetworkCalls()),
+  isLinked: (own: readonly string[]): boolean => isLinked(own) && !areGatewaysUnresponsive(),
+  askGateways: (): void => probeGateways(openNetworkCalls()),
 };

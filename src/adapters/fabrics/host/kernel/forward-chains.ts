@@ -26,7 +26,7 @@ const verdictReturn = -5;
 const metaInputName = 6;
 const metaOutputName = 7;
 /** Expressions that match every packet. */
-const harmless: ReadonlySet<string> = new Set(["counter", "log", "last", "comment"]);
+const matchAll: ReadonlySet<string> = new Set(["counter", "log", "last", "comment"]);
 
 const ctState = 0;
 const payloadOfNetwork = 1;
@@ -37,7 +37,7 @@ const payloadOfNetwork = 1;
 const xtStatesAt = 150;
 const xtStatesOpen = 0b110;
 /** The iptables matches that can select some clients. */
-const xtChoosing: ReadonlySet<string> = new Set(["tcp", "udp", "multiport", "set", "iprange"]);
+const xtSelective: ReadonlySet<string> = new Set(["tcp", "udp", "multiport", "set", "iprange"]);
 
 /**
  * Kind of traffic: outbound from replicas, replies to replicas, or new connections to a published port,
@@ -63,13 +63,13 @@ export function stoppingChains(
   rules: readonly Buffer[],
   interfaces: string,
 ): readonly StoppingChain[] {
-  const byChain = Map.groupBy(rules, (rule) => placeOf(rule, 2));
+  const byChain = Map.groupBy(rules, (rule) => chainKey(rule, 2));
   return chains.filter(isForwarding).flatMap((message) => {
-    const chain = placeOf(message, 3);
+    const chain = chainKey(message, 3);
     const policy =
       findAttribute(message, headerBytes, 5)?.readUInt32BE(0) === verdictDrop ? "drop" : "accept";
     const stops = (direction: Direction): boolean =>
-      (endOf(chain, { byChain, interfaces, direction, depth: 0 }) ?? policy) === "drop";
+      (chainVerdict(chain, { byChain, interfaces, direction, depth: 0 }) ?? policy) === "drop";
     const stopsOut = stops("from") || stops("to");
     // The named interface could be the uplink or docker0. Trust it only if the firewall allows outbound
     // traffic, which suggests that it was written for replicas.
@@ -96,26 +96,26 @@ interface Walk {
 const depthMax = 16;
 
 /** Returns the chain's verdict for a replica's packet, or undefined if the chain ends without one. */
-function endOf(place: string, walk: Walk): "drop" | "accept" | undefined {
+function chainVerdict(place: string, walk: Walk): "drop" | "accept" | undefined {
   if (walk.depth > depthMax) return undefined;
   for (const message of walk.byChain.get(place) ?? []) {
-    const { isForAll, verdict, chain, concerns } = readRule(message, walk.interfaces);
+    const { isForAll: isUnconditional, verdict, chain, concerns } = readRule(message, walk.interfaces);
     // A rule that drops only some replica traffic is assumed to be intentional.
-    const isMet = isForAll || (concerns.includes(walk.direction) && verdict !== "drop");
+    const isMet = isUnconditional || (concerns.includes(walk.direction) && verdict !== "drop");
     if (!isMet || verdict === undefined) continue;
     if (verdict === "return") return undefined;
     if (verdict === "drop" || verdict === "accept") return verdict;
     const next = place.replace(/\S+$/, () => chain);
-    const end = endOf(next, { ...walk, depth: walk.depth + 1 });
+    const end = chainVerdict(next, { ...walk, depth: walk.depth + 1 });
     // A conditional jump may reject some clients without blocking all inbound traffic.
-    if (!isForAll && walk.direction.startsWith("in") && end !== "accept") continue;
+    if (!isUnconditional && walk.direction.startsWith("in") && end !== "accept") continue;
     if (end !== undefined || verdict === "goto") return end;
   }
   return undefined;
 }
 
 function readRule(message: Buffer, interfaces: string): Rule {
-  let isForAll = true;
+  let isUnconditional = true;
   let verdict: Rule["verdict"];
   let chain = "";
   const about = new Set<string>();
@@ -127,13 +127,13 @@ function readRule(message: Buffer, interfaces: string): Rule {
     const verdictData = kind === "immediate" ? verdictOf(data) : undefined;
     if (name === "reject" || name === "REJECT") verdict = "drop";
     else if (verdictData !== undefined) ({ verdict, chain } = verdictData);
-    else if (!harmless.has(name)) isForAll = false;
+    else if (!matchAll.has(name)) isUnconditional = false;
     if (kind === "meta") about.add(`meta ${findAttribute(data, 0, 2)?.readUInt32BE(0)}`);
     if (name === "ct" || name === "conntrack" || name === "state") about.add("answers");
     // A lookup tests set membership or applies a verdict map.
     if (kind === "lookup") about.add("values");
     if (kind === "cmp" && data.includes(interfaces)) about.add("ours");
-    if (isChoosing(kind, name, data)) about.add("some");
+    if (isSelective(kind, name, data)) about.add("some");
   }
   const isFrom = about.has("ours") && about.has(`meta ${metaInputName}`);
   const isToOurs = about.has("ours") && about.has(`meta ${metaOutputName}`);
@@ -144,16 +144,16 @@ function readRule(message: Buffer, interfaces: string): Rule {
   if (!isFrom && (isToOurs || about.has("answers"))) concerns.push("to");
   if (!isFrom && isIn) concerns.push("in", "in by a link");
   else if (!isFrom && about.has(`meta ${metaInputName}`)) concerns.push("in by a link");
-  return { isForAll, verdict, chain, concerns };
+  return { isForAll: isUnconditional, verdict, chain, concerns };
 }
 
 /** Returns true if an expression may select some new connections by port, address or DNAT status. */
-function isChoosing(kind: string, name: string, data: Buffer): boolean {
+function isSelective(kind: string, name: string, data: Buffer): boolean {
   const number = (type: number): number | undefined => findAttribute(data, 0, type)?.readUInt32BE(0);
   // A one-byte match is a protocol number or an ICMP type.
   if (kind === "payload") return (number(2) ?? 0) >= payloadOfNetwork && (number(4) ?? 0) > 1;
   if (kind === "ct") return number(2) !== ctState;
-  if (name !== "conntrack") return xtChoosing.has(name);
+  if (name !== "conntrack") return xtSelective.has(name);
   const info = findAttribute(data, 0, 3);
   const states = info !== undefined && info.length >= xtStatesAt + 2 ? info.readUInt16LE(xtStatesAt) : 0;
   return states === 0 || (states & ~xtStatesOpen) !== 0;
@@ -184,7 +184,7 @@ function elements(list: Buffer | undefined): readonly Buffer[] {
 }
 
 /** Returns "family table chain". The attribute that holds the chain name depends on the message type. */
-function placeOf(message: Buffer, chainAttribute: number): string {
+function chainKey(message: Buffer, chainAttribute: number): string {
   const family = families.get(message.readUInt8(16)) ?? "other";
   const [table, chain] = [1, chainAttribute].map((type) => text(findAttribute(message, headerBytes, type)));
   return `${family} ${table} ${chain}`;

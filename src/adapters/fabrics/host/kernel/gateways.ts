@@ -35,7 +35,7 @@ export function parseGateways(table: string): readonly Gateway[] {
 }
 
 /** Returns true if the gateway's entry in /proc/net/arp has no flags, which means that it did not reply. */
-export function isSilent({ link, address }: Gateway, table: string): boolean {
+export function isUnresponsive({ link, address }: Gateway, table: string): boolean {
   const fields = table
     .split("\n")
     .map((line) => line.trim().split(/\s+/))
@@ -44,7 +44,7 @@ export function isSilent({ link, address }: Gateway, table: string): boolean {
 }
 
 /** Makes the kernel probe all gateways. The result is available three seconds later. */
-export function askGateways(libc: NetworkCalls): void {
+export function probeGateways(libc: NetworkCalls): void {
   const socket = new NetlinkSocket(libc);
   try {
     const neighbours = tableText("arp");
@@ -57,7 +57,7 @@ export function askGateways(libc: NetworkCalls): void {
       header.writeInt32LE(index, 4);
       // NUD_PROBE is unicast to the last known MAC address. Without one, NTF_USE triggers a broadcast, as
       // sending a packet would.
-      if (isSilent(gateway, neighbours)) header.writeUInt8(flagUse, 10);
+      if (isUnresponsive(gateway, neighbours)) header.writeUInt8(flagUse, 10);
       else header.writeUInt16LE(stateProbe, 8);
       try {
         socket.change(
@@ -77,8 +77,8 @@ export function askGateways(libc: NetworkCalls): void {
 }
 
 /** Returns true if there are gateways and all of them are unresponsive. */
-export function areGatewaysSilent(): boolean {
+export function areGatewaysUnresponsive(): boolean {
   const gateways = parseGateways(tableText("route"));
   const neighbours = tableText("arp");
-  return gateways.length > 0 && gateways.every((gateway) => isSilent(gateway, neighbours));
+  return gateways.length > 0 && gateways.every((gateway) => isUnresponsive(gateway, neighbours));
 }

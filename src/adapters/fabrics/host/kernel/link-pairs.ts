@@ -4,7 +4,7 @@ import { cString } from "../../../../linux/libc.ts";
 import { addLink, linkAttribute, linkHeader } from "./links.ts";
 import { attribute, uint32, type NetlinkSocket } from "./netlink.ts";
 
-export interface LinkPair {
+export interface VethPair {
   readonly name: string;
   readonly group: number;
   readonly mtuBytes: number;
@@ -18,21 +18,21 @@ export interface LinkPair {
 const dataPeer = 1;
 
 /** Creates a veth pair. The end called `name` is created in the socket's namespace. */
-export function addLinkPair(socket: NetlinkSocket, { name, group, mtuBytes, peer }: LinkPair): void {
+export function addVethPair(socket: NetlinkSocket, { name, group, mtuBytes, peer }: VethPair): void {
   const namespace = openSync(peer.namespace, "r");
   const mtu = attribute(linkAttribute.mtu, uint32(mtuBytes));
   try {
     const other = [
       linkHeader(),
       attribute(linkAttribute.name, cString(peer.name)),
-      attribute(linkAttribute.mac, hardwareAddress(`${name} replica`)),
+      attribute(linkAttribute.mac, macAddress(`${name} replica`)),
       mtu,
       attribute(linkAttribute.namespace, uint32(namespace)),
     ];
     addLink(
       socket,
       { name, kind: "veth", data: [attribute(dataPeer, ...other)] },
-      attribute(linkAttribute.mac, hardwareAddress(`${name} node`)),
+      attribute(linkAttribute.mac, macAddress(`${name} node`)),
       mtu,
       attribute(linkAttribute.group, uint32(group)),
     );
@@ -46,7 +46,7 @@ export function addLinkPair(socket: NetlinkSocket, { name, group, mtuBytes, peer
  * the kernel chose the address, systemd-udevd would replace it a moment later, after neighbours have cached
  * it.
  */
-function hardwareAddress(name: string): Buffer {
+function macAddress(name: string): Buffer {
   const bytes = Buffer.from(new Bun.CryptoHasher("sha256").update(name).digest().subarray(0, 6));
   bytes.writeUInt8((bytes.readUInt8(0) & 0xfc) | 0x02, 0);
   return bytes;

@@ -4,17 +4,17 @@ import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 const settings = "/proc/sys/net";
 
 /** Writes a sysctl in this thread's network namespace. */
-export function writeSetting(name: string, value: string): void {
+export function writeSysctl(name: string, value: string): void {
   writeFileSync(`${settings}/${name}`, value);
 }
 
 /** Writes the sysctls that differ, in order. Returns them in the form `ipv4/ip_forward=1`. */
-export function restoreSettings(
+export function restoreSysctls(
   wanted: readonly (readonly [name: string, value: string])[],
 ): readonly string[] {
   return wanted.flatMap(([name, value]) => {
-    if (readSetting(name) === value) return [];
-    writeSetting(name, value);
+    if (readSysctl(name) === value) return [];
+    writeSysctl(name, value);
     return `${name}=${value}`;
   });
 }
@@ -30,7 +30,7 @@ export function enableForwarding(): readonly string[] {
     );
   const changed: string[] = [];
   const set = (name: string, value: string): void => {
-    writeSetting(name, value);
+    writeSysctl(name, value);
     changed.push(`${name}=${value}`);
   };
   if (!isSet("ipv4/ip_forward")) set("ipv4/ip_forward", "1");
@@ -45,9 +45,9 @@ export function enableForwarding(): readonly string[] {
 }
 
 function isSet(name: string): boolean {
-  return readSetting(name) === "1";
+  return readSysctl(name) === "1";
 }
 
-function readSetting(name: string): string {
+function readSysctl(name: string): string {
   return readFileSync(`${settings}/${name}`, "utf8").trim();
 }

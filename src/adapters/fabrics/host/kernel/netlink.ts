@@ -17,9 +17,9 @@ const optionsOfNetlink = 270;
 /**
  * Multicast groups for links, and for addresses, routes and rules of both families (rtnetlink.h, RTMGRP_).
  */
-const changesOfRouting = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
+const routingGroups = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
 /** NETLINK_GET_STRICT_CHK */
-const exactLists = 12;
+const strictCheck = 12;
 const replyBytesMax = 32 * 1024;
 const headerBytes = 16;
 const typeError = 2;
@@ -27,7 +27,7 @@ const typeDone = 3;
 /** Delimiters of an atomic batch. Only nfnetlink supports batches. */
 const batchBegin = 16;
 const batchEnd = 17;
-const ofPacketFilter = Buffer.from([0, 0, 0, 10]);
+const nftablesSubsystem = Buffer.from([0, 0, 0, 10]);
 
 /** Netlink families: routing and netfilter. */
 export const netlinkFamily = { route: 0, netfilter: 12 } as const;
@@ -114,10 +114,10 @@ export class NetlinkSocket {
   }
 
   /** Enables strict checking. Without it, the kernel ignores the filters in dump requests. */
-  beExact(): void {
+  enableStrictCheck(): void {
     const yes = uint32(1);
     const { setsockopt } = this.#libc.symbols;
-    if (setsockopt(this.#fd, optionsOfNetlink, exactLists, ptr(yes), yes.length) !== 0)
+    if (setsockopt(this.#fd, optionsOfNetlink, strictCheck, ptr(yes), yes.length) !== 0)
       throw new SystemCallError("enable netlink strict checking", this.#libc.errno());
   }
 
@@ -125,20 +125,20 @@ export class NetlinkSocket {
    * Subscribes to changes of links, addresses, routes and rules. The socket cannot be used for requests
    * afterwards.
    */
-  listen(): void {
+  subscribe(): void {
     const address = Buffer.alloc(12);
     address.writeUInt16LE(addressFamilyNetlink, 0);
-    address.writeUInt32LE(changesOfRouting, 8);
+    address.writeUInt32LE(routingGroups, 8);
     if (this.#libc.symbols.bind(this.#fd, ptr(address), address.length) !== 0)
       throw new SystemCallError("subscribe to netlink notifications", this.#libc.errno());
   }
 
   /** Drains the notifications, and returns true if any arrived since the last call. */
-  hasHeard(): boolean {
-    let isTold = false;
-    while (this.#receiveNow() !== undefined) isTold = true;
+  drainNotifications(): boolean {
+    let hasNotification = false;
+    while (this.#receiveNow() !== undefined) hasNotification = true;
     // ENOBUFS means that notifications overflowed the socket buffer.
-    return isTold || this.#libc.errno() === constants.errno.ENOBUFS;
+    return hasNotification || this.#libc.errno() === constants.errno.ENOBUFS;
   }
 
   /** Sends one change request. `what` names the operation in errors. */
@@ -200,7 +200,7 @@ export class NetlinkSocket {
 
   /** Sends nftables changes as one transaction: either all of them apply or none does. */
   transact(what: string, requests: readonly NetlinkRequest[]): void {
-    const around = (type: number): Buffer => this.#message({ type, flags: 0, body: [ofPacketFilter] });
+    const around = (type: number): Buffer => this.#message({ type, flags: 0, body: [nftablesSubsystem] });
     // Errors are always reported. Only the last request needs an ack, because its success implies that all
     // succeeded.
     const messages = requests.map((request, index) =>
@@ -208,8 +208,8 @@ export class NetlinkSocket {
     );
     this.#send(what, Buffer.concat([around(batchBegin), ...messages, around(batchEnd)]));
     const codes = this.#codes();
-    const refusal = codes.find((code) => code !== 0);
-    if (refusal !== undefined) throw new SystemCallError(what, refusal);
+    const failure = codes.find((code) => code !== 0);
+    if (failure !== undefined) throw new SystemCallError(what, failure);
     if (codes.length === 0) throw new Error(`${what}: no response from the kernel`);
   }
 

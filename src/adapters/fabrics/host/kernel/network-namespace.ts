@@ -15,11 +15,11 @@ const ownNamespace = "/proc/thread-self/ns/net";
 export class NetworkNamespaces {
   readonly #libc: NetworkCalls;
   /** Descriptor of the agent's own namespace, or -1 after `close`. */
-  #home: number;
+  #originalFd: number;
 
   constructor(libc: NetworkCalls) {
     this.#libc = libc;
-    this.#home = openSync(ownNamespace, "r");
+    this.#originalFd = openSync(ownNamespace, "r");
   }
 
   /**
@@ -39,7 +39,7 @@ export class NetworkNamespaces {
       );
       return inside();
     } finally {
-      this.#goHome();
+      this.#restoreNamespace();
     }
   }
 
@@ -57,7 +57,7 @@ export class NetworkNamespaces {
     try {
       return inside();
     } finally {
-      this.#goHome();
+      this.#restoreNamespace();
     }
   }
 
@@ -83,17 +83,17 @@ export class NetworkNamespaces {
   }
 
   close(): void {
-    if (this.#home !== -1) closeSync(this.#home);
-    this.#home = -1;
+    if (this.#originalFd !== -1) closeSync(this.#originalFd);
+    this.#originalFd = -1;
   }
 
   /**
    * Returns to the agent's namespace. Failure is fatal: an agent stuck in a replica's namespace would be
    * unreachable and could repair nothing.
    */
-  #goHome(): void {
+  #restoreNamespace(): void {
     const { setns } = this.#libc.symbols;
-    assert(setns(this.#home, newNetworkNamespace) === 0, "return to the agent's network namespace");
+    assert(setns(this.#originalFd, newNetworkNamespace) === 0, "return to the agent's network namespace");
   }
 
   #check(call: string, result: number): void {

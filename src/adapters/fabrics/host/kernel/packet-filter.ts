@@ -11,12 +11,12 @@ import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
 import { isForwarding, stoppingChains } from "./forward-chains.ts";
 import { NetlinkSocket, attribute, findAttribute, netUint16, netlinkFamily, uint32 } from "./netlink.ts";
 import {
-  askedOf,
-  askedPortOf,
+  originalDestinationOf,
+  originalPortOf,
   deleteConnection,
-  forgetting,
+  deleteRequest,
   getConnection,
-  isOfDatagrams,
+  isUdp,
   replicaOf,
 } from "./tracked-connection.ts";
 import { tablePrefix } from "../own-names.ts";
@@ -68,8 +68,12 @@ export class PacketFilter {
    * prefix of replica interfaces.
    */
   stoppingChains(interfaces: string): readonly StoppingChain[] {
-    const answer = this.#socket.ask("get the nftables generation", getGeneration, family(familyUnspecified));
-    const generation = answer?.subarray(headerBytes).toString("hex") ?? "";
+    const response = this.#socket.ask(
+      "get the nftables generation",
+      getGeneration,
+      family(familyUnspecified),
+    );
+    const generation = response?.subarray(headerBytes).toString("hex") ?? "";
     if (this.#stopping?.generation === generation) return this.#stopping.chains;
     const chains = this.#socket
       .list("list nftables chains", getChain, family(familyUnspecified))
@@ -109,7 +113,7 @@ export class PacketFilter {
    * Deletes the conntrack entries of connections to a replica. Later packets follow the current rules or are
    * rejected.
    */
-  forgetReplica(ipv4: string, ipv6: string): void {
+  deleteReplicaConntrack(ipv4: string, ipv6: string): void {
     const source = attribute(tupleOfReply, attribute(1, attribute(1, ipv4Bytes(ipv4))));
     const filter = attribute(nestedFilter, attribute(filterOfReply, uint32(matchSource)));
     const what = "delete conntrack entries of a replica";
@@ -118,15 +122,15 @@ export class PacketFilter {
     } catch (error) {
       // Before Linux 6.11, a delete request has no filter: it removes one entry or all of them.
       if (!(error instanceof SystemCallError) || error.errno !== constants.errno.EINVAL) throw error;
-      this.forgetSingly(familyV4, ipv4Bytes(ipv4));
+      this.deleteConntrackSingly(familyV4, ipv4Bytes(ipv4));
     }
     // The kernel's filter inverts the comparison of IPv6 addresses (ctnetlink_filter_match_tuple, observed in
     // 6.18).
-    this.forgetSingly(familyV6, ipv6Bytes(ipv6));
+    this.deleteConntrackSingly(familyV6, ipv6Bytes(ipv6));
   }
 
   /** Deletes, one by one, the conntrack entries with DNAT to a replica's address. */
-  forgetSingly(version: typeof familyV4 | typeof familyV6, address: Uint8Array): void {
+  deleteConntrackSingly(version: typeof familyV4 | typeof familyV6, address: Uint8Array): void {
     const what = "list conntrack entries of a replica";
     const replica = Buffer.from(address).toString("hex");
     const translated = attribute(connectionStatus, Buffer.from([0, 0, 0, destinationTranslated]));
@@ -139,7 +143,7 @@ export class PacketFilter {
    * published. A sender that never pauses would otherwise keep its old destination forever. Forwarded flows
    * to the same port on other hosts are kept, because conntrack holds their only NAT state.
    */
-  forgetDatagrams(port: number, ownAddresses: ReadonlySet<string>): void {
+  deleteUdpConntrack(port: number, ownAddresses: ReadonlySet<string>): void {
     const number = attribute(1, Buffer.from([protocolNumbers.udp]));
     const wanted = attribute(tupleOfOriginal, attribute(2, number, attribute(3, netUint16(port))));
     const filter = attribute(
@@ -151,14 +155,18 @@ export class PacketFilter {
       const found = this.#socket.list(what, getConnection, family(version), wanted, filter);
       // Older kernels ignore dump filters and return all entries.
       for (const message of found)
-        if (isOfDatagrams(message) && askedPortOf(message) === port && ownAddresses.has(askedOf(message)))
+        if (
+          isUdp(message) &&
+          originalPortOf(message) === port &&
+          ownAddresses.has(originalDestinationOf(message))
+        )
           this.#delete(`delete conntrack entries for UDP port ${port}`, message);
     }
   }
 
   /** Deletes a conntrack entry. `connection` is its message from a dump. */
   #delete(what: string, connection: Buffer): void {
-    const { type, flags, body } = forgetting(connection);
+    const { type, flags, body } = deleteRequest(connection);
     try {
       this.#socket.change(what, type, flags, ...body);
     } catch (error) {

@@ -153,14 +153,14 @@ export function deleteRoute(socket: NetlinkSocket, route: Route): void {
 
 /** Returns the routes of one family in all tables, optionally only for one link. */
 export function listRoutes(socket: NetlinkSocket, version: 4 | 6, link?: number): readonly ListedRoute[] {
-  // The kernel applies this filter only with strict checking (`NetlinkSocket.beExact`).
+  // The kernel applies this filter only with strict checking (`NetlinkSocket.enableStrictCheck`).
   const ofLink = link === undefined ? [] : [attribute(4, uint32(link))];
   return socket
     .list("list routes", netlinkType.getRoute, headerOf(families[version]), ...ofLink)
     .filter((message) => link === undefined || numberIn(message, 4) === link);
 }
 
-/** A route message from the kernel. `routeIn` parses it. */
+/** A route message from the kernel. `parseRoute` parses it. */
 export type ListedRoute = Buffer;
 
 /**
@@ -171,7 +171,7 @@ export function isOurs(listed: ListedRoute): boolean {
 }
 
 /** Parses a route message. Returns undefined for routes that the kernel manages for an address. */
-export function routeIn(
+export function parseRoute(
   listed: ListedRoute,
 ): (Route & { readonly table: number; readonly metric: number }) | undefined {
   if (listed.readUInt8(headerBytes + 5) === protocolKernel) return undefined;
@@ -220,9 +220,9 @@ export interface FoundRoute {
 
 /** Looks up the route to an address, like `ip route get`. Returns undefined if it is unreachable. */
 export function findRoute(socket: NetlinkSocket, address: Buffer): FoundRoute | undefined {
-  const question = [headerOf(familyOf(address), address.length * 8), attribute(1, address)];
+  const request = [headerOf(familyOf(address), address.length * 8), attribute(1, address)];
   const route = ignoring([ENETUNREACH, EHOSTUNREACH, EACCES, EINVAL], () =>
-    socket.ask("look up a route", netlinkType.getRoute, ...question),
+    socket.ask("look up a route", netlinkType.getRoute, ...request),
   );
   const link = route && numberIn(route, 4);
   if (route === undefined || link === undefined) return undefined;
@@ -260,7 +260,7 @@ export function listRules(socket: NetlinkSocket, version: 4 | 6): readonly Routi
 }
 
 /** Calls `add`, ignoring EEXIST. Returns true if the object was missing. */
-export function isAdded(add: () => void): boolean {
+export function addIfMissing(add: () => void): boolean {
   const isNew = ignoring([EEXIST], () => {
     add();
     return true;

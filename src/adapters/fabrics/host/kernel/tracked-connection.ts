@@ -17,9 +17,9 @@ const udp = 17;
 /**
  * Remaining timeout, by TCP state, at or below which a connection counts as stalled. SYN_SENT starts at 120
  * s. ESTABLISHED starts at five days, but at 300 s while data is unacknowledged, and lower after three
- * retransmissions (`patienceWithAnswers`). Each packet resets the timeout.
+ * retransmissions (`conntrackTimeoutRules`). Each packet resets the timeout.
  */
-const inVainSeconds: Readonly<Record<number, number>> = { [states.synSent]: 118, [states.established]: 298 };
+const stalledSeconds: Readonly<Record<number, number>> = { [states.synSent]: 118, [states.established]: 298 };
 /** Attribute types of a tuple's addresses, by the address family in the message header. */
 const addressParts: Readonly<Record<number, { readonly source: number; readonly destination: number }>> = {
   2: { source: 1, destination: 2 },
@@ -44,10 +44,10 @@ function addressOf(connection: Buffer, tuple: number, end: "source" | "destinati
 }
 
 /** Returns the original destination address, in hexadecimal. */
-export const askedOf = (connection: Buffer): string =>
+export const originalDestinationOf = (connection: Buffer): string =>
   addressOf(connection, attributes.original, "destination");
 
-export const askedPortOf = (connection: Buffer): number | undefined =>
+export const originalPortOf = (connection: Buffer): number | undefined =>
   partOf(connection, attributes.original, 2, 3)?.readUInt16BE(0);
 
 /** Returns the destination after DNAT, in hexadecimal. */
@@ -59,18 +59,18 @@ const numberOf = (connection: Buffer, type: number): number =>
 const ofTcp = (connection: Buffer, part: number): number =>
   partOf(connection, attributes.protocol, 1, part)?.readUInt8(0) ?? 0;
 
-export const isOfDatagrams = (connection: Buffer): boolean =>
+export const isUdp = (connection: Buffer): boolean =>
   partOf(connection, attributes.original, 2, 1)?.readUInt8(0) === udp;
 
 /** Returns true if a SYN was sent and has no reply yet. */
-export const isUnanswered = (connection: Buffer): boolean =>
+export const isSynSent = (connection: Buffer): boolean =>
   ofTcp(connection, tcpParts.state) === states.synSent;
 
 /**
  * Returns true if the connection is closed. The kernel keeps the entry for a while, and replaces it with the
  * next connection from the same port.
  */
-export function isOver(connection: Buffer): boolean {
+export function isClosed(connection: Buffer): boolean {
   const state = ofTcp(connection, tcpParts.state);
   return state === states.timeWait || state === states.close;
 }
@@ -80,11 +80,11 @@ export function isOver(connection: Buffer): boolean {
  * short while the client has data to acknowledge, or while a slow reader on either side has closed its
  * window.
  */
-export function waitsInVain(connection: Buffer): boolean {
+export function isStalled(connection: Buffer): boolean {
   const isOwed =
     (numberOf(connection, attributes.status) & seenReply) === 0 ||
     (ofTcp(connection, tcpParts.callerFlags) & dataUnacknowledged) !== 0;
-  const seconds = inVainSeconds[ofTcp(connection, tcpParts.state)];
+  const seconds = stalledSeconds[ofTcp(connection, tcpParts.state)];
   return isOwed && seconds !== undefined && numberOf(connection, attributes.timeout) <= seconds;
 }
 
@@ -93,14 +93,14 @@ export function waitsInVain(connection: Buffer): boolean {
  * would not do: by the time of a delete request, it may belong to a new connection to another replica. Nor
  * would the conntrack ID, which is a hash of that tuple and a memory address.
  */
-export const nameOf = (connection: Buffer): Buffer =>
+export const replyTupleOf = (connection: Buffer): Buffer =>
   findAttribute(connection, headerBytes, attributes.reply) ?? Buffer.alloc(0);
 
-export function forgetting(connection: Buffer): NetlinkRequest {
+export function deleteRequest(connection: Buffer): NetlinkRequest {
   const family = Buffer.from([familyOf(connection), 0, 0, 0]);
   return {
     type: deleteConnection,
     flags: 0,
-    body: [family, attribute(attributes.reply, nameOf(connection))],
+    body: [family, attribute(attributes.reply, replyTupleOf(connection))],
   };
 }

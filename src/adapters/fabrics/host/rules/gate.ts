@@ -7,9 +7,16 @@
  */
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
-import { addRoute, addRule, deleteRule, isAdded, type Route, type RoutingRule } from "../kernel/routing.ts";
-import { rulesAnew } from "../nft-table.ts";
-import { KeptTable, type FilterSide } from "../services/kept-table.ts";
+import {
+  addRoute,
+  addRule,
+  deleteRule,
+  addIfMissing,
+  type Route,
+  type RoutingRule,
+} from "../kernel/routing.ts";
+import { replaceRulesScript } from "../nft-table.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
 import { refusingChain } from "./rule-table.ts";
 
 /** The mark is set only during the route lookup. */
@@ -18,7 +25,7 @@ const closedTable = 99;
 const preferences = { marked: 900, own: 901, closed: 902, passed: 903 } as const;
 
 /** Returns true if a routing rule with this preference belongs to the gate. */
-export function isOfGate(preference: number): boolean {
+export function isGateRule(preference: number): boolean {
   return preference >= preferences.marked && preference <= preferences.passed;
 }
 
@@ -49,18 +56,18 @@ const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [
 ]);
 
 export class Gate {
-  readonly #table: KeptTable;
+  readonly #table: ManagedTable;
   readonly #routing: NetlinkSocket;
   readonly #text: string;
   #isWanted = false;
 
   /** `rules` is the name of the isolation table. */
-  constructor(fabric: FilterSide, { table, rules }: { readonly table: string; readonly rules: string }) {
-    this.#table = new KeptTable(fabric, { table, sets: [] });
+  constructor(fabric: NetfilterAccess, { table, rules }: { readonly table: string; readonly rules: string }) {
+    this.#table = new ManagedTable(fabric, { table, sets: [] });
     this.#routing = fabric.openNetlink(netlinkFamily.route);
     // The first line changes nothing, but makes the whole script fail if the isolation table was just
     // flushed.
-    this.#text = `add chain inet ${rules} ${refusingChain}\n${rulesAnew(table, [
+    this.#text = `add chain inet ${rules} ${refusingChain}\n${replaceRulesScript(table, [
       "chain pass { type filter hook prerouting priority 300; policy accept;",
       `meta mark set meta mark or ${passMark}`,
       "}",
@@ -87,8 +94,8 @@ export class Gate {
     if (!this.#isWanted) return [];
     const repairs = await this.#table.write(this.#text);
     const added = [
-      ...routes.map((route) => isAdded(() => addRoute(this.#routing, route))),
-      ...rules.map((rule) => isAdded(() => addRule(this.#routing, rule))),
+      ...routes.map((route) => addIfMissing(() => addRoute(this.#routing, route))),
+      ...rules.map((rule) => addIfMissing(() => addRule(this.#routing, rule))),
     ];
     return added.includes(true) ? [...repairs, "a route or rule of the fabric's gate was gone"] : repairs;
   }

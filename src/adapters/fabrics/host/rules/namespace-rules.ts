@@ -5,8 +5,8 @@
 import type { DeploymentId, DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { ElementChange } from "../services/kept-elements.ts";
-import { KeptTable, type FilterSide } from "../services/kept-table.ts";
-import { ruleElements, type Guest, type RuleElements } from "./rule-elements.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
+import { ruleElements, type LocalReplica, type RuleElements } from "./rule-elements.ts";
 import { openSenders, ruleSets, ruleTable } from "./rule-table.ts";
 
 const sets = [...Object.values(ruleSets).flat(), openSenders];
@@ -14,44 +14,44 @@ const openSets: ReadonlySet<string> = new Set([openSenders, ...ruleSets.open]);
 const allowedSets: ReadonlySet<string> = new Set(ruleSets.allowed);
 
 export class NamespaceRules {
-  readonly #table: KeptTable;
+  readonly #table: ManagedTable;
   readonly #name: string;
-  #guests: readonly Guest[] = [];
+  #localReplicas: readonly LocalReplica[] = [];
   /** While undefined, the setting from the previous agent run stays in effect. */
   #openNamespaces: readonly string[] | undefined;
   #privateDeployments: ReadonlySet<DeploymentName> = new Set();
   readonly #services = new Map<DeploymentId, OverlayService>();
-  #told: RuleElements = new Map();
+  #applied: RuleElements = new Map();
   #isWritten = false;
   #isSettled = false;
 
-  constructor(fabric: FilterSide, options: { readonly table: string }) {
+  constructor(fabric: NetfilterAccess, options: { readonly table: string }) {
     this.#name = options.table;
-    this.#table = new KeptTable(fabric, { table: options.table, sets });
+    this.#table = new ManagedTable(fabric, { table: options.table, sets });
   }
 
   /** Writes the table. `guests` are this node's replicas. */
-  async write(guests: readonly Guest[]): Promise<void> {
-    this.#guests = guests;
+  async write(localReplicas: readonly LocalReplica[]): Promise<void> {
+    this.#localReplicas = localReplicas;
     await this.#table.write(ruleTable(this.#name));
     this.#isWritten = true;
-    await this.#tell("local replicas");
+    await this.#sync("local replicas");
   }
 
   /** Call this before a replica gets its link, and after its addresses change. */
-  async setGuests(guests: readonly Guest[]): Promise<void> {
-    this.#guests = guests;
-    await this.#tell("local replicas");
+  async setLocalReplicas(localReplicas: readonly LocalReplica[]): Promise<void> {
+    this.#localReplicas = localReplicas;
+    await this.#sync("local replicas");
   }
 
   async setOpenNamespaces(namespaces: readonly string[]): Promise<void> {
     this.#openNamespaces = namespaces;
-    await this.#tell("open namespaces");
+    await this.#sync("open namespaces");
   }
 
   async setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void> {
     this.#privateDeployments = new Set(deployments);
-    await this.#tell("private deployments");
+    await this.#sync("private deployments");
   }
 
   /** Applies a service's `allow` list. Call this before the balancer routes to the service. */
@@ -59,13 +59,13 @@ export class NamespaceRules {
     const before = this.#services.get(service.deployment);
     this.#services.set(service.deployment, service);
     if (this.#isSelective(before) || this.#isSelective(service))
-      await this.#tell(`access to ${service.name}`);
+      await this.#sync(`access to ${service.name}`);
   }
 
   async removeService(deployment: DeploymentId): Promise<void> {
     const before = this.#services.get(deployment);
     this.#services.delete(deployment);
-    if (this.#isSelective(before)) await this.#tell("a removed service");
+    if (this.#isSelective(before)) await this.#sync("a removed service");
   }
 
   /** Returns true if the service admits specific callers, whose packets must be marked. */
@@ -77,7 +77,7 @@ export class NamespaceRules {
   /** Signals that all services have been set. Deletes leftover elements from the previous agent run. */
   async settled(): Promise<void> {
     this.#isSettled = true;
-    await this.#tell("all services");
+    await this.#sync("all services");
   }
 
   /** Undoes external changes, and returns a human-readable description of each. */
@@ -95,19 +95,19 @@ export class NamespaceRules {
     this.#table.close();
   }
 
-  async #tell(what: string): Promise<void> {
+  async #sync(what: string): Promise<void> {
     if (this.#isWritten) await this.#table.change(`update isolation rules for ${what}`, this.#changes());
   }
 
   #changes(): readonly ElementChange[] {
     const wanted = ruleElements({
-      guests: this.#guests,
+      guests: this.#localReplicas,
       openNamespaces: this.#openNamespaces ?? [],
       privateDeployments: this.#privateDeployments,
       services: this.#services.values(),
     });
-    const before = this.#told;
-    this.#told = wanted;
+    const before = this.#applied;
+    this.#applied = wanted;
     const isStale = (set: string, key: string): boolean =>
       wanted.get(set)?.has(key) !== true && (before.get(set)?.has(key) === true || this.#isKnown(set));
     return [...wanted].flatMap(([set, elements]) => [

@@ -7,7 +7,7 @@ import { allowedMark } from "./sender-mark.ts";
 import { markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
 
 /** A replica of this node. */
-export interface Guest {
+export interface LocalReplica {
   readonly deployment: DeploymentName;
   /** Another deployment whose access this replica also has as a caller. */
   readonly countsAs?: DeploymentName | undefined;
@@ -20,7 +20,7 @@ export interface Guest {
 export type RuleElements = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
 export function ruleElements(wanted: {
-  readonly guests: readonly Guest[];
+  readonly guests: readonly LocalReplica[];
   readonly openNamespaces: readonly string[];
   readonly privateDeployments: ReadonlySet<DeploymentName>;
   readonly services: Iterable<OverlayService>;
@@ -32,11 +32,11 @@ export function ruleElements(wanted: {
   );
   const put = (set: string, key: string, value = ""): void => void elements.get(set)?.set(key, value);
   for (const namespace of openNamespaces) put(openSenders, hexMark(namespace));
-  for (const guest of guests) {
-    const namespace = namespaceOf(guest.deployment);
+  for (const replica of guests) {
+    const namespace = namespaceOf(replica.deployment);
     const mark = hexMark(namespace);
-    const isPrivate = privateDeployments.has(guest.deployment);
-    for (const { address, version } of addressesOf(guest)) {
+    const isPrivate = privateDeployments.has(replica.deployment);
+    for (const { address, version } of addressesOf(replica)) {
       put(ruleSets.sender[version], address, mark);
       put(ruleSets.guarded[version], address);
       put(ruleSets.reached[version], hexMark(namespace, allowedMark) + address);
@@ -52,9 +52,9 @@ export function ruleElements(wanted: {
         [deployment, countsAs].some((one) => isCaller(allow, one) || (isPrivate && one === name)),
       )
       .flatMap(addressesOf);
-    const asked =
+    const targets =
       callers.length === 0 ? [] : [...replicas, ...draining].map((one) => ({ ...one, ipv4: [one.ipv4] }));
-    for (const { address: to, version } of asked.flatMap(addressesOf))
+    for (const { address: to, version } of targets.flatMap(addressesOf))
       for (const caller of callers)
         if (caller.version === version) put(ruleSets.allowed[version], caller.address + to, mark);
   }
@@ -67,7 +67,7 @@ interface Address {
   readonly version: 0 | 1;
 }
 
-function addressesOf({ ipv4, ipv6 }: Pick<Guest, "ipv4" | "ipv6">): readonly Address[] {
+function addressesOf({ ipv4, ipv6 }: Pick<LocalReplica, "ipv4" | "ipv6">): readonly Address[] {
   return [
     ...ipv4.map((address) => ({ address: ipv4Bytes(address).toString("hex"), version: 0 as const })),
     { address: ipv6Bytes(ipv6).toString("hex"), version: 1 },

@@ -11,7 +11,7 @@
 import type { DeploymentName } from "../../../../model/ids.ts";
 import { namespaceNumberOf } from "../../../../wire/digest.ts";
 import { machineMark } from "../fabric-table.ts";
-import { rulesAnew } from "../nft-table.ts";
+import { replaceRulesScript } from "../nft-table.ts";
 import { interfacePrefix } from "../own-names.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import { allowedMark, senderMark } from "./sender-mark.ts";
@@ -90,5 +90,5 @@ export function ruleTable(table: string): string {
     "reject",
     "}",
   ];
-  return rulesAnew(table, chains, [...sets, `set TABLE ${openSenders} { type mark; }`]);
+  return replaceRulesScript(table, chains, [...sets, `set TABLE ${openSenders} { type mark; }`]);
 }

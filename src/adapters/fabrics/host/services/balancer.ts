@@ -14,20 +14,20 @@ import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayReplica, OverlayService, ServicePlace } from "../../../../ports/overlay.ts";
 import { netlinkFamily } from "../kernel/netlink.ts";
 import { freeRange, readIpv4Routes } from "../kernel/uplink.ts";
-import { mendEach } from "../mending.ts";
-import { KeptTable, type FilterSide } from "./kept-table.ts";
-import { PublishedPorts, type MachineSide } from "./published-ports.ts";
+import { repairEach } from "../mending.ts";
+import { ManagedTable, type NetfilterAccess } from "./kept-table.ts";
+import { PublishedPorts, type HostNetfilterAccess } from "./published-ports.ts";
 import { ServiceAddresses } from "./service-addresses.ts";
 import { ServiceConnections } from "./service-connections.ts";
 import { hexPair, nearestChanges, replicaChanges, slotsIn, strayElements } from "./service-elements.ts";
-import { fabricSets, fabricTable, machineTable, patienceWithAnswers } from "./service-tables.ts";
+import { fabricSets, fabricTable, machineTable, conntrackTimeoutRules } from "./service-tables.ts";
 import { arrangeSlots, replicasFor } from "./slots.ts";
 
 export interface BalancerPorts {
   readonly clock: Clock;
   readonly log: Logger;
-  readonly fabric: FilterSide;
-  readonly machine: MachineSide;
+  readonly fabric: NetfilterAccess;
+  readonly machine: HostNetfilterAccess;
 }
 
 export interface BalancerOptions {
@@ -46,7 +46,7 @@ export interface BalancerOptions {
 export const serviceRanges = ["10.223.0.0/16", "172.29.0.0/16", "192.168.224.0/20", "100.127.0.0/16"];
 
 /** The node's identity and addresses, and the link between its host and fabric. */
-export interface BalancerPlace {
+export interface BalancerNode {
   readonly node: NodeId;
   /** The fleet's prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
@@ -57,20 +57,20 @@ export interface BalancerPlace {
 }
 
 export class Balancer {
-  readonly #fabric: KeptTable;
+  readonly #fabric: ManagedTable;
   readonly #ports: PublishedPorts;
   readonly #addresses: ServiceAddresses;
   readonly #options: BalancerOptions;
   readonly #connections: ServiceConnections;
   readonly #services = new Map<DeploymentId, OverlayService>();
   /** The backend replicas for each service address, all in hexadecimal. */
-  readonly #led = new Map<string, ReadonlySet<string>>();
-  #place: BalancerPlace | undefined;
+  readonly #backends = new Map<string, ReadonlySet<string>>();
+  #place: BalancerNode | undefined;
   #isSettled = false;
 
   constructor(ports: BalancerPorts, options: BalancerOptions) {
     this.#options = options;
-    this.#fabric = new KeptTable(ports.fabric, {
+    this.#fabric = new ManagedTable(ports.fabric, {
       table: options.table,
       sets: [...fabricSets.count, ...fabricSets.slot, ...fabricSets.nearest, ...fabricSets.self],
     });
@@ -93,13 +93,13 @@ export class Balancer {
   }
 
   /** Writes both tables. Call this first, and again whenever `place` changes. */
-  async join(place: BalancerPlace): Promise<void> {
+  async join(place: BalancerNode): Promise<void> {
     const options = { ...place, table: this.#options.table, range: this.range };
     this.#place = place;
     const [fabric, machine] = [fabricTable(options), machineTable(options)];
     await Promise.all([
-      this.#fabric.write(fabric + patienceWithAnswers(options, "fabric"), fabric),
-      this.#ports.write(machine + patienceWithAnswers(options, "machine"), machine),
+      this.#fabric.write(fabric + conntrackTimeoutRules(options, "fabric"), fabric),
+      this.#ports.write(machine + conntrackTimeoutRules(options, "machine"), machine),
     ]);
   }
 
@@ -123,8 +123,8 @@ export class Balancer {
     await this.#fabric.change(`update the backends of ${name}`, changes);
     await this.#ports.set(addresses, service);
     const replicas = new Set(service.replicas.flatMap(hexPair));
-    for (const address of hexPair(addresses)) this.#led.set(address, replicas);
-    if (before.flat().some((replica) => !replicas.has(replica))) this.#connections.lookSoon();
+    for (const address of hexPair(addresses)) this.#backends.set(address, replicas);
+    if (before.flat().some((replica) => !replicas.has(replica))) this.#connections.scanSoon();
     return { ipv4 };
   }
 
@@ -134,11 +134,11 @@ export class Balancer {
     await this.setService({ ...service, replicas: [], ports: [] });
     this.#services.delete(deployment);
     const ipv4 = this.#addresses.of(deployment, () => true);
-    for (const address of hexPair({ ...service, ipv4 })) this.#led.delete(address);
+    for (const address of hexPair({ ...service, ipv4 })) this.#backends.delete(address);
   }
 
   /** Reads the current backends of a service's IPv6 address from the kernel. Addresses are in hexadecimal. */
-  ledBy(service: string): readonly string[] {
+  backendsOf(service: string): readonly string[] {
     const sets = [fabricSets.count[1], fabricSets.slot[1]];
     const found = new Map<string, ReadonlyMap<string, string>>(
       sets.map((set) => [set, this.#fabric.list(set)]),
@@ -150,14 +150,14 @@ export class Balancer {
    * Abandons pending connections to removed replicas that will never respond, as when their machine is dead.
    * Call this before their routes are removed.
    */
-  async giveUp(replicas: readonly OverlayReplica[]): Promise<void> {
-    if (replicas.length > 0) await this.#connections.giveUp(new Set(replicas.flatMap(hexPair)));
+  async abandon(replicas: readonly OverlayReplica[]): Promise<void> {
+    if (replicas.length > 0) await this.#connections.abandon(new Set(replicas.flatMap(hexPair)));
   }
 
   /** Signals that all services have been set, and removes any others. */
   async settled(): Promise<void> {
     this.#isSettled = true;
-    this.#connections.lookSoon();
+    this.#connections.scanSoon();
     await this.#sweep();
   }
 
@@ -166,13 +166,13 @@ export class Balancer {
    */
   async reconcile(): Promise<readonly string[]> {
     if (this.#place === undefined) return [];
-    const mendFabric = async (): Promise<readonly string[]> => {
+    const repairFabric = async (): Promise<readonly string[]> => {
       const repairs = await this.#fabric.repair();
-      if (repairs.length > 0) this.#connections.lookSoon();
+      if (repairs.length > 0) this.#connections.scanSoon();
       if (this.#isSettled) await this.#sweep();
       return repairs;
     };
-    return mendEach([mendFabric, () => this.#ports.repair()]);
+    return repairEach([repairFabric, () => this.#ports.repair()]);
   }
 
   /** Deletes both tables. Used when the node leaves the fleet. */
@@ -197,7 +197,7 @@ export class Balancer {
 
   #replicasOf(service: string): ReadonlySet<string> | undefined {
     const isOfServices = service.length === 8 ? this.#addresses.includes(service) : this.#isComputed(service);
-    return this.#led.get(service) ?? (isOfServices && this.#isSettled ? new Set() : undefined);
+    return this.#backends.get(service) ?? (isOfServices && this.#isSettled ? new Set() : undefined);
   }
 
   #isComputed(ipv6: string): boolean {

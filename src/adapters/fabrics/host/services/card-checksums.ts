@@ -47,17 +47,17 @@ function openCalls() {
   });
 }
 
-export interface CardChecksumsPorts {
+export interface ChecksumOffloadPorts {
   readonly clock: Clock;
   /** Calls `open` in the fabric's network namespace. */
   readonly within: <T>(open: () => T) => T;
 }
 
-export class CardChecksums {
-  readonly #ports: CardChecksumsPorts;
+export class ChecksumOffload {
+  readonly #ports: ChecksumOffloadPorts;
   readonly #libc = openCalls();
 
-  constructor(ports: CardChecksumsPorts) {
+  constructor(ports: ChecksumOffloadPorts) {
     this.#ports = ports;
   }
 
@@ -65,31 +65,31 @@ export class CardChecksums {
    * Returns true if packets with offloaded checksums arrive corrupted at `peer`, the IPv6 address of another
    * node's fabric. Returns undefined if no probe gets a response. A healthy path costs one round trip.
    */
-  async areDamaged(peer: string): Promise<boolean | undefined> {
+  async isCorrupting(peer: string): Promise<boolean | undefined> {
     const { socket, connect, send, sendto, close } = this.#libc.symbols;
     const to = Buffer.alloc(addressBytes);
     to.writeUInt16LE(familyV6, 0);
     to.writeUInt16BE(closedPort, 2);
     ipv6Bytes(peer).copy(to, 8);
-    const [asking, computing] = this.#ports.within(() => [
+    const [udpSocket, rawSocket] = this.#ports.within(() => [
       socket(familyV6, datagram | notBlocking, 0),
       socket(familyV6, raw | notBlocking, udp),
     ]);
     try {
-      if (asking < 0 || computing < 0) throw new SystemCallError("open sockets", this.#libc.errno());
-      if (connect(asking, ptr(to), to.length) !== 0) return undefined;
-      const byCard = Buffer.from("card");
-      const sendByCard = () => send(asking, ptr(byCard), byCard.length, 0);
-      if (await this.#isRefused(asking, sendByCard)) return false;
-      const computed = withChecksum(this.#nameOf(asking), to, Buffer.from("kernel"));
+      if (udpSocket < 0 || rawSocket < 0) throw new SystemCallError("open sockets", this.#libc.errno());
+      if (connect(udpSocket, ptr(to), to.length) !== 0) return undefined;
+      const offloadedPayload = Buffer.from("card");
+      const sendOffloaded = () => send(udpSocket, ptr(offloadedPayload), offloadedPayload.length, 0);
+      if (await this.#isRefused(udpSocket, sendOffloaded)) return false;
+      const computed = withChecksum(this.#nameOf(udpSocket), to, Buffer.from("kernel"));
       // A raw socket takes the port from the UDP header, and rejects a socket address that has one.
       to.writeUInt16BE(0, 2);
-      const sendComputed = () => sendto(computing, ptr(computed), computed.length, 0, ptr(to), to.length);
-      if (!(await this.#isRefused(asking, sendComputed))) return undefined;
+      const sendComputed = () => sendto(rawSocket, ptr(computed), computed.length, 0, ptr(to), to.length);
+      if (!(await this.#isRefused(udpSocket, sendComputed))) return undefined;
       // Retry with offload, because the path may have been down until just now.
-      return !(await this.#isRefused(asking, sendByCard));
+      return !(await this.#isRefused(udpSocket, sendOffloaded));
     } finally {
-      for (const fd of [asking, computing]) if (fd >= 0) close(fd);
+      for (const fd of [udpSocket, rawSocket]) if (fd >= 0) close(fd);
     }
   }
 
@@ -97,11 +97,11 @@ export class CardChecksums {
    * Disables transmit checksum offload on a fabric link, such as the tunnel's. The setting lasts as long as
    * the link.
    */
-  computeFor(link: string): void {
+  disableFor(link: string): void {
     this.#ethtool(link, ethtoolSetChecksums);
   }
 
-  isComputedFor(link: string): boolean {
+  isDisabledFor(link: string): boolean {
     return this.#ethtool(link, ethtoolGetChecksums) === 0;
   }
 

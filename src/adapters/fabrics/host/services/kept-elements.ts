@@ -32,7 +32,7 @@ interface Changed {
   readonly transactions: number;
 }
 
-export class KeptElements {
+export class ManagedElements {
   readonly #socket: NetlinkSocket;
   readonly #table: Buffer;
   readonly #sets: ReadonlyMap<string, Map<string, string>>;
@@ -56,7 +56,7 @@ export class KeptElements {
       for (const [key, value] of this.list(set)) if (!wanted.has(key)) wanted.set(key, value);
   }
 
-  forget(): void {
+  clear(): void {
     for (const wanted of this.#sets.values()) wanted.clear();
   }
 
@@ -68,7 +68,7 @@ export class KeptElements {
       if (value === undefined) this.#sets.get(set)?.delete(key);
       else this.#sets.get(set)?.set(key, value);
     }
-    return this.#tell(what, due, replaced);
+    return this.#send(what, due, replaced);
   }
 
   /** Updates the kernel to match the desired state. */
@@ -84,14 +84,14 @@ export class KeptElements {
         if (found.has(key)) replaced.push({ set, key, value });
       }
     }
-    return this.#tell("restore set elements", due, replaced);
+    return this.#send("restore set elements", due, replaced);
   }
 
   /**
    * Sends changes to the kernel. `replaced` is the subset of `due` that already exists there. Up to
    * `elementsPerRequest` changes are applied atomically.
    */
-  #tell(what: string, due: readonly ElementChange[], replaced: readonly ElementChange[]): Changed {
+  #send(what: string, due: readonly ElementChange[], replaced: readonly ElementChange[]): Changed {
     const added = due.filter(({ value }) => value !== undefined);
     const requests = [...this.#requests(deleteElement, replaced), ...this.#requests(newElement, added)];
     // Large batches occur only at startup or in a repair, where atomicity does not matter.

@@ -5,7 +5,7 @@
 import { cString } from "../../../../linux/libc.ts";
 import { attribute, findAttribute, netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
 import { dropTable } from "../nft-table.ts";
-import { KeptElements, type ElementChange } from "./kept-elements.ts";
+import { ManagedElements, type ElementChange } from "./kept-elements.ts";
 
 const getChain = (10 << 8) | 4;
 const getRule = (10 << 8) | 7;
@@ -16,18 +16,18 @@ const headerBytes = 16 + 4;
 const attemptsMax = 3;
 
 /** Access to nftables in one network namespace. */
-export interface FilterSide {
+export interface NetfilterAccess {
   /** Applies an `nft` script atomically in the namespace. */
   readonly runNft: (script: string) => Promise<void>;
   /** Opens a socket of the given netlink family in the namespace. */
   readonly openNetlink: (family: number) => NetlinkSocket;
 }
 
-export class KeptTable {
+export class ManagedTable {
   readonly socket: NetlinkSocket;
-  readonly #runNft: FilterSide["runNft"];
+  readonly #runNft: NetfilterAccess["runNft"];
   readonly #table: string;
-  readonly #elements: KeptElements;
+  readonly #elements: ManagedElements;
   #texts: readonly string[] = [];
   /** Hash of the rules right after they were written. Undefined if they must be written. */
   #rules: string | undefined;
@@ -38,11 +38,11 @@ export class KeptTable {
    */
   #generation: number | undefined;
 
-  constructor(side: FilterSide, options: { readonly table: string; readonly sets: readonly string[] }) {
+  constructor(side: NetfilterAccess, options: { readonly table: string; readonly sets: readonly string[] }) {
     this.#runNft = side.runNft;
     this.#table = options.table;
     this.socket = side.openNetlink(netlinkFamily.netfilter);
-    this.#elements = new KeptElements(this.socket, options);
+    this.#elements = new ManagedElements(this.socket, options);
   }
 
   /**
@@ -92,11 +92,11 @@ export class KeptTable {
     let isRewritten = false;
     for (let attempt = 1; ; attempt += 1) {
       let generation = this.#generationNow();
-      if (this.#rules === undefined || this.#steadily(() => this.#rulesNow()) !== this.#rules) {
+      if (this.#rules === undefined || this.#readConsistently(() => this.#rulesNow()) !== this.#rules) {
         await this.#writeRules();
         isRewritten = true;
         generation = this.#generationNow();
-        this.#rules = this.#steadily(() => this.#rulesNow());
+        this.#rules = this.#readConsistently(() => this.#rulesNow());
       }
       try {
         const elements = this.#restoreElements(generation);
@@ -114,7 +114,7 @@ export class KeptTable {
     if (this.#texts.length > 0) await this.#runNft(dropTable(this.#table));
     this.#texts = [];
     this.#hasAdopted = false;
-    this.#elements.forget();
+    this.#elements.clear();
   }
 
   close(): void {
@@ -124,13 +124,13 @@ export class KeptTable {
   async #writeRules(): Promise<void> {
     // If a script fails, retry after deleting the table: one from another release or program may have
     // incompatible set types.
-    const ways = this.#texts.flatMap((text) => [text, `${dropTable(this.#table)}\n${text}`]);
-    for (const [index, way] of ways.entries())
+    const scripts = this.#texts.flatMap((text) => [text, `${dropTable(this.#table)}\n${text}`]);
+    for (const [index, script] of scripts.entries())
       try {
-        await this.#runNft(way);
+        await this.#runNft(script);
         return;
       } catch (error) {
-        if (index + 1 === ways.length) throw error;
+        if (index + 1 === scripts.length) throw error;
       }
   }
 
@@ -138,7 +138,7 @@ export class KeptTable {
   #restoreElements(generation: number): number {
     if (this.#rules === undefined)
       throw new Error(`another process deletes table ${this.#table} as soon as it is written`);
-    if (!this.#hasAdopted) this.#steadily(() => this.#elements.adopt());
+    if (!this.#hasAdopted) this.#readConsistently(() => this.#elements.adopt());
     this.#hasAdopted = true;
     const { elements, transactions } = this.#elements.restore();
     this.#generation = generation + transactions;
@@ -149,7 +149,7 @@ export class KeptTable {
    * Retries `read` until the generation is stable, because a dump may skip entries if the ruleset changes
    * during it.
    */
-  #steadily<T>(read: () => T): T {
+  #readConsistently<T>(read: () => T): T {
     for (let attempt = 1; ; attempt += 1) {
       const generation = this.#generationNow();
       const found = read();
@@ -158,9 +158,9 @@ export class KeptTable {
   }
 
   #generationNow(): number {
-    const answer = this.socket.ask("get the nftables generation", getGeneration, Buffer.alloc(4));
+    const response = this.socket.ask("get the nftables generation", getGeneration, Buffer.alloc(4));
     // NFTA_GEN_ID is the first attribute.
-    return answer?.readUInt32BE(headerBytes + 4) ?? 0;
+    return response?.readUInt32BE(headerBytes + 4) ?? 0;
   }
 
   /**

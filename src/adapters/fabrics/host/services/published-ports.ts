@@ -7,15 +7,15 @@ import { placeOf } from "../../../../model/network/port-place.ts";
 import type { PortSpec } from "../../../../model/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
-import { heldPlaces, socketDiagnosis } from "../kernel/diagnosed-sockets.ts";
+import { portsInUse, sockDiagFamily } from "../kernel/diagnosed-sockets.ts";
 import type { ElementChange } from "./kept-elements.ts";
-import { KeptTable, type FilterSide } from "./kept-table.ts";
+import { ManagedTable, type NetfilterAccess } from "./kept-table.ts";
 import { portElements, portKey } from "./service-elements.ts";
 import { machineSets } from "./service-tables.ts";
 
-export interface MachineSide extends FilterSide {
+export interface HostNetfilterAccess extends NetfilterAccess {
   /** Deletes the conntrack entries of UDP flows to a host port (see `PacketFilter`). */
-  readonly forgetDatagrams: (port: number) => void;
+  readonly deleteUdpConntrack: (port: number) => void;
 }
 
 /** The sets that depend only on the services. */
@@ -27,19 +27,19 @@ interface Publication {
 }
 
 export class PublishedPorts {
-  readonly #side: MachineSide;
-  readonly #table: KeptTable;
+  readonly #side: HostNetfilterAccess;
+  readonly #table: ManagedTable;
   readonly #sockets: NetlinkSocket;
   readonly #publications = new Map<DeploymentId, Publication>();
 
-  constructor(side: MachineSide, table: string) {
+  constructor(side: HostNetfilterAccess, table: string) {
     this.#side = side;
     const sets = [...portSets, machineSets.held];
-    this.#table = new KeptTable(side, { table, sets });
-    this.#sockets = side.openNetlink(socketDiagnosis);
+    this.#table = new ManagedTable(side, { table, sets });
+    this.#sockets = side.openNetlink(sockDiagFamily);
   }
 
-  /** See `KeptTable.write`. */
+  /** See `ManagedTable.write`. */
   async write(...texts: readonly string[]): Promise<void> {
     await this.#table.write(...texts);
   }
@@ -60,7 +60,7 @@ export class PublishedPorts {
     await this.#table.change(`publish ports of ${name}`, [...touched, ...this.#held()]);
     // A UDP sender that never pauses would otherwise keep its old destination.
     const changed = [...without(before.ports, ports), ...without(ports, before.ports)];
-    for (const port of udpPorts(changed)) this.#side.forgetDatagrams(port);
+    for (const port of udpPorts(changed)) this.#side.deleteUdpConntrack(port);
   }
 
   async repair(): Promise<readonly string[]> {
@@ -69,7 +69,7 @@ export class PublishedPorts {
     // UDP flows that began while the table was broken went to the host itself, and would continue to.
     if (repairs.length > 0)
       for (const { ports } of this.#publications.values())
-        for (const port of udpPorts(ports)) this.#side.forgetDatagrams(port);
+        for (const port of udpPorts(ports)) this.#side.deleteUdpConntrack(port);
     return repairs;
   }
 
@@ -105,7 +105,7 @@ export class PublishedPorts {
   #held(): readonly ElementChange[] {
     const set = machineSets.held;
     const published = [...this.#publications.values()].flatMap(({ ports }) => ports);
-    const isHeld = published.length === 0 ? () => false : heldPlaces(this.#sockets);
+    const isHeld = published.length === 0 ? () => false : portsInUse(this.#sockets);
     const held = new Set(
       published
         .filter((port) => isHeld(placeOf(port)))

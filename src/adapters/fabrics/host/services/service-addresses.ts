@@ -35,7 +35,7 @@ export class ServiceAddresses {
     assert(range !== undefined, "services have an IPv4 range");
     this.#range = range;
     if (isKept) {
-      for (const line of lines) this.#take(line);
+      for (const line of lines) this.#applyLine(line);
       if (lines.at(-1) !== "") appendFileSync(path, "\n");
     } else {
       mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -50,10 +50,10 @@ export class ServiceAddresses {
   of(deployment: DeploymentId, isUsed: (deployment: DeploymentId) => boolean): string {
     const held = this.#addresses.get(deployment);
     if (held !== undefined) return held;
-    const ipv4 = this.#unused() ?? this.#rested(isUsed);
+    const ipv4 = this.#unused() ?? this.#oldestUnused(isUsed);
     const line = `${ipv4} ${deployment}`;
     appendFileSync(this.#path, `${line}\n`);
-    this.#take(line);
+    this.#applyLine(line);
     return ipv4;
   }
 
@@ -63,7 +63,7 @@ export class ServiceAddresses {
     return offset >= 0 && offset < this.#range.size;
   }
 
-  #take(line: string): void {
+  #applyLine(line: string): void {
     // A power failure may have truncated the line, in which case the kernel has lost that service too.
     const [, ipv4, deployment] = /^(\d+\.\d+\.\d+\.\d+) ([0-9a-f]{32})$/.exec(line) ?? [];
     if (ipv4 === undefined || deployment === undefined) return;
@@ -85,7 +85,7 @@ export class ServiceAddresses {
     return undefined;
   }
 
-  #rested(isUsed: (deployment: DeploymentId) => boolean): string {
+  #oldestUnused(isUsed: (deployment: DeploymentId) => boolean): string {
     for (const [ipv4, deployment] of this.#owners) if (!isUsed(deployment)) return ipv4;
     throw new Error(`no free service address is left in ${this.range}`);
   }

@@ -17,10 +17,10 @@ const fail = (message: string): never => expect.unreachable(message);
 const log: Logger = { error: fail, warn: fail, info: fail, debug: fail, child: () => log };
 
 /** Returns the pauses that follow scans of the given durations. */
-async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[]> {
+async function pausesAfter(scansMs: readonly number[]): Promise<readonly number[]> {
   let now = 0;
   const timers: { readonly when: number; readonly callback: () => void }[] = [];
-  const looks: { readonly began: number; readonly ended: number }[] = [];
+  const scans: { readonly began: number; readonly ended: number }[] = [];
   const connections = new ServiceConnections({
     clock: {
       now: () => now,
@@ -30,7 +30,7 @@ async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[
     log,
     socket: {
       *pages() {
-        looks.push({ began: now, ended: (now += looksMs[looks.length] ?? 0) });
+        scans.push({ began: now, ended: (now += scansMs[scans.length] ?? 0) });
         yield [connection];
       },
       changeEach: () => [],
@@ -38,15 +38,15 @@ async function pausesAfter(looksMs: readonly number[]): Promise<readonly number[
     },
     replicasOf: () => new Set(),
   });
-  connections.lookSoon();
+  connections.scanSoon();
   // The code under test sets one timer at a time.
-  for (let next = timers.pop(); next !== undefined && looks.length <= looksMs.length; next = timers.pop()) {
+  for (let next = timers.pop(); next !== undefined && scans.length <= scansMs.length; next = timers.pop()) {
     now = next.when;
     next.callback();
     await new Promise(setImmediate);
   }
   connections.close();
-  return looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
+  return scans.slice(1).map(({ began }, index) => began - (scans[index]?.ended ?? 0));
 }
 
 test("one slow scan, as in an agent stall, does not delay the next scan", async () => {

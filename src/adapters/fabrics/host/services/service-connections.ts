@@ -17,39 +17,39 @@ import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { NetlinkRequest, NetlinkSocket } from "../kernel/netlink.ts";
 import {
-  askedOf,
-  forgetting,
+  originalDestinationOf,
+  deleteRequest,
   getConnection,
-  isOfDatagrams,
-  isOver,
-  isUnanswered,
-  nameOf,
+  isUdp,
+  isClosed,
+  isSynSent,
+  replyTupleOf,
   replicaOf,
-  waitsInVain,
+  isStalled,
 } from "../kernel/tracked-connection.ts";
 
 /**
  * Time allowed for a SYN-ACK. The client retransmits the SYN after one second, and that attempt should reach
  * another replica.
  */
-const firstAnswerMs = 900;
+const synAckTimeoutMs = 900;
 
 /**
  * Debounce delay. A conntrack dump scans all namespaces and takes milliseconds, so removals within this delay
  * share one dump.
  */
-const firstLookMs = 20;
+const debounceMs = 20;
 /**
  * Scan interval while connections to removed replicas remain. Slow scans are spaced out to take at most
- * `lookingShare` of the time.
+ * `scanTimeShare` of the time.
  */
-const nextLookMs = 2_000;
-const lookingShare = 1 / 50;
+const scanIntervalMs = 2_000;
+const scanTimeShare = 1 / 50;
 /**
  * A scan yields to the event loop after this long, because a machine may have a hundred thousand connections.
  */
 const sliceMs = 4;
-const forgottenAtOnce = 100;
+const deleteBatchSize = 100;
 
 export interface ServiceConnectionsPorts {
   readonly clock: Clock;
@@ -67,10 +67,10 @@ export class ServiceConnections {
   readonly #ports: ServiceConnectionsPorts;
   /** The next scheduled scan. */
   #next: { readonly at: number; readonly cancel: () => void } | undefined;
-  #looking: Promise<void> = Promise.resolve();
+  #scanning: Promise<void> = Promise.resolve();
   /** Connections without a SYN-ACK in the last scan, with the time when each was first seen. */
   #unanswered: ReadonlyMap<string, Instant> = new Map();
-  #lastLookMs = 0;
+  #lastScanMs = 0;
   #isClosed = false;
 
   constructor(ports: ServiceConnectionsPorts) {
@@ -78,16 +78,16 @@ export class ServiceConnections {
   }
 
   /** Schedules a scan. Call this when a replica may have been removed. */
-  lookSoon(): void {
-    this.#lookIn(firstLookMs);
+  scanSoon(): void {
+    this.#scheduleScan(debounceMs);
   }
 
   /**
    * Treats `replicas` (hexadecimal addresses) as dead. Resolves once clients that are connecting to them will
    * reach another replica with their next SYN.
    */
-  giveUp(replicas: ReadonlySet<string>): Promise<void> {
-    return this.#lookInTurn(replicas);
+  abandon(replicas: ReadonlySet<string>): Promise<void> {
+    return this.#queueScan(replicas);
   }
 
   /** Stops scanning. A running scan ends at its next yield. */
@@ -98,64 +98,64 @@ export class ServiceConnections {
   }
 
   /** Schedules a scan, unless an earlier one is already scheduled. */
-  #lookIn(pauseMs: number): void {
+  #scheduleScan(pauseMs: number): void {
     const { clock } = this.#ports;
     const at = clock.now() + pauseMs;
     if (this.#isClosed || (this.#next !== undefined && this.#next.at <= at)) return;
     this.#next?.cancel();
-    const look = async (): Promise<void> => {
-      await this.#looking;
+    const scan = async (): Promise<void> => {
+      await this.#scanning;
       if (this.#isClosed) return;
       this.#next = undefined;
-      await this.#lookInTurn(new Set());
+      await this.#queueScan(new Set());
     };
-    this.#next = { at, cancel: clock.at(at, () => void look()) };
+    this.#next = { at, cancel: clock.at(at, () => void scan()) };
   }
 
-  #lookInTurn(silent: ReadonlySet<string>): Promise<void> {
-    this.#looking = this.#looking.then(async () => {
-      if (!this.#isClosed) await this.#lookAndForget(silent);
+  #queueScan(dead: ReadonlySet<string>): Promise<void> {
+    this.#scanning = this.#scanning.then(async () => {
+      if (!this.#isClosed) await this.#scanAndReschedule(dead);
     });
-    return this.#looking;
+    return this.#scanning;
   }
 
-  async #lookAndForget(silent: ReadonlySet<string>): Promise<void> {
+  async #scanAndReschedule(dead: ReadonlySet<string>): Promise<void> {
     const { clock, log } = this.#ports;
     const began = clock.now();
     try {
-      if (!(await this.#look(silent))) return;
+      if (!(await this.#scan(dead))) return;
     } catch (error) {
       log.warn("could not delete conntrack entries of removed replicas", { detail: String(error) });
     }
-    const pauseMs = this.#unanswered.size > 0 ? firstAnswerMs : nextLookMs;
+    const pauseMs = this.#unanswered.size > 0 ? synAckTimeoutMs : scanIntervalMs;
     const tookMs = clock.now() - began;
     // Use the shorter of the last two scans, because a single slow one may only mean that the agent stalled.
-    const costMs = Math.min(tookMs, this.#lastLookMs);
-    this.#lastLookMs = tookMs;
-    this.#lookIn(Math.max(pauseMs, costMs / lookingShare));
+    const costMs = Math.min(tookMs, this.#lastScanMs);
+    this.#lastScanMs = tookMs;
+    this.#scheduleScan(Math.max(pauseMs, costMs / scanTimeShare));
   }
 
   /**
-   * Scans conntrack and deletes stale entries. Returns true if another scan is needed. The `silent` replicas
+   * Scans conntrack and deletes stale entries. Returns true if another scan is needed. The `dead` replicas
    * are known to be dead.
    */
-  async #look(silent: ReadonlySet<string>): Promise<boolean> {
+  async #scan(dead: ReadonlySet<string>): Promise<boolean> {
     const { clock, socket } = this.#ports;
     let isAnyLeft = false;
     const due: NetlinkRequest[] = [];
     const unanswered = new Map<string, Instant>();
     const mayWait = (connection: Buffer): boolean => {
-      if (!isUnanswered(connection)) return true;
-      if (silent.has(replicaOf(connection))) return false;
-      const key = nameOf(connection).toString("hex");
+      if (!isSynSent(connection)) return true;
+      if (dead.has(replicaOf(connection))) return false;
+      const key = replyTupleOf(connection).toString("hex");
       const since = this.#unanswered.get(key) ?? clock.now();
-      if (clock.now() - since >= firstAnswerMs) return false;
+      if (clock.now() - since >= synAckTimeoutMs) return false;
       unanswered.set(key, since);
       return true;
     };
     let sliceEnd = clock.now() + sliceMs;
     /** Yields if the time slice is used up. Returns false if the scan must stop. */
-    const rest = async (): Promise<boolean> => {
+    const yieldIfDue = async (): Promise<boolean> => {
       if (clock.now() < sliceEnd) return true;
       await pause(clock, 0);
       sliceEnd = clock.now() + sliceMs;
@@ -164,23 +164,23 @@ export class ServiceConnections {
     const what = "conntrack entries of removed replicas";
     for (const page of socket.pages(`find ${what}`, getConnection, Buffer.alloc(4))) {
       for (const connection of page) {
-        if (!this.#isWithOneWhoLeft(connection) || isOver(connection)) continue;
-        if (isOfDatagrams(connection) || waitsInVain(connection) || !mayWait(connection))
-          due.push(forgetting(connection));
+        if (!this.#isToRemovedReplica(connection) || isClosed(connection)) continue;
+        if (isUdp(connection) || isStalled(connection) || !mayWait(connection))
+          due.push(deleteRequest(connection));
         else isAnyLeft = true;
       }
-      if (!(await rest())) return false;
+      if (!(await yieldIfDue())) return false;
     }
     this.#unanswered = unanswered;
     // Errors are ignored: they come from entries that expired in the meantime.
-    for (let at = 0; at < due.length; at += forgottenAtOnce) {
-      socket.changeEach(`delete ${what}`, due.slice(at, at + forgottenAtOnce));
-      if (!(await rest())) return false;
+    for (let at = 0; at < due.length; at += deleteBatchSize) {
+      socket.changeEach(`delete ${what}`, due.slice(at, at + deleteBatchSize));
+      if (!(await yieldIfDue())) return false;
     }
     return isAnyLeft;
   }
 
-  #isWithOneWhoLeft(connection: Buffer): boolean {
-    return this.#ports.replicasOf(askedOf(connection))?.has(replicaOf(connection)) === false;
+  #isToRemovedReplica(connection: Buffer): boolean {
+    return this.#ports.replicasOf(originalDestinationOf(connection))?.has(replicaOf(connection)) === false;
   }
 }

@@ -54,7 +54,7 @@ const hooks = {
 } as const;
 
 /** First rule of chains that see every packet but concern only the first packet of a connection. */
-const known = "ct state established,related accept";
+const acceptEstablished = "ct state established,related accept";
 
 export interface FabricTableOptions {
   readonly table: string;
@@ -134,7 +134,7 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
         name: "service_forward",
         hook: "filter hook forward priority -10",
         // A packet that still has a service address here found no replica.
-        rules: [known, ...services.map((service) => `${service} goto service_refuse`)],
+        rules: [acceptEstablished, ...services.map((service) => `${service} goto service_refuse`)],
       },
       {
         name: "service_outbound",
@@ -212,18 +212,18 @@ const halfClosedSeconds = 86_400;
  * Conntrack timeout after three unanswered retransmissions. It is below the 300 s for unacknowledged data, so
  * that the two cases can be distinguished (see `waitsInVain`).
  */
-const unansweredSeconds = 200;
+const retransmitTimeoutSeconds = 200;
 
 /**
  * Returns a script that raises the conntrack timeout for half-closed connections to one day. By default the
  * entry expires 60 s after one side's FIN, and a later response would not be translated. Append the script to
  * the fabric's or the host's table. Not every kernel supports it.
  */
-export function patienceWithAnswers(
+export function conntrackTimeoutRules(
   { table, fleetPrefix, range }: FabricTableOptions,
   where: "fabric" | "machine",
 ): string {
-  const policy = `fin_wait : ${halfClosedSeconds}, close_wait : ${halfClosedSeconds}, retrans : ${unansweredSeconds}`;
+  const policy = `fin_wait : ${halfClosedSeconds}, close_wait : ${halfClosedSeconds}, retrans : ${retransmitTimeoutSeconds}`;
   const versions = [
     { name: "service_patience4", version: "ip", service: range },
     { name: "service_patience6", version: "ip6", service: serviceAddressPattern(fleetPrefix) },
@@ -239,7 +239,7 @@ export function patienceWithAnswers(
     ),
     `add chain inet ${table} ${chain} { type filter hook postrouting priority mangle; policy accept; }`,
     `flush chain inet ${table} ${chain}`,
-    `add rule inet ${table} ${chain} ${known}`,
+    `add rule inet ${table} ${chain} ${acceptEstablished}`,
     ...versions.map(
       ({ name, version, service }) =>
         `add rule inet ${table} ${chain} meta l4proto tcp ct status dnat ${original}${version} daddr ${service} ct timeout set "${name}"`,

@@ -8,113 +8,113 @@ import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { PacketQuestion, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
-import type { Ground } from "../ground.ts";
+import type { KernelHandles } from "../ground.ts";
 import { interfacePrefix } from "../own-names.ts";
 import type { Balancer } from "../services/balancer.ts";
 import { slotsMax } from "../services/service-tables.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import type { Tunnel } from "../tunnel/tunnel.ts";
 import { linkTowards } from "./kernel-ways.ts";
-import { askForEcho, inMilliseconds, tryConnection, type PacketSource } from "./real-packets.ts";
-import { ReplicaLook } from "./replica-look.ts";
+import { ping, inMilliseconds, tryConnection, type PacketSource } from "./real-packets.ts";
+import { ReplicaChecks } from "./replica-look.ts";
 
 export interface PacketTracePorts {
   readonly clock: Clock;
   /** This node's ID. */
   readonly node: NodeId;
-  readonly ground: Ground;
-  readonly tunnel: Pick<Tunnel, "wayTo" | "hears" | "ways">;
-  readonly balancer: Pick<Balancer, "ledBy">;
+  readonly kernel: KernelHandles;
+  readonly tunnel: Pick<Tunnel, "probePath" | "receivesFrom" | "paths">;
+  readonly balancer: Pick<Balancer, "backendsOf">;
   /** Human-readable reason why the tunnel is unavailable. */
   readonly problem: string | undefined;
 }
 
-type Question<Kind extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Kind }>;
+type RequestPart<Kind extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Kind }>;
 
 const loopback = "lo";
-const whenLed = stepAdvice(
+const routingHint = stepAdvice(
   advise`a replica gets traffic when it is ready and its machine responds: check with ${{ kind: "inspect" }} and ${{ kind: "look-at-network" }}`,
 );
 const dropped =
   "a rule on the path drops it: in a firewall, in the replica itself, or for namespace isolation";
 
 /** Treats a sender that uses host networking as the host itself. */
-function asSent(question: PacketQuestion): PacketQuestion {
-  const isSender = question.part === "leaving" || question.part === "whole";
-  return isSender && question.from?.networkMode === "host" ? { ...question, from: undefined } : question;
+function asSent(request: PacketQuestion): PacketQuestion {
+  const isSender = request.part === "leaving" || request.part === "whole";
+  return isSender && request.from?.networkMode === "host" ? { ...request, from: undefined } : request;
 }
 
 export class PacketTrace {
   readonly #ports: PacketTracePorts;
-  readonly #replica: ReplicaLook;
+  readonly #replica: ReplicaChecks;
 
   constructor(ports: PacketTracePorts) {
     this.#ports = ports;
-    this.#replica = new ReplicaLook(ports);
+    this.#replica = new ReplicaChecks(ports);
   }
 
   /** Returns the steps up to and including the first one that fails. */
-  async follow(question: PacketQuestion): Promise<readonly PacketStep[]> {
+  async follow(request: PacketQuestion): Promise<readonly PacketStep[]> {
     const steps: PacketStep[] = [];
-    for (const look of this.#looks(asSent(question))) {
-      const step = await look();
+    for (const check of this.#checks(asSent(request))) {
+      const step = await check();
       if (step !== undefined) steps.push(step);
       if (step?.passes === false) break;
     }
     return steps;
   }
 
-  #looks(
-    question: PacketQuestion,
+  #checks(
+    request: PacketQuestion,
   ): readonly (() => Promise<PacketStep | undefined> | PacketStep | undefined)[] {
-    switch (question.part) {
+    switch (request.part) {
       case "leaving":
         return [
           () =>
-            question.from === undefined
-              ? this.#machine(question)
-              : this.#replica.sends(question.from, question.to.ipv6),
-          async () => this.#service(question),
-          () => this.#fabric(question),
-          async () => this.#tunnel(question),
-          () => this.#isLedAround(question),
+            request.from === undefined
+              ? this.#machine(request)
+              : this.#replica.sends(request.from, request.to.ipv6),
+          async () => this.#service(request),
+          () => this.#fabric(request),
+          async () => this.#tunnel(request),
+          () => this.#serviceSkipsReplica(request),
         ];
       case "tunnel":
-        return [() => this.#hearing(question)];
+        return [() => this.#inbound(request)];
       case "arriving":
         return [
-          () => this.#replica.isLedTo(question.to),
-          async () => this.#replica.answers(question.to),
-          () => question.port && this.#replica.listens(question.to, question.port),
+          () => this.#replica.isRouted(request.to),
+          async () => this.#replica.replies(request.to),
+          () => request.port && this.#replica.listens(request.to, request.port),
         ];
       case "whole":
-        return [async () => this.#whole(question)];
+        return [async () => this.#endToEnd(request)];
     }
   }
 
-  #machine({ to }: Question<"leaving">): PacketStep {
-    const { machine, joint } = this.#ports.ground;
+  #machine({ to }: RequestPart<"leaving">): PacketStep {
+    const { machine, veth } = this.#ports.kernel;
     const link = linkTowards(machine, ipv6Bytes(to.ipv6));
-    if (link === joint.link)
+    if (link === veth.link)
       return { at: "machine", passes: true, detail: `${link} routes to the replicas' network` };
     return {
       at: "machine",
       passes: false,
-      detail: `the machine's route to ${to.ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${joint.link}`,
+      detail: `the machine's route to ${to.ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${veth.link}`,
       advice: "the agent restores its routes within seconds: check which program on the machine removes them",
     };
   }
 
-  #service({ service, to }: Question<"leaving">): PacketStep | undefined {
+  #service({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
-    const { led, isAmong } = this.#ledBy(service, to);
+    const { led, isAmong } = this.#backendsOf(service, to);
     const addresses = `${service.ipv4} and ${service.ipv6}`;
     if (led === 0)
       return {
         at: "service",
         passes: false,
         detail: `${addresses} route to no replica: connections are refused`,
-        ...whenLed,
+        ...routingHint,
       };
     const all = led === 1 ? "this replica" : `${led} replicas, including this one`;
     return {
@@ -128,22 +128,22 @@ export class PacketTrace {
    * Fails if the service does not route to the replica. This runs last, because earlier steps usually show
    * the cause.
    */
-  #isLedAround({ service, to }: Question<"leaving">): PacketStep | undefined {
+  #serviceSkipsReplica({ service, to }: RequestPart<"leaving">): PacketStep | undefined {
     if (service === undefined) return undefined;
-    const { led, isAmong } = this.#ledBy(service, to);
+    const { led, isAmong } = this.#backendsOf(service, to);
     // If all slots are in use, each node routes to a different subset of the replicas.
     if (isAmong || led === slotsMax) return undefined;
-    return { at: "service", passes: false, detail: "does not route to this replica", ...whenLed };
+    return { at: "service", passes: false, detail: "does not route to this replica", ...routingHint };
   }
 
-  #ledBy(service: { readonly ipv6: string }, to: PacketTarget) {
-    const replicas = this.#ports.balancer.ledBy(hexOf(service.ipv6));
+  #backendsOf(service: { readonly ipv6: string }, to: PacketTarget) {
+    const replicas = this.#ports.balancer.backendsOf(hexOf(service.ipv6));
     return { led: replicas.length, isAmong: replicas.includes(hexOf(to.ipv6)) };
   }
 
-  #fabric({ to }: Question<"leaving">): PacketStep | undefined {
-    const { ground, problem } = this.#ports;
-    const socket = ground.space.routing;
+  #fabric({ to }: RequestPart<"leaving">): PacketStep | undefined {
+    const { kernel, problem } = this.#ports;
+    const socket = kernel.space.routing;
     const ways = [to.ipv6, ...(to.ipv4 === undefined ? [] : [to.ipv4])].flatMap((address) => {
       const link = socket && linkTowards(socket, bytesOf(address));
       const isRemote = Object.values<string | undefined>(tunnelLinks).includes(link);
@@ -170,8 +170,8 @@ export class PacketTrace {
     };
   }
 
-  async #tunnel({ to }: Question<"leaving">): Promise<PacketStep | undefined> {
-    const way = await this.#ports.tunnel.wayTo(to.node);
+  async #tunnel({ to }: RequestPart<"leaving">): Promise<PacketStep | undefined> {
+    const way = await this.#ports.tunnel.probePath(to.node);
     if (way === undefined && to.node === this.#ports.node) return undefined;
     if (way === undefined)
       return {
@@ -192,19 +192,19 @@ export class PacketTrace {
     };
   }
 
-  async #hearing({ from }: Question<"tunnel">): Promise<PacketStep> {
+  async #inbound({ from }: RequestPart<"tunnel">): Promise<PacketStep> {
     const { tunnel } = this.#ports;
-    if (!(await tunnel.hears(from)))
+    if (!(await tunnel.receivesFrom(from)))
       return { at: "tunnel", passes: false, detail: "none of its packets arrive here" };
-    const way = tunnel.ways().find(({ node }) => node === from);
+    const way = tunnel.paths().find(({ node }) => node === from);
     const advice = way && `allow UDP port ${way.port} on ${way.address}, and in any firewall in between`;
     return { at: "tunnel", passes: true, detail: "its packets arrive here", ...(advice && { advice }) };
   }
 
-  async #whole({ from, to, port }: Question<"whole">): Promise<PacketStep> {
-    const { clock, ground } = this.#ports;
+  async #endToEnd({ from, to, port }: RequestPart<"whole">): Promise<PacketStep> {
+    const { clock, kernel } = this.#ports;
     const within = <T>(open: () => T): T =>
-      from === undefined ? open() : ground.namespaces.within(from.networkNamespace, open);
+      from === undefined ? open() : kernel.namespaces.within(from.networkNamespace, open);
     const source = { clock, within };
     const { passes, detail } =
       port?.protocol === "tcp" ? await connectionTo(source, to, port.number) : await echoFrom(source, to);
@@ -218,9 +218,9 @@ interface Arrival {
 }
 
 async function echoFrom(source: PacketSource, { ipv6 }: PacketTarget): Promise<Arrival> {
-  const answer = await askForEcho(source, ipv6);
-  if (answer === undefined) return { passes: false, detail: "no reply to an echo request" };
-  return { passes: true, detail: `echo reply in ${inMilliseconds(answer)}` };
+  const roundTripMs = await ping(source, ipv6);
+  if (roundTripMs === undefined) return { passes: false, detail: "no reply to an echo request" };
+  return { passes: true, detail: `echo reply in ${inMilliseconds(roundTripMs)}` };
 }
 
 async function connectionTo(

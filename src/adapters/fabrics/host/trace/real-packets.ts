@@ -22,7 +22,7 @@ export interface PacketSource {
 }
 
 /** Returns the round-trip time of an echo request in milliseconds, or undefined if there is no reply. */
-export async function askForEcho(source: PacketSource, ipv6: string): Promise<number | undefined> {
+export async function ping(source: PacketSource, ipv6: string): Promise<number | undefined> {
   const echo = new PeerEcho(source);
   try {
     const request = { address: ipv6Bytes(ipv6).toString("hex"), bytes: smallestBytes };

@@ -6,31 +6,31 @@ import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
 import type { PacketStep } from "../../../../ports/overlay.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
-import { heldPlaces, listenersOf, socketDiagnosis } from "../kernel/diagnosed-sockets.ts";
-import type { Ground } from "../ground.ts";
+import { portsInUse, listenersOf, sockDiagFamily } from "../kernel/diagnosed-sockets.ts";
+import type { KernelHandles } from "../ground.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
 import { heldAddresses } from "../kernel/routing.ts";
 import { isLinkUp, linkTowards } from "./kernel-ways.ts";
-import { askForEcho, inMilliseconds } from "./real-packets.ts";
+import { ping, inMilliseconds } from "./real-packets.ts";
 
 const linkInside = "eth0";
-const madeAnew = stepAdvice(
+const restartHint = stepAdvice(
   advise`a process in the replica changed it; ${{ kind: "restart" }} with the deployment's name creates new replicas with new interfaces`,
 );
 
-export class ReplicaLook {
+export class ReplicaChecks {
   readonly #clock: Clock;
-  readonly #ground: Ground;
+  readonly #kernel: KernelHandles;
 
-  constructor(ports: { readonly clock: Clock; readonly ground: Ground }) {
+  constructor(ports: { readonly clock: Clock; readonly kernel: KernelHandles }) {
     this.#clock = ports.clock;
-    this.#ground = ports.ground;
+    this.#kernel = ports.kernel;
   }
 
   /** Checks that the replica can send to an address. */
   sends(from: Endpoint, ipv6: string): PacketStep {
     return this.#inside(from, netlinkFamily.route, (socket) => {
-      const fault = linkFault(socket, from);
+      const fault = linkProblem(socket, from);
       if (fault !== undefined) return fault;
       const link = linkTowards(socket, ipv6Bytes(ipv6));
       if (link === linkInside || (link === "lo" && ipv6 === from.ipv6)) return isUp(from);
@@ -38,14 +38,14 @@ export class ReplicaLook {
         at: "interface",
         passes: false,
         detail: `the replica's route to ${ipv6} is ${link === undefined ? "missing" : `via ${link}`}; expected via ${linkInside}`,
-        ...madeAnew,
+        ...restartHint,
       };
     });
   }
 
   /** Checks that the fabric has a route to the replica. */
-  isLedTo(to: Endpoint): PacketStep {
-    const { space, wiring } = this.#ground;
+  isRouted(to: Endpoint): PacketStep {
+    const { space, wiring } = this.#kernel;
     const link = space.routing && linkTowards(space.routing, ipv6Bytes(to.ipv6));
     if (link === wiring.linkName(to.id))
       return { at: "fabric", passes: true, detail: "routes to the replica" };
@@ -57,13 +57,13 @@ export class ReplicaLook {
     };
   }
 
-  async answers(to: Endpoint): Promise<PacketStep> {
-    const fault = this.#inside(to, netlinkFamily.route, (socket) => linkFault(socket, to));
+  async replies(to: Endpoint): Promise<PacketStep> {
+    const fault = this.#inside(to, netlinkFamily.route, (socket) => linkProblem(socket, to));
     if (fault !== undefined) return fault;
-    const { space } = this.#ground;
-    const answer = await askForEcho({ clock: this.#clock, within: (open) => space.within(open) }, to.ipv6);
-    if (answer !== undefined)
-      return { ...isUp(to), detail: `${isUp(to).detail}; replied in ${inMilliseconds(answer)}` };
+    const { space } = this.#kernel;
+    const roundTripMs = await ping({ clock: this.#clock, within: (open) => space.within(open) }, to.ipv6);
+    if (roundTripMs !== undefined)
+      return { ...isUp(to), detail: `${isUp(to).detail}; replied in ${inMilliseconds(roundTripMs)}` };
     return {
       at: "interface",
       passes: false,
@@ -74,9 +74,9 @@ export class ReplicaLook {
 
   /** Checks that a process in the replica listens on the port. */
   listens(to: Endpoint, { number, protocol }: PacketPort): PacketStep {
-    const { open, isHeld } = this.#inside(to, socketDiagnosis, (socket) => ({
+    const { open, isHeld } = this.#inside(to, sockDiagFamily, (socket) => ({
       open: listenersOf(socket, [protocol]),
-      isHeld: heldPlaces(socket)({ protocol, port: number }),
+      isHeld: portsInUse(socket)({ protocol, port: number }),
     }));
     const families = new Set(
       open.filter(({ port }) => port === number).flatMap((listener) => listener.families),
@@ -105,28 +105,28 @@ export class ReplicaLook {
   #inside<T>(
     { networkNamespace, networkMode }: Endpoint,
     family: number,
-    look: (socket: NetlinkSocket) => T,
+    inspect: (socket: NetlinkSocket) => T,
   ): T {
-    const { machineSide, namespaces } = this.#ground;
+    const { machineSide, namespaces } = this.#kernel;
     const open = (): NetlinkSocket => machineSide.openNetlink(family);
     // With host networking, the replica's addresses are in its namespace, but its sockets are in the host's.
-    const isOfMachine = networkMode === "host" && family === socketDiagnosis;
+    const isOfMachine = networkMode === "host" && family === sockDiagFamily;
     const socket = isOfMachine ? open() : namespaces.within(networkNamespace, open);
     try {
-      return look(socket);
+      return inspect(socket);
     } finally {
       socket.close();
     }
   }
 }
 
-function linkFault(socket: NetlinkSocket, { ipv6 }: Endpoint): PacketStep | undefined {
+function linkProblem(socket: NetlinkSocket, { ipv6 }: Endpoint): PacketStep | undefined {
   const isLinkThere = isLinkUp(socket, linkInside);
   const fault = (detail: string): PacketStep => ({
     at: "interface",
     passes: false,
     detail,
-    ...madeAnew,
+    ...restartHint,
   });
   if (isLinkThere === undefined) return fault(`the replica has no ${linkInside}`);
   if (!isLinkThere) return fault(`${linkInside} is down`);

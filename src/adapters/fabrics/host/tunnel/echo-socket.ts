@@ -83,7 +83,7 @@ export class EchoSocket {
    * Attaches a filter that keeps only messages whose payload begins with these four bytes. Otherwise replicas
    * could flood the socket.
    */
-  hearOnly(start: Buffer): void {
+  filterByPrefix(start: Buffer): void {
     const steps = Buffer.concat([
       filterStep(load, dataAt),
       filterStep(skipUnlessEqual, start.readUInt32BE(0)),

@@ -12,7 +12,7 @@ import type { KernelEntry } from "./kernel-entry.ts";
 import { addressBytes, addressOf } from "./tunnel-entries.ts";
 import { overheadBytes } from "./underlay.ts";
 import { Wireguard, type WireguardOptions, type WireguardPorts } from "./wireguard.ts";
-import { keepWireguardKey, readToldKey, toldKey } from "./wireguard-key.ts";
+import { loadOrCreateWireguardKey, parseAdvertisedKey, formatAdvertisedKey } from "./wireguard-key.ts";
 
 export interface EncryptionOptions extends WireguardOptions {
   /** Path of the node's private key, which is created if missing. */
@@ -39,7 +39,7 @@ export class Encryption {
   #reason = "";
 
   constructor(ports: EncryptionPorts, options: EncryptionOptions) {
-    const key = keepWireguardKey(options.keyPath);
+    const key = loadOrCreateWireguardKey(options.keyPath);
     this.#clock = ports.clock;
     this.#log = ports.log;
     this.#link = options.link;
@@ -55,7 +55,7 @@ export class Encryption {
 
   /** The key to advertise to peers. */
   get key(): string | undefined {
-    return this.#index === undefined ? undefined : toldKey(this.#publicKey, this.#wireguard.port);
+    return this.#index === undefined ? undefined : formatAdvertisedKey(this.#publicKey, this.#wireguard.port);
   }
 
   /** Human-readable reason why encryption is unavailable. */
@@ -100,10 +100,10 @@ export class Encryption {
     if (this.#index === undefined) return;
     await this.#wireguard.setPeers(
       peers.flatMap(({ node, address: machine, key }) => {
-        const told = key === undefined ? undefined : readToldKey(key);
-        if (told === undefined) return [];
+        const advertised = key === undefined ? undefined : parseAdvertisedKey(key);
+        if (advertised === undefined) return [];
         const address = addressOf(place.fleetPrefix, node, "tunnel");
-        return [{ key: told.publicKey, port: told.port, machine, address }];
+        return [{ key: advertised.publicKey, port: advertised.port, machine, address }];
       }),
     );
   }

@@ -8,14 +8,14 @@ import {
   deleteAddress,
   deleteRoute,
   deleteRule,
-  isAdded,
+  addIfMissing,
   listAddresses,
   listRoutes,
   listRules,
   replaceRoute,
-  routeIn,
+  parseRoute,
 } from "../kernel/routing.ts";
-import { isOfGate } from "../rules/gate.ts";
+import { isGateRule } from "../rules/gate.ts";
 import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
 /** The kernel's default rules have preference 0, and this value or higher. */
@@ -41,8 +41,8 @@ export class KernelTables {
   put(entry: KernelEntry): void {
     const socket = this.#socket;
     try {
-      if (entry.kind === "rule") isAdded(() => addRule(socket, entry));
-      else if (entry.kind === "address") isAdded(() => addAddress(socket, this.#numbered(entry)));
+      if (entry.kind === "rule") addIfMissing(() => addRule(socket, entry));
+      else if (entry.kind === "address") addIfMissing(() => addAddress(socket, this.#numbered(entry)));
       else if (entry.kind === "route") replaceRoute(socket, this.#numbered(entry));
       else replaceNeighbour(socket, this.#numbered(entry));
     } catch (error) {
@@ -81,13 +81,13 @@ export class KernelTables {
     }
     for (const version of [4, 6] as const) {
       for (const listed of listRoutes(socket, version)) {
-        const route = routeIn(listed);
+        const route = parseRoute(listed);
         const link = route && names.get(route.link);
         if (route !== undefined && link !== undefined && !linkLocal.test(route.to))
           take({ ...route, kind: "route", link });
       }
       for (const rule of listRules(socket, version))
-        if (rule.preference > 0 && rule.preference < lastPreference && !isOfGate(rule.preference))
+        if (rule.preference > 0 && rule.preference < lastPreference && !isGateRule(rule.preference))
           take({ ...rule, kind: "rule" });
     }
     return found;

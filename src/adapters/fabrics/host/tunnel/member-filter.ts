@@ -4,9 +4,9 @@
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import { uint32 } from "../kernel/netlink.ts";
-import { mendEach } from "../mending.ts";
+import { repairEach } from "../mending.ts";
 import type { ElementChange } from "../services/kept-elements.ts";
-import { KeptTable, type FilterSide } from "../services/kept-table.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
 import {
   blockSet,
   entrySet,
@@ -18,18 +18,18 @@ import {
 import { familyOf, macOf, markOf, networkBytes } from "./tunnel-entries.ts";
 
 export interface MemberFilterPorts {
-  readonly machine: FilterSide;
-  readonly fabric: FilterSide;
+  readonly machine: NetfilterAccess;
+  readonly fabric: NetfilterAccess;
 }
 
 export class MemberFilter {
-  readonly #machine: KeptTable;
-  readonly #fabric: KeptTable;
+  readonly #machine: ManagedTable;
+  readonly #fabric: ManagedTable;
   #wanted: Readonly<Record<string, ReadonlyMap<string, string>>> = {};
 
   constructor({ machine, fabric }: MemberFilterPorts, table: string) {
-    this.#machine = new KeptTable(machine, { table, sets: Object.values(memberSets) });
-    this.#fabric = new KeptTable(fabric, { table, sets: [entrySet, blockSet] });
+    this.#machine = new ManagedTable(machine, { table, sets: Object.values(memberSets) });
+    this.#fabric = new ManagedTable(fabric, { table, sets: [entrySet, blockSet] });
   }
 
   /**
@@ -76,7 +76,7 @@ export class MemberFilter {
 
   /** Repairs both tables, and returns a human-readable description of each repair. */
   async repair(): Promise<readonly string[]> {
-    return mendEach([() => this.#machine.repair(), () => this.#fabric.repair()]);
+    return repairEach([() => this.#machine.repair(), () => this.#fabric.repair()]);
   }
 
   async remove(): Promise<void> {
@@ -88,7 +88,7 @@ export class MemberFilter {
     this.#fabric.close();
   }
 
-  #changes(table: KeptTable, sets: readonly string[]): readonly ElementChange[] {
+  #changes(table: ManagedTable, sets: readonly string[]): readonly ElementChange[] {
     return sets.flatMap((set) => {
       const wanted = this.#wanted[set] ?? new Map<string, string>();
       const stale = [...table.of(set).keys()].filter((key) => !wanted.has(key));

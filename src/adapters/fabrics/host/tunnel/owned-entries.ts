@@ -12,7 +12,7 @@ export class OwnedEntries {
   readonly #wanted = new Map<string, Map<string, KernelEntry>>();
   readonly #keys = new Map<string, readonly string[]>();
   /** Errors for entries that the kernel rejected, by key. A rejected entry does not block the others. */
-  readonly #refusals = new Map<string, string>();
+  readonly #failures = new Map<string, string>();
 
   constructor(tables: KernelTables) {
     this.#tables = tables;
@@ -40,8 +40,8 @@ export class OwnedEntries {
   }
 
   /** Returns the error messages of rejected entries. `repair` retries those entries. */
-  refusals(): readonly string[] {
-    return [...this.#refusals.values()];
+  failures(): readonly string[] {
+    return [...this.#failures.values()];
   }
 
   removeAll(): void {
@@ -72,15 +72,15 @@ export class OwnedEntries {
   #put(entry: KernelEntry): void {
     try {
       this.#tables.put(entry);
-      this.#refusals.delete(keyOf(entry));
+      this.#failures.delete(keyOf(entry));
     } catch (error) {
       if (!(error instanceof SystemCallError)) throw error;
-      this.#refusals.set(keyOf(entry), error.message);
+      this.#failures.set(keyOf(entry), error.message);
     }
   }
 
   #remove(entry: KernelEntry): void {
-    this.#refusals.delete(keyOf(entry));
+    this.#failures.delete(keyOf(entry));
     this.#tables.remove(entry);
   }
 
@@ -95,9 +95,9 @@ export class OwnedEntries {
       const present = found.get(key);
       const entry = lastOf(claims);
       if (entry === undefined || isSame(present, entry)) continue;
-      const wasRefused = this.#refusals.has(key);
+      const wasRefused = this.#failures.has(key);
       this.#put(entry);
-      if (wasRefused || this.#refusals.has(key)) continue;
+      if (wasRefused || this.#failures.has(key)) continue;
       repairs.push(`${describe(entry)} was ${present === undefined ? "gone" : "changed"}`);
     }
     for (const [key, entry] of found) {

@@ -9,13 +9,13 @@ import type { OverlayPeer } from "../../../../ports/overlay.ts";
  * address is usable.
  */
 export function atNextAddress(
-  told: OverlayPeer,
+  advertised: OverlayPeer,
   last: string | undefined,
-  mayLead: (peer: OverlayPeer) => boolean,
+  isUsable: (peer: OverlayPeer) => boolean,
 ): OverlayPeer {
-  const addresses = [told.address, ...(told.otherAddresses ?? [])];
+  const addresses = [advertised.address, ...(advertised.otherAddresses ?? [])];
   const from = last === undefined ? 0 : addresses.indexOf(last) + 1;
-  const inTurn = [...addresses.slice(from), ...addresses.slice(0, from)];
-  const found = inTurn.map((address) => ({ ...told, address })).find(mayLead);
-  return found === undefined || found.address === told.address ? told : found;
+  const rotated = [...addresses.slice(from), ...addresses.slice(0, from)];
+  const found = rotated.map((address) => ({ ...advertised, address })).find(isUsable);
+  return found === undefined || found.address === advertised.address ? advertised : found;
 }

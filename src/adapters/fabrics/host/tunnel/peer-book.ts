@@ -3,32 +3,32 @@ import type { Instant } from "../../../../core/machine.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayPeer, OverlayPlace, OverlayWay } from "../../../../ports/overlay.ts";
 import { atNextAddress } from "./peer-address.ts";
-import { mtuMinBytes, type PathLook, type PeerPaths } from "./peer-paths.ts";
-import { readToldKey } from "./wireguard-key.ts";
+import { mtuMinBytes, type PathCheck, type PeerPaths } from "./peer-paths.ts";
+import { parseAdvertisedKey } from "./wireguard-key.ts";
 import { addressBytes, macOf, type ReachedPeer } from "./tunnel-entries.ts";
 
 interface KnownPeer {
   /** The peer as the fleet advertises it. */
-  readonly told: OverlayPeer;
+  readonly advertised: OverlayPeer;
   /** The same peer, with the address that is currently in use. */
   peer: OverlayPeer;
   /** When the current address was chosen. */
   movedAt: Instant;
-  hasAnswered: boolean;
+  hasReplied: boolean;
   readonly sources: readonly string[];
-  look: PathLook;
+  path: PathCheck;
   /**
    * The largest packet that gets a reply, on a path that silently drops larger ones. 0 if even the minimum
    * MTU fails.
    */
-  narrowBytes: number | undefined;
+  pathMtuBytes: number | undefined;
   /** When the peer stopped replying. Undefined while it replies, or before the first probe. */
-  silentSince: Instant | undefined;
+  unresponsiveSince: Instant | undefined;
   /** The last round-trip time to the peer's fabric. */
   roundTripMs: number | undefined;
-  askedAt: Instant;
+  probedAt: Instant;
   /** When a packet from the peer last arrived. */
-  heardAt: Instant;
+  receivedAt: Instant;
   /** When traffic to the peer switched to WireGuard. */
   securedAt: Instant | undefined;
 }
@@ -40,30 +40,30 @@ interface KnownPeer {
 const plainGraceMs = 60_000;
 
 const nothingKnown = {
-  hasAnswered: false,
-  narrowBytes: undefined,
-  silentSince: undefined,
+  hasReplied: false,
+  pathMtuBytes: undefined,
+  unresponsiveSince: undefined,
   roundTripMs: undefined,
-  askedAt: -Infinity,
-  heardAt: -Infinity,
+  probedAt: -Infinity,
+  receivedAt: -Infinity,
 } as const;
 
 /** How long to wait for a reply before trying the next address. */
-const triedMs = 3_000;
+const addressTimeoutMs = 3_000;
 
 /** Peers checked per round. Each check takes two netlink requests. */
-const looksAtOnce = 100;
+const checksPerRound = 100;
 
 export class PeerTable {
   readonly #paths: PeerPaths;
   /** Called when a peer becomes unresponsive or recovers. */
-  readonly #waysChanged: () => void;
+  readonly #pathsChanged: () => void;
   readonly #peers = new Map<NodeId, KnownPeer>();
-  #nextLook = 0;
+  #nextCheck = 0;
 
-  constructor(paths: PeerPaths, waysChanged: () => void) {
+  constructor(paths: PeerPaths, pathsChanged: () => void) {
     this.#paths = paths;
-    this.#waysChanged = waysChanged;
+    this.#pathsChanged = pathsChanged;
   }
 
   /** Replaces all peers. Returns the removed ones, and the new or changed ones. */
@@ -74,31 +74,41 @@ export class PeerTable {
     /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
     earlier: ReadonlySet<string>,
   ): { readonly gone: readonly NodeId[]; readonly fresh: readonly OverlayPeer[] } {
-    const silent = this.silent().length;
+    const unresponsive = this.unresponsive().length;
     const gone = [...this.#peers.keys()].filter((node) => !wanted.has(node));
     for (const node of gone) this.#peers.delete(node);
-    const changed = [...wanted.values()].filter((told) => !isSame(this.#peers.get(told.node)?.told, told));
-    const fresh = changed.map((told) => {
-      const known = this.#peers.get(told.node);
-      const peer = atNextAddress(told, undefined, (one) => this.#mayLead(one, place));
-      const sources = [told.address, ...(told.otherAddresses ?? [])]
+    const changed = [...wanted.values()].filter(
+      (told) => !isSame(this.#peers.get(told.node)?.advertised, told),
+    );
+    const fresh = changed.map((advertised) => {
+      const known = this.#peers.get(advertised.node);
+      const peer = atNextAddress(advertised, undefined, (one) => this.#isUsable(one, place));
+      const sources = [advertised.address, ...(advertised.otherAddresses ?? [])]
         .map(addressBytes)
         .filter((address) => address !== undefined);
-      const look = this.#paths.look(peer, place);
+      const path = this.#paths.check(peer, place);
       const before = known?.peer.key === peer.key ? known?.securedAt : undefined;
       const securedAt = before ?? (peer.key !== undefined && earlier.has(macOf(peer.node)) ? now : undefined);
-      this.#peers.set(peer.node, { told, peer, sources, look, securedAt, movedAt: now, ...nothingKnown });
+      this.#peers.set(peer.node, {
+        advertised,
+        peer,
+        sources,
+        path,
+        securedAt,
+        movedAt: now,
+        ...nothingKnown,
+      });
       return peer;
     });
     // New and changed peers have not been probed yet, so the set of unresponsive peers may have shrunk.
-    if (this.silent().length !== silent) this.#waysChanged();
+    if (this.unresponsive().length !== unresponsive) this.#pathsChanged();
     return { gone, fresh };
   }
 
   /** Returns the peer if packets can be sent to it. */
   reached(node: NodeId): ReachedPeer | undefined {
     const known = this.#peers.get(node);
-    if (known === undefined || "problem" in known.look) return undefined;
+    if (known === undefined || "problem" in known.path) return undefined;
     return { ...known.peer, isSecured: known.securedAt !== undefined };
   }
 
@@ -127,9 +137,9 @@ export class PeerTable {
     return [...this.#peers.values()].map(({ peer }) => peer);
   }
 
-  silent(): readonly OverlayPeer[] {
+  unresponsive(): readonly OverlayPeer[] {
     return [...this.#peers.values()]
-      .filter(({ silentSince }) => silentSince !== undefined)
+      .filter(({ unresponsiveSince }) => unresponsiveSince !== undefined)
       .map(({ peer }) => peer);
   }
 
@@ -137,53 +147,55 @@ export class PeerTable {
   due(since: Instant): readonly OverlayPeer[] {
     return [...this.#peers.values()]
       .filter(
-        ({ look, silentSince, askedAt }) =>
-          !("problem" in look) && silentSince === undefined && askedAt <= since,
+        ({ path, unresponsiveSince, probedAt }) =>
+          !("problem" in path) && unresponsiveSince === undefined && probedAt <= since,
       )
-      .toSorted((a, b) => a.askedAt - b.askedAt)
+      .toSorted((a, b) => a.probedAt - b.probedAt)
       .map(({ peer }) => peer);
   }
 
-  answered(peer: OverlayPeer, askedAt: Instant, roundTripMs: number): void {
+  recordReply(peer: OverlayPeer, askedAt: Instant, roundTripMs: number): void {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return;
-    known.askedAt = askedAt;
+    known.probedAt = askedAt;
     known.roundTripMs = roundTripMs;
-    known.hasAnswered = true;
-    this.#noteSilence(known, undefined);
+    known.hasReplied = true;
+    this.#setUnresponsive(known, undefined);
   }
 
   /** Records a failed probe. Returns true if the peer was not already unresponsive. */
-  fellSilent(peer: OverlayPeer, askedAt: Instant): boolean {
+  recordTimeout(peer: OverlayPeer, askedAt: Instant): boolean {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return false;
-    const isNews = known.silentSince === undefined;
-    known.askedAt = askedAt;
+    const isNews = known.unresponsiveSince === undefined;
+    known.probedAt = askedAt;
     known.roundTripMs = undefined;
-    this.#noteSilence(known, known.silentSince ?? askedAt);
+    this.#setUnresponsive(known, known.unresponsiveSince ?? askedAt);
     return isNews;
   }
 
   /** Records that packets arrived from the peers that match `isHeard`. */
-  heard(isHeard: (peer: OverlayPeer) => boolean, now: Instant): void {
-    for (const known of this.#peers.values()) if (isHeard(known.peer)) known.heardAt = now;
+  recordReceived(isHeard: (peer: OverlayPeer) => boolean, now: Instant): void {
+    for (const known of this.#peers.values()) if (isHeard(known.peer)) known.receivedAt = now;
   }
 
   isHeard(node: NodeId, since: Instant): boolean {
-    return (this.#peers.get(node)?.heardAt ?? -Infinity) > since;
+    return (this.#peers.get(node)?.receivedAt ?? -Infinity) > since;
   }
 
   /** Returns the last probe result of each peer that has been probed. `port` is the VXLAN port. */
-  ways(port: number): readonly OverlayWay[] {
+  paths(port: number): readonly OverlayWay[] {
     return [...this.#peers.values()]
-      .filter(({ roundTripMs, silentSince }) => roundTripMs !== undefined || silentSince !== undefined)
-      .map(({ peer, roundTripMs, silentSince, heardAt, securedAt }) => ({
+      .filter(
+        ({ roundTripMs, unresponsiveSince }) => roundTripMs !== undefined || unresponsiveSince !== undefined,
+      )
+      .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, securedAt }) => ({
         node: peer.node,
         address: peer.address,
-        port: securedAt === undefined ? port : (readToldKey(peer.key ?? "")?.port ?? port),
-        ...(silentSince === undefined
+        port: securedAt === undefined ? port : (parseAdvertisedKey(peer.key ?? "")?.port ?? port),
+        ...(unresponsiveSince === undefined
           ? { roundTripMs, isHeard: true }
-          : { roundTripMs: undefined, isHeard: heardAt > silentSince }),
+          : { roundTripMs: undefined, isHeard: receivedAt > unresponsiveSince }),
       }));
   }
 
@@ -198,52 +210,62 @@ export class PeerTable {
    * Rechecks the paths of the next batch of peers, because an MTU, address or route may have changed. A peer
    * that has never replied moves to its next address. Returns the peers whose path changed.
    */
-  lookAgain(place: OverlayPlace, now: Instant): readonly OverlayPeer[] {
-    const round = [...this.#peers.values()].slice(this.#nextLook, this.#nextLook + looksAtOnce);
-    this.#nextLook = round.length < looksAtOnce ? 0 : this.#nextLook + looksAtOnce;
+  recheckPaths(place: OverlayPlace, now: Instant): readonly OverlayPeer[] {
+    const round = [...this.#peers.values()].slice(this.#nextCheck, this.#nextCheck + checksPerRound);
+    this.#nextCheck = round.length < checksPerRound ? 0 : this.#nextCheck + checksPerRound;
     return round
       .filter((known) => {
-        const before = JSON.stringify([known.peer.address, known.look]);
-        if (!known.hasAnswered && now - known.movedAt > triedMs && known.silentSince !== undefined) {
-          const next = atNextAddress(known.told, known.peer.address, (one) => this.#mayLead(one, place));
+        const before = JSON.stringify([known.peer.address, known.path]);
+        if (
+          !known.hasReplied &&
+          now - known.movedAt > addressTimeoutMs &&
+          known.unresponsiveSince !== undefined
+        ) {
+          const next = atNextAddress(known.advertised, known.peer.address, (one) =>
+            this.#isUsable(one, place),
+          );
           if (next.address !== known.peer.address) Object.assign(known, { peer: next, movedAt: now });
         }
-        known.look = this.#paths.look(known.peer, place);
-        if (JSON.stringify([known.peer.address, known.look]) === before) return false;
-        known.narrowBytes = undefined;
+        known.path = this.#paths.check(known.peer, place);
+        if (JSON.stringify([known.peer.address, known.path]) === before) return false;
+        known.pathMtuBytes = undefined;
         return true;
       })
       .map(({ peer }) => peer);
   }
 
-  #mayLead(peer: OverlayPeer, place: OverlayPlace): boolean {
-    const look = this.#paths.look(peer, place);
+  #isUsable(peer: OverlayPeer, place: OverlayPlace): boolean {
+    const look = this.#paths.check(peer, place);
     return !("problem" in look) && look.mtuBytes !== undefined;
   }
 
   /** Records the result of `PeerPaths.measure` for packets up to `mtuBytes`. */
-  hear(found: ReadonlyMap<OverlayPeer, number | undefined>, mtuBytes: number, now: Instant): void {
+  recordMeasurement(
+    found: ReadonlyMap<OverlayPeer, number | undefined>,
+    mtuBytes: number,
+    now: Instant,
+  ): void {
     for (const [peer, bytes] of found) {
       const known = this.#peers.get(peer.node);
       if (known?.peer !== peer) continue;
-      this.#noteSilence(known, bytes === undefined ? (known.silentSince ?? now) : undefined);
-      known.hasAnswered ||= bytes !== undefined;
-      if (bytes !== undefined && bytes < mtuBytes) known.narrowBytes = bytes;
+      this.#setUnresponsive(known, bytes === undefined ? (known.unresponsiveSince ?? now) : undefined);
+      known.hasReplied ||= bytes !== undefined;
+      if (bytes !== undefined && bytes < mtuBytes) known.pathMtuBytes = bytes;
     }
   }
 
-  #noteSilence(known: KnownPeer, since: Instant | undefined): void {
-    const isNews = (known.silentSince === undefined) !== (since === undefined);
-    known.silentSince = since;
-    if (isNews) this.#waysChanged();
+  #setUnresponsive(known: KnownPeer, since: Instant | undefined): void {
+    const isNews = (known.unresponsiveSince === undefined) !== (since === undefined);
+    known.unresponsiveSince = since;
+    if (isNews) this.#pathsChanged();
   }
 
   /** Returns the largest MTU that works for all peers. */
   mtuBytes(): number | undefined {
     let least: number | undefined;
-    for (const { look, narrowBytes } of this.#peers.values()) {
-      if ("problem" in look) continue;
-      for (const bytes of [look.mtuBytes, narrowBytes])
+    for (const { path, pathMtuBytes } of this.#peers.values()) {
+      if ("problem" in path) continue;
+      for (const bytes of [path.mtuBytes, pathMtuBytes])
         if (bytes !== undefined && bytes >= mtuMinBytes) least = Math.min(bytes, least ?? bytes);
     }
     return least;
@@ -266,14 +288,14 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
 
 function plainReason(key: string | undefined): string {
   if (key === undefined) return "it does not encrypt";
-  const port = readToldKey(key)?.port;
+  const port = parseAdvertisedKey(key)?.port;
   return `no reply over WireGuard yet; if this persists, check that firewalls allow UDP port ${port} in both directions`;
 }
 
-function problemOf({ peer, look, narrowBytes }: KnownPeer): string | undefined {
+function problemOf({ peer, path, pathMtuBytes }: KnownPeer): string | undefined {
   const who = `${peer.name} (${peer.address})`;
-  if ("problem" in look) return look.problem;
-  if (look.mtuBytes === undefined) return `this machine has no route to ${who}`;
-  if (narrowBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;
+  if ("problem" in path) return path.problem;
+  if (path.mtuBytes === undefined) return `this machine has no route to ${who}`;
+  if (pathMtuBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;
   return undefined;
 }

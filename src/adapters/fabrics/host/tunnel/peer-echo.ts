@@ -41,17 +41,17 @@ export class PeerEcho {
 
   /**
    * Sends the requests with retries, and resolves with the round-trip time of each one that got a reply.
-   * Takes a few milliseconds per batch, and two more seconds for each batch without replies. `heard` is
+   * Takes a few milliseconds per batch, and two more seconds for each batch without replies. `onReply` is
    * called for each reply as it arrives. Only one exchange may run at a time, because a second would consume
    * the replies of the first.
    */
   async exchange(
     echoes: readonly Echo[],
-    heard: (echo: Echo, milliseconds: number) => void = () => {},
+    onReply: (echo: Echo, milliseconds: number) => void = () => {},
   ): Promise<ReadonlyMap<Echo, number>> {
     const answered = new Map<Echo, number>();
     const token = Buffer.from(crypto.getRandomValues(new Uint8Array(tokenBytes)));
-    this.#socket.hearOnly(token);
+    this.#socket.filterByPrefix(token);
     /** Keyed by attempt and echo number, because a reply may belong to an earlier attempt. */
     const sent = new Map<string, { readonly echo: Echo; readonly atMs: number }>();
     let waiting = [...echoes.entries()];
@@ -67,7 +67,7 @@ export class PeerEcho {
           if (one === undefined || answered.has(one.echo)) continue;
           const tookMs = Math.max(0, Math.round((atMs - one.atMs) * 1_000) / 1_000);
           answered.set(one.echo, tookMs);
-          heard(one.echo, tookMs);
+          onReply(one.echo, tookMs);
         }
       }
       waiting = waiting.filter(([, echo]) => !answered.has(echo));
@@ -92,11 +92,11 @@ export class PeerEcho {
 
   /** Returns the pending replies, with their arrival times. */
   #receive(token: Buffer): readonly { readonly key: string; readonly atMs: number }[] {
-    const answers: { readonly key: string; readonly atMs: number }[] = [];
+    const replies: { readonly key: string; readonly atMs: number }[] = [];
     const reply = Buffer.alloc(8 + tokenBytes);
     for (let found = this.#socket.receive(reply); found !== undefined; found = this.#socket.receive(reply))
       if (reply.subarray(8).equals(token))
-        answers.push({ key: `${reply.readUInt16BE(4)} ${reply.readUInt16BE(6)}`, atMs: found.atMs });
-    return answers;
+        replies.push({ key: `${reply.readUInt16BE(4)} ${reply.readUInt16BE(6)}`, atMs: found.atMs });
+    return replies;
   }
 }

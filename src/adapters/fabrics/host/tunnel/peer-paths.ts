@@ -24,7 +24,7 @@ export interface PeerPathsPorts extends PeerEchoPorts {
  * The MTU inside the tunnel, or the reason why the peer is unusable. `mtuBytes` is undefined while the host
  * has no route to the peer.
  */
-export type PathLook =
+export type PathCheck =
   | { readonly mtuBytes: number | undefined; readonly source?: string | undefined }
   | { readonly problem: string };
 
@@ -38,7 +38,7 @@ export class PeerPaths {
     this.#ports = ports;
   }
 
-  look(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathLook {
+  check(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathCheck {
     const { name, address } = peer;
     // One of the two nodes is about to choose another block.
     if (peer.block === block)
@@ -72,7 +72,7 @@ export class PeerPaths {
     const echoes = new Map(
       peers.map((peer) => [peer, { address: securedAddress(fleetPrefix, peer.node), bytes: smallestBytes }]),
     );
-    const answered = await this.#inTurn((echo) => echo.exchange([...echoes.values()]));
+    const answered = await this.#serialize((echo) => echo.exchange([...echoes.values()]));
     return [...echoes].filter(([, echo]) => answered?.has(echo)).map(([peer]) => peer);
   }
 
@@ -85,7 +85,7 @@ export class PeerPaths {
     peers: readonly OverlayPeer[],
     mtuBytes: number,
   ): Promise<ReadonlyMap<OverlayPeer, number | undefined>> {
-    const found = await this.#inTurn((echo) => this.#measure(echo, fleetPrefix, peers, mtuBytes));
+    const found = await this.#serialize((echo) => this.#measure(echo, fleetPrefix, peers, mtuBytes));
     return found ?? new Map();
   }
 
@@ -95,7 +95,7 @@ export class PeerPaths {
   }
 
   /** Runs exchanges one at a time. Resolves with undefined after `close`. */
-  #inTurn<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
+  #serialize<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
     const before = this.#last;
     const result = (async () => {
       await before;
@@ -117,10 +117,10 @@ export class PeerPaths {
     const addressOf = ({ node }: OverlayPeer): string =>
       addressBytes(nodeAddress(fleetPrefix, node, "fabric")) ?? "";
     const small = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: smallestBytes }]));
-    const greeted = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: mtuBytes }]));
-    const answered = await echo.exchange([...small.values(), ...greeted.values()]);
+    const fullSize = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: mtuBytes }]));
+    const answered = await echo.exchange([...small.values(), ...fullSize.values()]);
     let lossy: OverlayPeer[] = [];
-    for (const [peer, full] of greeted)
+    for (const [peer, full] of fullSize)
       if (answered.has(full)) found.set(peer, mtuBytes);
       else if (answered.has(small.get(peer) ?? full)) lossy.push(peer);
       else found.set(peer, undefined);

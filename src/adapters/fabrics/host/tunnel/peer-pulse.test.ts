@@ -4,7 +4,7 @@ import { netlinkFamily, NetlinkSocket } from "../kernel/netlink.ts";
 import { openNetworkCalls } from "../kernel/network-calls.ts";
 import { PeerTable } from "./peer-book.ts";
 import { PeerPaths } from "./peer-paths.ts";
-import { PeerPulse } from "./peer-pulse.ts";
+import { PeerLiveness } from "./peer-pulse.ts";
 
 test("failing to open a socket is logged and does not crash the agent", async () => {
   const said: string[] = [];
@@ -16,7 +16,7 @@ test("failing to open a socket is logged and does not crash the agent", async ()
   const clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
   const machine = new NetlinkSocket(openNetworkCalls(), netlinkFamily.route);
   const peers = new PeerTable(new PeerPaths({ clock, machine, within }), () => {});
-  await new PeerPulse({ clock, log, peers, within }).beat("fd685dc9");
+  await new PeerLiveness({ clock, log, peers, within }).beat("fd685dc9");
   machine.close();
   expect(said).toEqual(["could not probe other machines"]);
 });

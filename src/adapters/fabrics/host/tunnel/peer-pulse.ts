@@ -1,6 +1,6 @@
 /**
  * Liveness and latency checks of peers through the tunnel. Each round probes a fixed number of peers, least
- * recently probed first, so traffic does not grow with the fleet. `PeerTalk` retries unresponsive peers.
+ * recently probed first, so traffic does not grow with the fleet. `PeerDiscovery` retries unresponsive peers.
  *
  * Incoming requests show which direction is blocked: if an unresponsive peer's requests arrive here, then
  * this node's packets do not arrive there.
@@ -16,36 +16,36 @@ import type { PeerTable } from "./peer-book.ts";
 import { PeerEcho, smallestBytes, type PeerEchoPorts } from "./peer-echo.ts";
 import { fabricAddress } from "./tunnel-entries.ts";
 
-export interface PeerPulsePorts extends PeerEchoPorts {
+export interface PeerLivenessPorts extends PeerEchoPorts {
   readonly clock: Clock;
   readonly log: Logger;
   readonly peers: PeerTable;
 }
 
 /** Peers probed per round. Rounds are about two seconds apart. */
-const askedAtOnce = 16;
-const restMs = 4_000;
-/** `askAll` skips peers whose result is newer than this. */
+const probesPerRound = 16;
+const probeIntervalMs = 4_000;
+/** `probeAll` skips peers whose result is newer than this. */
 const freshMs = 2_000;
-/** How long `askAll` waits, which is enough to detect a peer that just became unresponsive. */
-const patienceMs = 2_000;
-/** How long `askAll` waits for peers that were already unresponsive. */
-const shortPatienceMs = 300;
+/** How long `probeAll` waits, which is enough to detect a peer that just became unresponsive. */
+const waitMs = 2_000;
+/** How long `probeAll` waits for peers that were already unresponsive. */
+const shortWaitMs = 300;
 const namedMax = 5;
-const heardAtOnce = 2_000;
+const readsMax = 2_000;
 /** Longer than the time during which an exchange sends packets. */
 const listenMs = 1_500;
-const lookMs = 20;
+const pollIntervalMs = 20;
 
-export class PeerPulse {
-  readonly #ports: PeerPulsePorts;
+export class PeerLiveness {
+  readonly #ports: PeerLivenessPorts;
   #echo: PeerEcho | undefined;
-  #ears: EchoSocket | undefined;
+  #requestSocket: EchoSocket | undefined;
   #last: Promise<unknown> = Promise.resolve();
-  #isAsking = false;
+  #isProbing = false;
   #isClosed = false;
 
-  constructor(ports: PeerPulsePorts) {
+  constructor(ports: PeerLivenessPorts) {
     this.#ports = ports;
   }
 
@@ -57,49 +57,51 @@ export class PeerPulse {
       this.#ports.log.warn("could not probe other machines", { error: String(error) });
       return;
     }
-    if (this.#isAsking) return;
-    await this.#inTurn(fleetPrefix, (now) => this.#ports.peers.due(now - restMs).slice(0, askedAtOnce));
+    if (this.#isProbing) return;
+    await this.#serialize(fleetPrefix, (now) =>
+      this.#ports.peers.due(now - probeIntervalMs).slice(0, probesPerRound),
+    );
   }
 
   /**
    * Probes all peers without a fresh result, and some unresponsive ones, which may have recovered. Waits at
    * most two seconds.
    */
-  async askAll(fleetPrefix: string): Promise<void> {
+  async probeAll(fleetPrefix: string): Promise<void> {
     const { clock, peers } = this.#ports;
     this.#listen(fleetPrefix);
-    const silent = peers.silent().slice(0, askedAtOnce);
+    const silent = peers.unresponsive().slice(0, probesPerRound);
     const late = new AbortController();
     const within = (asked: Promise<unknown>, milliseconds: number): Promise<unknown> =>
       Promise.race([asked, pause(clock, milliseconds, late.signal)]);
     await Promise.all([
       within(
-        this.#inTurn(fleetPrefix, (now) => peers.due(now - freshMs)),
-        patienceMs,
+        this.#serialize(fleetPrefix, (now) => peers.due(now - freshMs)),
+        waitMs,
       ),
-      within(Promise.allSettled(silent.map((peer) => this.ask(fleetPrefix, peer))), shortPatienceMs),
+      within(Promise.allSettled(silent.map((peer) => this.probe(fleetPrefix, peer))), shortWaitMs),
     ]);
     late.abort();
   }
 
   /** Probes one peer immediately, concurrently with any other exchange. */
-  async ask(fleetPrefix: string, peer: OverlayPeer): Promise<void> {
+  async probe(fleetPrefix: string, peer: OverlayPeer): Promise<void> {
     this.#listen(fleetPrefix);
     const echo = new PeerEcho(this.#ports);
     try {
-      await this.#ask(echo, fleetPrefix, [peer]);
+      await this.#probe(echo, fleetPrefix, [peer]);
     } finally {
       echo.close();
     }
   }
 
   /** Returns true if echo requests from `node` arrive while it has been instructed to send some. */
-  async hears(fleetPrefix: string, node: NodeId): Promise<boolean> {
+  async receivesFrom(fleetPrefix: string, node: NodeId): Promise<boolean> {
     const { clock, peers } = this.#ports;
     this.#listen(fleetPrefix);
     const since = clock.now();
     while (!this.#isClosed && clock.now() - since < listenMs) {
-      await pause(clock, lookMs);
+      await pause(clock, pollIntervalMs);
       this.#listen(fleetPrefix);
       if (peers.isHeard(node, since)) return true;
     }
@@ -109,31 +111,31 @@ export class PeerPulse {
   close(): void {
     this.#isClosed = true;
     this.#echo?.close();
-    this.#ears?.close();
+    this.#requestSocket?.close();
   }
 
   /** Runs exchanges one at a time. */
-  #inTurn(fleetPrefix: string, choose: (now: Instant) => readonly OverlayPeer[]): Promise<void> {
+  #serialize(fleetPrefix: string, choose: (now: Instant) => readonly OverlayPeer[]): Promise<void> {
     const before = this.#last;
     const asking = (async () => {
       await before;
       const { clock, log } = this.#ports;
       const due = choose(clock.now());
       if (due.length === 0 || this.#isClosed) return;
-      this.#isAsking = true;
+      this.#isProbing = true;
       try {
         this.#echo ??= new PeerEcho(this.#ports);
-        await this.#ask(this.#echo, fleetPrefix, due);
+        await this.#probe(this.#echo, fleetPrefix, due);
       } catch (error) {
         log.warn("could not probe other machines", { error: String(error) });
       }
-      this.#isAsking = false;
+      this.#isProbing = false;
     })();
     this.#last = asking;
     return asking;
   }
 
-  async #ask(echo: PeerEcho, fleetPrefix: string, due: readonly OverlayPeer[]): Promise<void> {
+  async #probe(echo: PeerEcho, fleetPrefix: string, due: readonly OverlayPeer[]): Promise<void> {
     const { clock, log, peers } = this.#ports;
     const askedAt = clock.now();
     const asked = new Map(
@@ -141,11 +143,11 @@ export class PeerPulse {
     );
     const answered = await echo.exchange([...asked.keys()], (request, roundTripMs) => {
       const peer = asked.get(request);
-      if (peer !== undefined) peers.answered(peer, askedAt, roundTripMs);
+      if (peer !== undefined) peers.recordReply(peer, askedAt, roundTripMs);
     });
     if (this.#isClosed) return;
     const silent = [...asked]
-      .filter(([request, peer]) => !answered.has(request) && peers.fellSilent(peer, askedAt))
+      .filter(([request, peer]) => !answered.has(request) && peers.recordTimeout(peer, askedAt))
       .map(([, { name, address }]) => `${name} (${address})`);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
@@ -161,16 +163,16 @@ export class PeerPulse {
   #listen(fleetPrefix: string): void {
     if (this.#isClosed) return;
     const { clock, peers, within } = this.#ports;
-    const ears = (this.#ears ??= within(() => new EchoSocket("request")));
+    const requestSocket = (this.#requestSocket ??= within(() => new EchoSocket("request")));
     const sources = new Set<string>();
     const type = Buffer.alloc(1);
     // Bound the loop, because a replica may send faster than this reads.
-    for (let count = 0; count < heardAtOnce; count += 1) {
-      const heard = ears.receive(type);
+    for (let count = 0; count < readsMax; count += 1) {
+      const heard = requestSocket.receive(type);
       if (heard === undefined) break;
       sources.add(heard.source);
     }
     if (sources.size === 0) return;
-    peers.heard(({ node }) => sources.has(fabricAddress(fleetPrefix, node)), clock.now());
+    peers.recordReceived(({ node }) => sources.has(fabricAddress(fleetPrefix, node)), clock.now());
   }
 }

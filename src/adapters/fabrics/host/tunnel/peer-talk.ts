@@ -8,43 +8,43 @@ import type { OverlayPeer } from "../../../../ports/overlay.ts";
 import type { PeerTable } from "./peer-book.ts";
 import type { PeerPaths } from "./peer-paths.ts";
 
-export interface PeerTalkPorts {
+export interface PeerDiscoveryPorts {
   readonly clock: Clock;
   readonly log: Logger;
   readonly paths: PeerPaths;
   readonly peers: PeerTable;
 }
 
-export interface TalkingTunnel {
+export interface DiscoveryCallbacks {
   /** Returns the tunnel's current prefix and MTU. */
   size(): { readonly fleetPrefix: string; readonly mtuBytes: number };
   /** Called when new path results are available. */
-  heard(): void;
+  onMeasured(): void;
   /** Called when traffic to these nodes switches to WireGuard. */
   secured(nodes: readonly NodeId[]): void;
 }
 
-export class PeerTalk {
-  readonly #ports: PeerTalkPorts;
-  readonly #tunnel: TalkingTunnel;
-  #isAskingAgain = false;
+export class PeerDiscovery {
+  readonly #ports: PeerDiscoveryPorts;
+  readonly #tunnel: DiscoveryCallbacks;
+  #isReprobing = false;
   #turn = 0;
   #isClosed = false;
 
-  constructor(ports: PeerTalkPorts, tunnel: TalkingTunnel) {
+  constructor(ports: PeerDiscoveryPorts, tunnel: DiscoveryCallbacks) {
     this.#ports = ports;
     this.#tunnel = tunnel;
   }
 
-  async greet(greeted: readonly OverlayPeer[]): Promise<void> {
+  async discover(targets: readonly OverlayPeer[]): Promise<void> {
     const { clock, log, paths, peers } = this.#ports;
     try {
       const { fleetPrefix, mtuBytes } = this.#tunnel.size();
-      if (greeted.length > 0) {
-        const found = await paths.measure(fleetPrefix, greeted, mtuBytes);
+      if (targets.length > 0) {
+        const found = await paths.measure(fleetPrefix, targets, mtuBytes);
         if (this.#isClosed) return;
-        peers.hear(found, mtuBytes, clock.now());
-        this.#tunnel.heard();
+        peers.recordMeasurement(found, mtuBytes, clock.now());
+        this.#tunnel.onMeasured();
       }
       const unsecured = peers.unsecured();
       if (unsecured.length === 0) return;
@@ -53,7 +53,7 @@ export class PeerTalk {
       peers.secure(answered, clock.now());
       this.#tunnel.secured(answered.map(({ node }) => node));
       // Probe the MTU again, because WireGuard makes the packets larger on the same path.
-      if (answered.length > 0) await this.greet(answered);
+      if (answered.length > 0) await this.discover(answered);
     } catch (error) {
       log.warn("could not probe the paths to other machines", { error: String(error) });
     }
@@ -63,14 +63,14 @@ export class PeerTalk {
    * Probes all unresponsive peers, and one other in rotation, because a path MTU may have shrunk. Rounds do
    * not overlap: with many unresponsive peers, a round outlasts the repair interval.
    */
-  async askAgain(): Promise<void> {
-    if (this.#isAskingAgain) return;
-    this.#isAskingAgain = true;
+  async reprobe(): Promise<void> {
+    if (this.#isReprobing) return;
+    this.#isReprobing = true;
     const { peers } = this.#ports;
     this.#turn += 1;
     const inTurn = peers.all().filter((_, index, all) => index === this.#turn % all.length);
-    await this.greet([...new Set([...peers.silent(), ...inTurn])]);
-    this.#isAskingAgain = false;
+    await this.discover([...new Set([...peers.unresponsive(), ...inTurn])]);
+    this.#isReprobing = false;
   }
 
   close(): void {

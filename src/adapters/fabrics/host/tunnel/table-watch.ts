@@ -21,7 +21,7 @@ const groups = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x4_0000;
  * Interval of the full resync. An external change can go unnoticed if it coincides with a change by the
  * agent.
  */
-const sureMs = 120_000;
+const resyncIntervalMs = 120_000;
 const newRoute = 24;
 const deleteRoute = 25;
 const newRule = 32;
@@ -59,7 +59,7 @@ export class TableWatch {
   /** Returns true if anything changed, or may have changed, since `settle` was called. */
   isTouched(): boolean {
     this.#isTouched = this.#drain() || this.#isTouched;
-    return this.#isTouched || this.#clock.now() - this.#comparedAt > sureMs;
+    return this.#isTouched || this.#clock.now() - this.#comparedAt > resyncIntervalMs;
   }
 
   /** Records that a full comparison has completed. */
@@ -89,14 +89,14 @@ export class TableWatch {
       const bytes = Number(
         this.#libc.symbols.recv(this.#socket, ptr(this.#message), this.#message.length, 0),
       );
-      if (bytes >= 0) isTouched ||= this.#isAboutUs(this.#message.subarray(0, bytes));
+      if (bytes >= 0) isTouched ||= this.#isRelevant(this.#message.subarray(0, bytes));
       // The socket buffer overflowed, so assume a change and keep reading.
       else if (this.#libc.errno() === constants.errno.ENOBUFS) isTouched = true;
       else return isTouched;
     }
   }
 
-  #isAboutUs(message: Buffer): boolean {
+  #isRelevant(message: Buffer): boolean {
     const type = message.readUInt16LE(4);
     if (type >= newRule) return true;
     const isRoute = type === newRoute || type === deleteRoute;

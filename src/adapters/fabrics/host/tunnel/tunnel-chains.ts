@@ -6,7 +6,7 @@ import { nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPlace } from "../../../../ports/overlay.ts";
 import { senderMark } from "../rules/sender-mark.ts";
 import { tunnelLinks } from "./kernel-entry.ts";
-import { machineIpv4, networkOf } from "./tunnel-entries.ts";
+import { machineIpv4, vniOf } from "./tunnel-entries.ts";
 
 /** Maps a node's tunnel MAC address to the mark for connections from that node. */
 export const entrySet = "tunnel_entry";
@@ -35,7 +35,7 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
   const ours = outerPacket(options);
   const { fleetPrefix, node, block } = place;
   const fleetIpv6 = `${fleetPrefix.slice(0, 4)}:${fleetPrefix.slice(4)}::/32`;
-  return anew(
+  return replaceRulesScript(
     table,
     [
       `map inet ${table} ${entrySet} { type ether_addr : mark; }`,
@@ -90,7 +90,7 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
     `set inet ${options.table} ${memberSets[4]} { type ipv4_addr; }`,
     `set inet ${options.table} ${memberSets[6]} { type ipv6_addr; }`,
   ];
-  return anew(options.table, sets, [
+  return replaceRulesScript(options.table, sets, [
     "chain tunnel_in { type filter hook prerouting priority raw; policy accept;",
     // This also blocks replicas, which other nodes would mistake for this machine after masquerading.
     `${ours} ip saddr != @${memberSets[4]} drop`,
@@ -109,14 +109,14 @@ export function machineTunnelTable(options: TunnelTableOptions): string {
  * bytes of flags, because another fleet may share the port.
  */
 function outerPacket({ port, place }: TunnelTableOptions): string {
-  return `udp dport ${port} @th,96,24 ${networkOf(place.fleetPrefix)}`;
+  return `udp dport ${port} @th,96,24 ${vniOf(place.fleetPrefix)}`;
 }
 
 /**
  * Returns a script that atomically replaces the rules and keeps the elements. Sets are declared outside the
  * table block, because nft 0.9.8 crashes if both are in one block after `flush`.
  */
-function anew(table: string, sets: readonly string[], rules: readonly string[]): string {
+function replaceRulesScript(table: string, sets: readonly string[], rules: readonly string[]): string {
   return [
     `add table inet ${table}`,
     `flush table inet ${table}`,

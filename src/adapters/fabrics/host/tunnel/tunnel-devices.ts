@@ -42,7 +42,7 @@ const vxlan = {
   groupPolicy: 23,
 } as const;
 
-export interface TunnelShape {
+export interface VxlanConfig {
   /**
    * MAC address in hexadecimal. It is set explicitly, because systemd-udevd replaces one that the kernel
    * chose.
@@ -82,7 +82,7 @@ export class TunnelDevices {
    * Creates or corrects the devices, and returns what changed for each. Throws errors that a user can act on.
    */
   ensure(
-    shape: TunnelShape,
+    shape: VxlanConfig,
   ): readonly { readonly link: TunnelLink; readonly index: number; readonly change: string | undefined }[] {
     const names = Object.values(tunnelLinks).filter(
       (name) => name !== tunnelLinks.secured || shape.isSecured,
@@ -105,7 +105,7 @@ export class TunnelDevices {
     }
   }
 
-  #ensure(name: TunnelLink, shape: TunnelShape): string | undefined {
+  #ensure(name: TunnelLink, shape: VxlanConfig): string | undefined {
     const found = this.#find(name, shape);
     if (found?.isOfShape === true) {
       const isSized = found.mtuBytes === shape.mtuBytes;
@@ -119,7 +119,7 @@ export class TunnelDevices {
     return found === undefined ? `link ${name} was gone` : `link ${name} had different settings`;
   }
 
-  #add(name: TunnelLink, shape: TunnelShape): void {
+  #add(name: TunnelLink, shape: VxlanConfig): void {
     const isV6 = name !== tunnelLinks[4];
     const place = name === tunnelLinks.secured ? this.#ports.fabric : this.#ports.machine;
     const yes = Buffer.from([1]);
@@ -150,7 +150,7 @@ export class TunnelDevices {
   }
 
   /** Brings the device up, which opens its UDP socket. */
-  #bringUp(name: TunnelLink, index: number, { mtuBytes, port }: TunnelShape): void {
+  #bringUp(name: TunnelLink, index: number, { mtuBytes, port }: VxlanConfig): void {
     try {
       setUp(this.#ports.fabric, index, name, attribute(linkAttribute.mtu, uint32(mtuBytes)));
     } catch (error) {
@@ -158,7 +158,7 @@ export class TunnelDevices {
     }
   }
 
-  #find(name: TunnelLink, shape: TunnelShape): Found | undefined {
+  #find(name: TunnelLink, shape: VxlanConfig): Found | undefined {
     const body = [linkHeader(), attribute(linkAttribute.name, cString(name))];
     const reply = this.#ports.fabric.ask(`find link ${name}`, netlinkType.getLink, ...body);
     if (reply === undefined) return undefined;

@@ -5,7 +5,7 @@ import {
   groupOf,
   macOf,
   markOf,
-  networkOf,
+  vniOf,
   peerEntries,
   peersMax,
   replicaEntries,
@@ -22,7 +22,7 @@ const peer = {
 
 test("a node's MAC address is locally administered unicast, and the VNI comes from the fleet prefix", () => {
   expect(macOf(peer.node)).toBe("fe0203040506");
-  expect(networkOf(fleetPrefix)).toBe(0x123456);
+  expect(vniOf(fleetPrefix)).toBe(0x123456);
 });
 
 test("each peer number has its own rule, in the group that its goto targets", () => {

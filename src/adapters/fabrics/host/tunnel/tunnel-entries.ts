@@ -72,7 +72,7 @@ export function macOf(node: NodeId): string {
 }
 
 /** Returns the fleet's 24-bit VXLAN network identifier (VNI). */
-export function networkOf(fleetPrefix: string): number {
+export function vniOf(fleetPrefix: string): number {
   return Number.parseInt(fleetPrefix.slice(2), 16);
 }
 

@@ -17,17 +17,17 @@ import type {
   OverlayWay,
 } from "../../../../ports/overlay.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
-import type { FilterSide } from "../services/kept-table.ts";
+import type { NetfilterAccess } from "../services/kept-table.ts";
 import { Encryption, type EncryptionOptions } from "./encryption.ts";
 import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 import { KernelTables } from "./kernel-tables.ts";
 import { MemberFilter } from "./member-filter.ts";
 import { OwnedEntries } from "./owned-entries.ts";
 import { PeerTable } from "./peer-book.ts";
-import { PeerTalk } from "./peer-talk.ts";
+import { PeerDiscovery } from "./peer-talk.ts";
 import { PeerNumbers } from "./peer-numbers.ts";
 import { PeerPaths } from "./peer-paths.ts";
-import { PeerPulse } from "./peer-pulse.ts";
+import { PeerLiveness } from "./peer-pulse.ts";
 import { TableWatch } from "./table-watch.ts";
 import { TunnelDevices } from "./tunnel-devices.ts";
 import {
@@ -35,13 +35,13 @@ import {
   groupOf,
   isReplicaRoute,
   macOf,
-  networkOf,
+  vniOf,
   ownEntries,
   peerEntries,
   replicaEntries,
 } from "./tunnel-entries.ts";
 
-import { readToldKey } from "./wireguard-key.ts";
+import { parseAdvertisedKey } from "./wireguard-key.ts";
 
 export interface TunnelPorts {
   readonly clock: Clock;
@@ -52,13 +52,13 @@ export interface TunnelPorts {
   readonly waysChanged?: () => void;
 }
 
-export interface MachineSide extends FilterSide {
+export interface MachineSide extends NetfilterAccess {
   /** Calls `start` in the host namespace. Needed only if the agent itself runs in another one. */
   within?<T>(start: () => T): T;
 }
 
 /** The network namespace of the fabric. */
-export interface FabricSide extends FilterSide {
+export interface FabricSide extends NetfilterAccess {
   /** Path of the namespace file. */
   readonly path: string;
   /** Calls `open` in the namespace. Sockets that it opens stay there. */
@@ -96,7 +96,7 @@ export interface TunnelState {
 }
 
 /** Default MTU for ordinary Ethernet links, used until there are peers to measure. */
-const mtuUsualBytes = 1_430;
+const defaultMtuBytes = 1_430;
 
 export class Tunnel {
   readonly #clock: Clock;
@@ -111,18 +111,18 @@ export class Tunnel {
   readonly #paths: PeerPaths;
   readonly #numbers = new PeerNumbers();
   readonly #peers: PeerTable;
-  readonly #talk: PeerTalk;
-  readonly #pulse: PeerPulse;
+  readonly #discovery: PeerDiscovery;
+  readonly #liveness: PeerLiveness;
   readonly #replicas = new Map<string, readonly OverlayReplica[]>();
   readonly #encryption: Encryption | undefined;
   /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
   #earlierSecured: ReadonlySet<string> = new Set();
-  #told: readonly OverlayPeer[] = [];
+  #advertised: readonly OverlayPeer[] = [];
   #absent: readonly string[] = [];
   #place: OverlayPlace | undefined;
   #links: readonly TunnelLink[] = [];
-  #mtuBytes = mtuUsualBytes;
-  #wasToldPeers = false;
+  #mtuBytes = defaultMtuBytes;
+  #arePeersSet = false;
   #isSettled = false;
   #isClosed = false;
 
@@ -143,15 +143,20 @@ export class Tunnel {
     this.#watch = new TableWatch(clock, (open) => fabric.within(open));
     this.#paths = new PeerPaths({ clock, machine: this.#machine, within: (open) => fabric.within(open) });
     this.#peers = new PeerTable(this.#paths, waysChanged);
-    this.#talk = new PeerTalk(
+    this.#discovery = new PeerDiscovery(
       { clock, log, paths: this.#paths, peers: this.#peers },
       {
         size: () => ({ fleetPrefix: this.#joined().fleetPrefix, mtuBytes: this.#mtuBytes }),
-        heard: () => this.#watch.ignoring(() => this.#resize()),
+        onMeasured: () => this.#watch.ignoring(() => this.#resize()),
         secured: (nodes) => this.#watch.ignoring(() => this.#routeThrough(nodes)),
       },
     );
-    this.#pulse = new PeerPulse({ clock, log, peers: this.#peers, within: (open) => fabric.within(open) });
+    this.#liveness = new PeerLiveness({
+      clock,
+      log,
+      peers: this.#peers,
+      within: (open) => fabric.within(open),
+    });
     const wireguardPorts = {
       clock,
       log,
@@ -191,14 +196,14 @@ export class Tunnel {
    */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
     const { node } = this.#joined();
-    this.#told = peers;
+    this.#advertised = peers;
     this.#absent = absent;
     const canEncrypt = this.#encryption?.key !== undefined;
     const others = peers.filter((peer) => peer.node !== node);
     const wanted = new Map(others.map((peer) => [peer.node, withUsableKey(peer, canEncrypt)]));
     const fresh = this.#watch.ignoring(() => this.#replacePeers(wanted));
     await this.#admitPeers();
-    void this.#talk.greet(fresh);
+    void this.#discovery.discover(fresh);
   }
 
   /** Replaces the replicas of one deployment. An empty list removes the deployment. */
@@ -224,49 +229,49 @@ export class Tunnel {
       ...(isRemade && hadKey ? ["the WireGuard link was gone"] : []),
       ...this.#watch.ignoring(() => this.#ensureDevices(place)),
     ];
-    if (hadKey !== (this.#encryption?.key !== undefined)) await this.setPeers(this.#told, this.#absent);
-    const isDue = this.#watch.isTouched() || devices.length > 0 || this.#entries.refusals().length > 0;
+    if (hadKey !== (this.#encryption?.key !== undefined)) await this.setPeers(this.#advertised, this.#absent);
+    const isDue = this.#watch.isTouched() || devices.length > 0 || this.#entries.failures().length > 0;
     const entries = isDue ? this.#sweep() : [];
     const elements = await this.#filter.repair();
-    if (this.#wasToldPeers) await this.#admitPeers();
-    this.#watch.ignoring(() => this.#lookAgain(place));
-    void this.#talk.askAgain();
-    void this.#pulse.beat(place.fleetPrefix);
+    if (this.#arePeersSet) await this.#admitPeers();
+    this.#watch.ignoring(() => this.#recheckPaths(place));
+    void this.#discovery.reprobe();
+    void this.#liveness.beat(place.fleetPrefix);
     // Losing a device also loses all its entries, so report only the device.
     return [...(devices.length > 0 ? devices : shortened(entries)), ...elements];
   }
 
   /** Probes all peers to refresh the state. Takes at most two seconds. */
   async measure(): Promise<void> {
-    if (this.#place !== undefined && !this.#isClosed) await this.#pulse.askAll(this.#place.fleetPrefix);
+    if (this.#place !== undefined && !this.#isClosed) await this.#liveness.probeAll(this.#place.fleetPrefix);
   }
 
   /** Probes one peer immediately. Returns undefined if the node is not a peer. */
-  async wayTo(node: NodeId): Promise<OverlayWay | undefined> {
+  async probePath(node: NodeId): Promise<OverlayWay | undefined> {
     const peer = this.#peers.all().find((one) => one.node === node);
     if (peer === undefined) return undefined;
-    await this.#pulse.ask(this.#joined().fleetPrefix, peer);
-    return this.ways().find((way) => way.node === node);
+    await this.#liveness.probe(this.#joined().fleetPrefix, peer);
+    return this.paths().find((way) => way.node === node);
   }
 
   /** Returns the paths to all peers that have been probed. */
-  ways(): readonly OverlayWay[] {
-    return this.#peers.ways(this.#options.port);
+  paths(): readonly OverlayWay[] {
+    return this.#peers.paths(this.#options.port);
   }
 
   /** Returns true if packets from `node` arrive while it has been instructed to send some. */
-  hears(node: NodeId): Promise<boolean> {
-    return this.#pulse.hears(this.#joined().fleetPrefix, node);
+  receivesFrom(node: NodeId): Promise<boolean> {
+    return this.#liveness.receivesFrom(this.#joined().fleetPrefix, node);
   }
 
   state(): TunnelState {
-    const problems = [...this.#peers.problems(), ...this.#entries.refusals()];
+    const problems = [...this.#peers.problems(), ...this.#entries.failures()];
     const key = this.#encryption?.key;
     const reason = this.#encryption?.problem ?? "it does not encrypt";
     const plain = key === undefined ? [{ reason }] : this.#peers.plain();
     const isNone = key === undefined || plain.length === this.#peers.all().length;
     const encryption = plain.length === 0 ? "wireguard" : isNone ? "none" : "partly";
-    return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, ways: this.ways() };
+    return { mtuBytes: this.#mtuBytes, encryption, plain, key, problems, ways: this.paths() };
   }
 
   /** Removes the tunnel and all its entries. Used when the node leaves the fleet. */
@@ -282,8 +287,8 @@ export class Tunnel {
     // A second close would hit descriptors that have been reused.
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#talk.close();
-    this.#pulse.close();
+    this.#discovery.close();
+    this.#liveness.close();
     this.#paths.close();
     this.#filter.close();
     this.#watch.close();
@@ -293,7 +298,7 @@ export class Tunnel {
 
   /** Entries from the previous agent run must not be removed until the desired state is known. */
   #isOurs(entry: KernelEntry): boolean {
-    return isReplicaRoute(entry) ? this.#isSettled : this.#wasToldPeers;
+    return isReplicaRoute(entry) ? this.#isSettled : this.#arePeersSet;
   }
 
   #sweep(): readonly string[] {
@@ -323,7 +328,7 @@ export class Tunnel {
   /** Allows traffic from the current peers, with or without WireGuard. */
   async #admitPeers(): Promise<void> {
     await this.#encryption?.setPeers(this.#joined(), this.#peers.all());
-    const blocks = [...this.#told.map(({ block }) => block), ...this.#absent];
+    const blocks = [...this.#advertised.map(({ block }) => block), ...this.#absent];
     await this.#filter.setMembers(this.#peers.sources(this.#clock.now()), this.#numbers.all(), blocks);
   }
 
@@ -335,7 +340,7 @@ export class Tunnel {
     }
     const devices = this.#devices.ensure({
       mac: macOf(place.node),
-      network: networkOf(place.fleetPrefix),
+      network: vniOf(place.fleetPrefix),
       port: this.#options.port,
       mtuBytes: this.#mtuBytes,
       isSecured: wireguard !== undefined,
@@ -360,8 +365,8 @@ export class Tunnel {
     this.#numbers.keepOnly(wanted);
     this.#setGroups();
     this.#resize();
-    if (!this.#wasToldPeers) {
-      this.#wasToldPeers = true;
+    if (!this.#arePeersSet) {
+      this.#arePeersSet = true;
       this.#sweep();
     }
     return fresh;
@@ -400,11 +405,11 @@ export class Tunnel {
     this.#entries.set("groups", [...groups].flatMap(groupEntries));
   }
 
-  #lookAgain(place: OverlayPlace): void {
-    const changed = this.#peers.lookAgain(place, this.#clock.now());
+  #recheckPaths(place: OverlayPlace): void {
+    const changed = this.#peers.recheckPaths(place, this.#clock.now());
     this.#routeThrough(changed.map(({ node }) => node));
     this.#resize();
-    void this.#talk.greet(changed);
+    void this.#discovery.discover(changed);
   }
 
   /** Sets one MTU for all peers, because a replica has a single link. */
@@ -415,14 +420,14 @@ export class Tunnel {
     this.#encryption?.resize(this.#mtuBytes);
     this.#ensureDevices(this.#joined());
     // Probe again, because the larger size has not been tested.
-    if (this.#mtuBytes > before) void this.#talk.greet(this.#peers.all());
+    if (this.#mtuBytes > before) void this.#discovery.discover(this.#peers.all());
   }
 }
 
 /** Drops a peer's key if it cannot be used. Traffic to that peer is then unencrypted. */
 function withUsableKey(peer: OverlayPeer, canEncrypt: boolean): OverlayPeer {
   const { key, ...plain } = peer;
-  return key !== undefined && canEncrypt && readToldKey(key) !== undefined ? peer : plain;
+  return key !== undefined && canEncrypt && parseAdvertisedKey(key) !== undefined ? peer : plain;
 }
 
 /** Summarises a list of repairs. A flushed table causes hundreds at once. */

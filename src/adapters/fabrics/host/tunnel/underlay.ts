@@ -25,10 +25,10 @@ export interface UnderlayPath {
  * the host namespace.
  */
 export function pathTo(machine: NetlinkSocket, address: string): UnderlayPath | undefined {
-  const way = findRoute(machine, Buffer.from(address, "hex"));
-  const link = way && machine.ask("look up a link", netlinkType.getLink, linkHeader(way.link));
+  const route = findRoute(machine, Buffer.from(address, "hex"));
+  const link = route && machine.ask("look up a link", netlinkType.getLink, linkHeader(route.link));
   const ofLink = link && findAttribute(link, headerBytes + 16, 4)?.readUInt32LE(0);
-  if (way === undefined || ofLink === undefined) return undefined;
-  const { isLocal, mtuBytes = ofLink, source } = way;
+  if (route === undefined || ofLink === undefined) return undefined;
+  const { isLocal, mtuBytes = ofLink, source } = route;
   return { isLocal, mtuBytes: Math.min(ofLink, mtuBytes), source: source?.toString("hex") };
 }

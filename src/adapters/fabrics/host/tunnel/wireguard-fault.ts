@@ -7,7 +7,7 @@ import { cString } from "../../../../linux/libc.ts";
 const triedLink = "mstw-try";
 
 /** Returns a human-readable description of the missing requirement, or undefined if there is none. */
-export function wireguardFault(): string | undefined {
+export function wireguardProblem(): string | undefined {
   if (Bun.which("wg") === null) return "the program wg is not installed";
   if (Bun.which("wireguard-go") !== null || hasKernelWireguard()) return undefined;
   return "this machine's kernel has no WireGuard, and the program wireguard-go is not installed";

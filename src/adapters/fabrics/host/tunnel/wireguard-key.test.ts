@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { keepWireguardKey, readToldKey, toldKey } from "./wireguard-key.ts";
+import { loadOrCreateWireguardKey, parseAdvertisedKey, formatAdvertisedKey } from "./wireguard-key.ts";
 
 let directory = "";
 beforeEach(() => {
@@ -18,16 +18,16 @@ test("the public key matches the Curve25519 test vector (RFC 7748, 6.1)", () => 
   const path = join(directory, "key");
   writeFileSync(path, base64("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a"));
   const expected = base64("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
-  expect(keepWireguardKey(path).publicKey).toBe(expected);
+  expect(loadOrCreateWireguardKey(path).publicKey).toBe(expected);
 });
 
 test("a key is generated once and is readable only by its owner", () => {
   const path = join(directory, "network", "key");
-  const { publicKey } = keepWireguardKey(path);
-  expect(toldKey(publicKey, 51_820)).toBe(publicKey);
+  const { publicKey } = loadOrCreateWireguardKey(path);
+  expect(formatAdvertisedKey(publicKey, 51_820)).toBe(publicKey);
   for (const port of [51_820, 51_821])
-    expect(readToldKey(toldKey(publicKey, port))).toEqual({ publicKey, port });
-  expect(keepWireguardKey(path).publicKey).toBe(publicKey);
+    expect(parseAdvertisedKey(formatAdvertisedKey(publicKey, port))).toEqual({ publicKey, port });
+  expect(loadOrCreateWireguardKey(path).publicKey).toBe(publicKey);
   expect(statSync(path).mode & 0o777).toBe(0o600);
   expect(readFileSync(path, "utf8")).not.toContain(publicKey);
   expect(readdirSync(join(directory, "network"))).toEqual(["key"]);
@@ -36,7 +36,7 @@ test("a key is generated once and is readable only by its owner", () => {
 test("an invalid key file is rejected with its path, and invalid peer keys are ignored", () => {
   const path = join(directory, "key");
   writeFileSync(path, "");
-  expect(() => keepWireguardKey(path)).toThrow(`${path} holds no key`);
+  expect(() => loadOrCreateWireguardKey(path)).toThrow(`${path} holds no key`);
   for (const text of [
     "",
     "x",
@@ -44,5 +44,5 @@ test("an invalid key file is rejected with its path, and invalid peer keys are i
     `${"A".repeat(42)}B=`,
     `${"A".repeat(43)}=:0`,
   ])
-    expect(readToldKey(text)).toBeUndefined();
+    expect(parseAdvertisedKey(text)).toBeUndefined();
 });

@@ -5,7 +5,7 @@
 import { generateKeyPairSync, createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { usualWireguardPort } from "./wireguard-port.ts";
+import { defaultWireguardPort } from "./wireguard-port.ts";
 
 /** The PKCS #8 prefix for a 32-byte X25519 private key (RFC 8410, section 7). */
 const pkcs8Header = Buffer.from("302e020100300506032b656e04220420", "hex");
@@ -18,7 +18,7 @@ export interface WireguardKey {
 }
 
 /** Loads the key at `path`, generating it first if the file is missing. */
-export function keepWireguardKey(path: string): WireguardKey {
+export function loadOrCreateWireguardKey(path: string): WireguardKey {
   if (!existsSync(path)) {
     const { privateKey } = generateKeyPairSync("x25519");
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -37,14 +37,16 @@ export function keepWireguardKey(path: string): WireguardKey {
  * Formats the key that a node advertises: its public key, followed by a colon and the UDP port if that is not
  * the default.
  */
-export function toldKey(publicKey: string, port: number): string {
-  return port === usualWireguardPort ? publicKey : `${publicKey}:${port}`;
+export function formatAdvertisedKey(publicKey: string, port: number): string {
+  return port === defaultWireguardPort ? publicKey : `${publicKey}:${port}`;
 }
 
 /** Parses a key advertised by a peer. Returns undefined if it is invalid. */
-export function readToldKey(text: string): { readonly publicKey: string; readonly port: number } | undefined {
+export function parseAdvertisedKey(
+  text: string,
+): { readonly publicKey: string; readonly port: number } | undefined {
   const [, publicKey = "", port] = /^([A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=)(?::(\d{1,5}))?$/.exec(text) ?? [];
-  const number = port === undefined ? usualWireguardPort : Number(port);
+  const number = port === undefined ? defaultWireguardPort : Number(port);
   return publicKey === "" || number < 1 || number > 65_535 ? undefined : { publicKey, port: number };
 }
 

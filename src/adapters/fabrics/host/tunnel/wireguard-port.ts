@@ -1,7 +1,7 @@
 /** The UDP port of a node's WireGuard device: the default, or the next free one. */
 import { readFileSync, writeFileSync } from "node:fs";
 
-export const usualWireguardPort = 51_820;
+export const defaultWireguardPort = 51_820;
 /** Well above the number of fleets that may share a machine. */
 const triesMax = 256;
 
@@ -9,13 +9,13 @@ const triesMax = 256;
  * The chosen port. It is stored in a file, so that a firewall rule for it stays valid unless another process
  * takes the port.
  */
-export class KeptPort {
+export class StoredPort {
   readonly #path: string;
   #number: number;
 
   constructor(path: string) {
     this.#path = path;
-    this.#number = readPort(path) ?? usualWireguardPort;
+    this.#number = readPort(path) ?? defaultWireguardPort;
   }
 
   get number(): number {
@@ -23,10 +23,10 @@ export class KeptPort {
   }
 
   choose(taken: ReadonlySet<number>): void {
-    const others = Array.from({ length: triesMax }, (_, index) => usualWireguardPort + index);
+    const others = Array.from({ length: triesMax }, (_, index) => defaultWireguardPort + index);
     const free = [this.#number, ...others].find((port) => !taken.has(port));
     if (free === undefined)
-      throw new Error(`no free UDP port in the range starting at ${usualWireguardPort}`);
+      throw new Error(`no free UDP port in the range starting at ${defaultWireguardPort}`);
     this.#number = free;
     writeFileSync(this.#path, `${free}\n`, { mode: 0o600 });
   }

@@ -14,11 +14,11 @@ import { addLink, deleteLink, linkAttribute, moveLink, setUp } from "../kernel/l
 import { attribute, uint32, type NetlinkSocket } from "../kernel/netlink.ts";
 import type { WireguardKey } from "./wireguard-key.ts";
 import { peerChanges, readDevice, type WireguardPeer } from "./wireguard-peers.ts";
-import { KeptPort, takenUdpPorts } from "./wireguard-port.ts";
+import { StoredPort, takenUdpPorts } from "./wireguard-port.ts";
 
 const programTimeoutMs = 10_000;
 const portWaitMs = 1_000;
-const portLookMs = 20;
+const portPollMs = 20;
 /** Peers per `wg set` call. At about 200 bytes each, this is well within the argument size limit. */
 const peersAtOnce = 500;
 
@@ -50,14 +50,14 @@ export class Wireguard {
   readonly #ports: WireguardPorts;
   readonly #options: WireguardOptions;
   readonly #key: WireguardKey;
-  readonly #port: KeptPort;
+  readonly #port: StoredPort;
   /** The peers configured on the device, or undefined while unknown. */
   #present: readonly WireguardPeer[] | undefined;
   #wanted: readonly WireguardPeer[] = [];
   #applying: Promise<void> | undefined;
 
   constructor(ports: WireguardPorts, options: WireguardOptions, key: WireguardKey) {
-    this.#port = new KeptPort(`${key.path}-port`);
+    this.#port = new StoredPort(`${key.path}-port`);
     this.#ports = ports;
     this.#options = options;
     this.#key = key;
@@ -76,7 +76,7 @@ export class Wireguard {
     if (found === undefined) {
       if (this.#present !== undefined) await this.#untilPortIsFree();
       this.#present = undefined;
-      await this.#make();
+      await this.#create();
     }
     const index = found?.index ?? fabric.link(name)?.index;
     if (index === undefined) throw new Error(`the link ${name} disappeared right after it was created`);
@@ -104,8 +104,8 @@ export class Wireguard {
   }
 
   async #apply(): Promise<void> {
-    const wg = (verb: string, ...words: readonly string[]): Promise<string> =>
-      this.#run("inFabric", [findWg(), verb, this.#options.link, ...words], "");
+    const wg = (verb: string, ...args: readonly string[]): Promise<string> =>
+      this.#run("inFabric", [findWg(), verb, this.#options.link, ...args], "");
     while (!Bun.deepEquals(this.#present, this.#wanted)) {
       const peers = this.#wanted;
       const { publicKey, port, allowed } = readDevice(await wg("show", "dump"));
@@ -123,10 +123,10 @@ export class Wireguard {
     const { clock, inMachine } = this.#ports;
     const until = clock.now() + portWaitMs;
     while (inMachine(takenUdpPorts).has(this.port) && clock.now() < until)
-      await new Promise<void>((resolve) => void clock.at(clock.now() + portLookMs, resolve));
+      await new Promise<void>((resolve) => void clock.at(clock.now() + portPollMs, resolve));
   }
 
-  async #make(): Promise<void> {
+  async #create(): Promise<void> {
     const { machine, path } = this.#ports;
     const { link: name } = this.#options;
     findWg();
@@ -181,8 +181,8 @@ export class Wireguard {
         killSignal: "SIGKILL",
       }),
     );
-    const [output, said] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-    if ((await child.exited) !== 0) throw new Error(`${command.slice(0, 2).join(" ")}: ${said.trim()}`);
+    const [output, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()]);
+    if ((await child.exited) !== 0) throw new Error(`${command.slice(0, 2).join(" ")}: ${stderr.trim()}`);
     return output;
   }
 }

@@ -72,25 +72,25 @@ export class DirectoryFiles implements ArchiveFiles {
   }
 }
 
-interface Place {
+interface FileExtent {
   readonly offset: number;
   readonly sizeBytes: number;
 }
 
 export class TarFiles implements ArchiveFiles {
   readonly #file: FileHandle;
-  readonly #places: ReadonlyMap<string, Place>;
+  readonly #extents: ReadonlyMap<string, FileExtent>;
 
-  private constructor(file: FileHandle, places: ReadonlyMap<string, Place>) {
+  private constructor(file: FileHandle, extents: ReadonlyMap<string, FileExtent>) {
     this.#file = file;
-    this.#places = places;
+    this.#extents = extents;
   }
 
   /** Reads the headers only. Rejects with ImageError `bad-archive`. */
   static async open(path: string): Promise<TarFiles> {
     const file = await open(path, "r");
     try {
-      return new TarFiles(file, await placesIn(file));
+      return new TarFiles(file, await indexEntries(file));
     } catch (error) {
       await file.close();
       if (!(error instanceof ArchiveError)) throw error;
@@ -105,11 +105,11 @@ export class TarFiles implements ArchiveFiles {
   }
 
   async size(name: string): Promise<number | undefined> {
-    return this.#places.get(name)?.sizeBytes;
+    return this.#extents.get(name)?.sizeBytes;
   }
 
   async read(name: string, offset: number, length: number): Promise<Uint8Array> {
-    const place = this.#places.get(name);
+    const place = this.#extents.get(name);
     if (place === undefined) return new Uint8Array(0);
     const left = Math.max(0, place.sizeBytes - offset);
     return readFully(this.#file, place.offset + offset, Math.min(length, left));
@@ -120,7 +120,7 @@ export class TarFiles implements ArchiveFiles {
   }
 }
 
-async function placesIn(file: FileHandle): Promise<ReadonlyMap<string, Place>> {
+async function indexEntries(file: FileHandle): Promise<ReadonlyMap<string, FileExtent>> {
   const scan = new Scan();
   const reader = new TarReader(scan);
   const { size } = await file.stat();
@@ -138,12 +138,12 @@ async function placesIn(file: FileHandle): Promise<ReadonlyMap<string, Place>> {
     at += reader.skip();
   }
   reader.end();
-  return scan.places();
+  return scan.extents();
 }
 
 /** Records the offset of each file's data. */
 class Scan implements TarSink {
-  readonly #places = new Map<string, Place>();
+  readonly #extents = new Map<string, FileExtent>();
   readonly #links = new Map<string, string>();
   #fresh: TarEntry | undefined;
 
@@ -163,26 +163,26 @@ class Scan implements TarSink {
   }
 
   keep(entry: TarEntry, offset: number): void {
-    if (this.#places.size + this.#links.size >= entriesMax)
+    if (this.#extents.size + this.#links.size >= entriesMax)
       throw new ArchiveError(entry.path, `more than ${entriesMax} entries`);
     const name = posix.normalize(entry.path);
-    if (entry.kind === "file") this.#places.set(name, { offset, sizeBytes: entry.sizeBytes });
+    if (entry.kind === "file") this.#extents.set(name, { offset, sizeBytes: entry.sizeBytes });
     else if (entry.kind === "symlink")
       this.#links.set(name, posix.normalize(posix.join(posix.dirname(name), entry.linkPath)));
     else if (entry.kind === "hard-link") this.#links.set(name, posix.normalize(entry.linkPath));
   }
 
-  places(): ReadonlyMap<string, Place> {
-    const places = new Map(this.#places);
+  extents(): ReadonlyMap<string, FileExtent> {
+    const extents = new Map(this.#extents);
     for (const [name, first] of this.#links) {
       let target: string | undefined = first;
       for (let hop = 0; hop < linksMax && target !== undefined; hop += 1) {
-        const place = this.#places.get(target);
-        if (place !== undefined) places.set(name, place);
+        const place = this.#extents.get(target);
+        if (place !== undefined) extents.set(name, place);
         target = place === undefined ? this.#links.get(target) : undefined;
       }
     }
-    return places;
+    return extents;
   }
 }
 

@@ -33,10 +33,10 @@ export async function openArchive(
   const plain = join(staging, `${Bun.randomUUIDv7()}.tar`);
   try {
     const target = createWriteStream(plain, { mode: 0o600, flags: "wx" });
-    const bound = new Bound(path, bytesMax);
+    const bound = new SizeLimit(path, bytesMax);
     const decoder = decoderOf(packing);
     await (decoder === undefined
-      ? pipeline(unpackedBy(packing, path), bound, target, { signal })
+      ? pipeline(decompressExternally(packing, path), bound, target, { signal })
       : pipeline(createReadStream(path), decoder, bound, target, { signal }));
     const files = await TarFiles.open(plain);
     return {
@@ -73,7 +73,7 @@ function decoderOf(packing: Packing): Transform | undefined {
 }
 
 /** Decompresses with the external `xz` or `bzip2` program, as Docker does for xz. */
-async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8Array> {
+async function* decompressExternally(packing: Packing, path: string): AsyncGenerator<Uint8Array> {
   if (packing !== "xz" && packing !== "bzip2")
     throw notAnArchive(path, `it is compressed with ${packing}, which is not supported: decompress it first`);
   if (Bun.which(packing) === null)
@@ -84,8 +84,8 @@ async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8
   const child = Bun.spawn([packing, "-dc"], { stdin: Bun.file(path), stdout: "pipe", stderr: "pipe" });
   try {
     yield* child.stdout;
-    const complaint = await child.stderr.text();
-    if ((await child.exited) !== 0) throw notAnArchive(path, `decompression failed: ${complaint.trim()}`);
+    const stderr = await child.stderr.text();
+    if ((await child.exited) !== 0) throw notAnArchive(path, `decompression failed: ${stderr.trim()}`);
   } finally {
     child.kill("SIGKILL");
     await child.exited;
@@ -93,7 +93,7 @@ async function* unpackedBy(packing: Packing, path: string): AsyncGenerator<Uint8
 }
 
 /** A pass-through stream that fails after `bytesMax` bytes. */
-class Bound extends Transform {
+class SizeLimit extends Transform {
   readonly #path: string;
   #left: number;
 

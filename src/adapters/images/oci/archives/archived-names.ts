@@ -28,10 +28,10 @@ function namesOf(
   path: string,
   name: string | undefined,
 ): readonly ArchivedNames[] {
-  const nameless = images.filter((image) => wholeNamesOf(image).length === 0);
+  const nameless = images.filter((image) => fullNamesOf(image).length === 0);
   const [first] = nameless;
   if (name === undefined) {
-    if (first === undefined) return images.map((image) => ({ image, names: wholeNamesOf(image) }));
+    if (first === undefined) return images.map((image) => ({ image, names: fullNamesOf(image) }));
     throw new ImageError(
       `${path} has no name for its image ${first.names[0] ?? first.digest}: give it a name, as in --name registry.example/app:1`,
       { code: "bad-reference", reference: "", detail: "the archive has no name for it" },
@@ -49,7 +49,7 @@ function namesOf(
         detail: "a tag for several images",
       },
     );
-  return images.map((image) => ({ image, names: image === meant ? [name] : wholeNamesOf(image) }));
+  return images.map((image) => ({ image, names: image === meant ? [name] : fullNamesOf(image) }));
 }
 
 interface ArchivedNames {
@@ -58,7 +58,7 @@ interface ArchivedNames {
 }
 
 /** Returns the names that include a repository; the others are bare tags. */
-function wholeNamesOf({ names }: ArchivedImage): readonly string[] {
+function fullNamesOf({ names }: ArchivedImage): readonly string[] {
   return names.filter((name) => /[/:]/.test(name));
 }
 

@@ -48,7 +48,7 @@ const dockerIndexSchema = v.array(
   }),
 );
 
-const wholeName = "io.containerd.image.name";
+const fullNameAnnotation = "io.containerd.image.name";
 const refName = "org.opencontainers.image.ref.name";
 const chunkBytes = 256 * 1024;
 
@@ -56,7 +56,7 @@ export class ImageArchive implements ImageSource {
   readonly #path: string;
   readonly #files: ArchiveFiles;
   /** Synthesized manifests and indexes, by digest. The archive has no blob for them. */
-  readonly #made = new Map<string, Uint8Array>();
+  readonly #synthesized = new Map<string, Uint8Array>();
   /** Paths, by digest, of the files that are not named after their digest. */
   readonly #fileNames = new Map<string, string>();
 
@@ -90,7 +90,8 @@ export class ImageArchive implements ImageSource {
   }
 
   async #manifest(version: string): Promise<{ readonly bytes: Uint8Array; readonly digest: string }> {
-    const bytes = this.#made.get(version) ?? (await this.#bytes(this.#nameOf(version), manifestBytesMax));
+    const bytes =
+      this.#synthesized.get(version) ?? (await this.#bytes(this.#nameOf(version), manifestBytesMax));
     const digest = sha256(bytes);
     if (digest !== version) throw digestMismatch(version, digest);
     return { bytes, digest };
@@ -129,20 +130,22 @@ export class ImageArchive implements ImageSource {
       // The index may also list other artifacts, such as signatures, SBOMs and text.
       if (mediaType !== "" && !acceptedTypes.includes(mediaType)) continue;
       try {
-        if (isDocker && isDigest(digest)) await this.#requireWhole(digest);
-        await this.#look(digest, seen);
+        if (isDocker && isDigest(digest)) await this.#requireComplete(digest);
+        await this.#visit(digest, seen);
       } catch (error) {
         if (!(error instanceof ImageError) || error.info.code !== "bad-manifest") throw error;
         fault ??= error;
         continue;
       }
-      const names = [annotations?.[wholeName], annotations?.[refName]].filter((name) => name !== undefined);
+      const names = [annotations?.[fullNameAnnotation], annotations?.[refName]].filter(
+        (name) => name !== undefined,
+      );
       images.push({ digest, names: names.slice(0, 1) });
     }
     // Several unnamed manifests are treated as one multi-platform image.
     if (images.length > 1 && images.every(({ names }) => names.length === 0)) {
       const digest = sha256(bytes);
-      this.#made.set(digest, bytes);
+      this.#synthesized.set(digest, bytes);
       return { images: [{ digest, names: [] }] };
     }
     return { images, fault };
@@ -152,7 +155,7 @@ export class ImageArchive implements ImageSource {
    * Rejects with ImageError `bad-manifest` if the manifest's layers do not match the archive. Docker 25.0
    * writes manifests with missing or wrong layers.
    */
-  async #requireWhole(digest: string): Promise<void> {
+  async #requireComplete(digest: string): Promise<void> {
     const parsed = parseManifest((await this.#manifest(digest)).bytes, this.#path);
     if (parsed.kind !== "manifest") return;
     const { config, layers } = parsed.manifest;
@@ -169,7 +172,7 @@ export class ImageArchive implements ImageSource {
   /**
    * Visits a manifest or index recursively. Rejects with ImageError `bad-manifest` if the blob is neither.
    */
-  async #look(digest: string, seen: Set<string>): Promise<void> {
+  async #visit(digest: string, seen: Set<string>): Promise<void> {
     if (!isDigest(digest)) throw badManifest(this.#path, `"${digest}" is not a sha256 digest`);
     if (seen.has(digest)) return;
     seen.add(digest);
@@ -180,7 +183,7 @@ export class ImageArchive implements ImageSource {
       for (const entry of parsed.index.manifests) {
         // The archive may omit other platforms, and the index may also list signatures.
         const isHere = (await this.#files.size(this.#nameOf(entry.digest))) !== undefined;
-        if (isHere) await this.#look(entry.digest, seen).catch(() => {});
+        if (isHere) await this.#visit(entry.digest, seen).catch(() => {});
       }
   }
 
@@ -210,7 +213,7 @@ export class ImageArchive implements ImageSource {
         }),
       );
       const digest = sha256(manifest);
-      this.#made.set(digest, manifest);
+      this.#synthesized.set(digest, manifest);
       images.push({ digest, names: image.RepoTags ?? [] });
     }
     return images;

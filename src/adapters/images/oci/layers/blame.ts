@@ -7,7 +7,7 @@ import { ArchiveError } from "../../../../linux/tar-reader.ts";
  * Returns an ArchiveError for `entry` if the archive caused the error. Other errors, such as a full disk, are
  * returned unchanged.
  */
-export function blameArchive(error: unknown, entry: string): unknown {
+export function toArchiveError(error: unknown, entry: string): unknown {
   const { ENOTDIR, ENOENT, EEXIST, ELOOP, ENAMETOOLONG, EINVAL } = constants.errno;
   if (hasErrno(error, ENOTDIR, ENOENT, EEXIST))
     return new ArchiveError(entry, "its parent is not a directory");

@@ -35,7 +35,7 @@ export interface LayerStoreOptions {
 }
 
 /** Identifies a layer and its position in an image. */
-export interface LayerPlace {
+export interface LayerIdentity {
   /** Digest of the layer's uncompressed archive. */
   readonly diffId: string;
   /** Digest over the diff IDs from the lowest layer up to this one (ChainID in image-spec config.md). */
@@ -96,7 +96,7 @@ export class LayerStore {
   }
 
   /** Returns the layer's name if it is already unpacked, standalone or for this exact stack. */
-  #nameOf(place: LayerPlace): string | undefined {
+  #nameOf(place: LayerIdentity): string | undefined {
     return layerNames(place).find((name) => this.has(name));
   }
 
@@ -105,7 +105,7 @@ export class LayerStore {
    * are serialized. `lowerNames` may be slow, and is called only if the layer needs its lower layers.
    */
   async unpack(
-    place: LayerPlace,
+    place: LayerIdentity,
     blobPath: string,
     lowerNames: () => Promise<readonly string[]>,
     signal: AbortSignal,
@@ -118,7 +118,7 @@ export class LayerStore {
   }
 
   #unpackOnce(
-    place: LayerPlace,
+    place: LayerIdentity,
     blobPath: string,
     lowerLayers: readonly string[] | undefined,
     signal: AbortSignal,
@@ -196,8 +196,8 @@ export class LayerStore {
 
   async #runChild(request: UnpackRequest, signal: AbortSignal): Promise<UnpackReport> {
     signal.throwIfAborted();
-    const words = [...this.#options.unpackCommand, JSON.stringify(request)];
-    const { exitCode, stdout, stderr } = await runProgram(words, { env: {}, signal });
+    const argv = [...this.#options.unpackCommand, JSON.stringify(request)];
+    const { exitCode, stdout, stderr } = await runProgram(argv, { env: {}, signal });
     signal.throwIfAborted();
     const detail = `the unpack process exited with ${exitCode}: ${stderr.slice(0, stderrBytesMax).trim()}`;
     return parseJson(unpackReportSchema, stdout) ?? { outcome: "failed", detail };
@@ -223,7 +223,7 @@ export function diskFull(path: string): ImageError {
 }
 
 /** Returns all names under which a layer may be stored. */
-export function layerNames(place: LayerPlace): readonly string[] {
+export function layerNames(place: LayerIdentity): readonly string[] {
   return [ownName(place), stackName(place)].flatMap((name) => [name, `${bottomPrefix}${name}`]);
 }
 
@@ -240,10 +240,10 @@ export function visibleLayers(names: readonly string[]): readonly string[] {
   );
 }
 
-function ownName(place: LayerPlace): string {
+function ownName(place: LayerIdentity): string {
   return place.diffId.replace("sha256:", "");
 }
 
-function stackName(place: LayerPlace): string {
+function stackName(place: LayerIdentity): string {
   return place.chainId.replace("sha256:", "stack-");
 }

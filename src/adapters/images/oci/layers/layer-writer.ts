@@ -11,12 +11,12 @@ import { fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { ArchiveError, displayName, type TarEntry, type TarSink } from "../../../../linux/tar-reader.ts";
 import { hasErrno } from "../../../../linux/libc.ts";
-import { blameArchive } from "./blame.ts";
+import { toArchiveError } from "./blame.ts";
 import { type LayerPath, parseLayerPath, parseWhiteout } from "./layer-path.ts";
 import { copyUp } from "./copy-up.ts";
 import { type TreeCalls, nodeTypes, openFlags } from "../../../../linux/tree-calls.ts";
 import { isWhiteout, type LowerLayers, opaqueAttribute, whiteoutsAttribute } from "./lower-layers.ts";
-import { followWay } from "./missing-parent.ts";
+import { resolveInLayer } from "./missing-parent.ts";
 import { removeTree } from "../../../../linux/remove-tree.ts";
 
 /**
@@ -60,7 +60,7 @@ export class LayerWriter implements TarSink {
   #parentPath: string | undefined;
   #parentFd = -1;
   /** Files copied up from lower layers as hard link targets. */
-  readonly #fetched = new Set<string>();
+  readonly #copiedUp = new Set<string>();
   /** Directory mtimes, applied at the end because creating an entry changes its parent's mtime. */
   readonly #directoryTimes = new Map<string, bigint>();
 
@@ -87,7 +87,7 @@ export class LayerWriter implements TarSink {
     try {
       this.#create(entry, shown);
     } catch (error) {
-      throw blameArchive(error, shown);
+      throw toArchiveError(error, shown);
     }
   }
 
@@ -104,7 +104,7 @@ export class LayerWriter implements TarSink {
     try {
       this.#applyMetadata(entry, place);
     } catch (error) {
-      throw blameArchive(error, displayName(entry.path));
+      throw toArchiveError(error, displayName(entry.path));
     }
   }
 
@@ -118,17 +118,17 @@ export class LayerWriter implements TarSink {
         this.#libc.close(directory);
       } catch (error) {
         // A later entry has replaced the directory.
-        if (!hasErrno(error, ENOENT, ENOTDIR)) throw blameArchive(error, displayName(full));
+        if (!hasErrno(error, ENOENT, ENOTDIR)) throw toArchiveError(error, displayName(full));
       }
     }
-    this.#forgetParent();
+    this.#closeParent();
   }
 
   /** Closes open file descriptors. Safe to call after an error. */
   close(): void {
     if (this.#fileFd !== -1) this.#libc.close(this.#fileFd);
     this.#fileFd = -1;
-    this.#forgetParent();
+    this.#closeParent();
   }
 
   #count(entries: number, bytes: number, shown: string): void {
@@ -168,7 +168,7 @@ export class LayerWriter implements TarSink {
    */
   #hide(parent: number, place: LayerPath, name: string): void {
     // A copied-up file belongs to a lower layer, so it is hidden. Other hard links to it remain.
-    if (this.#fetched.size > 0 && this.#fetched.delete(this.#realPath(place, name)))
+    if (this.#copiedUp.size > 0 && this.#copiedUp.delete(this.#realPath(place, name)))
       this.#libc.unlink(parent, name);
     try {
       const node = { type: nodeTypes.characterDevice, major: 0, minor: 0 };
@@ -194,7 +194,7 @@ export class LayerWriter implements TarSink {
       // Of two entries with the same name, the later one wins.
       if (this.#kindOf(parent, place.name) === "directory") removeTree(this.#libc, parent, place.name);
       else this.#libc.unlink(parent, place.name);
-      this.#forgetParent();
+      this.#closeParent();
       this.#createOnce(entry, place, shown);
     }
     // A hard link shares its target's metadata, and a file's metadata is set after its data.
@@ -246,7 +246,7 @@ export class LayerWriter implements TarSink {
     if (target.full === "" || target.full === place.full)
       throw new ArchiveError(shown, `invalid hard link to "${shownTarget}"`);
     if (this.#tryLink(target, place, shown)) return;
-    if (!this.#fetch(target, shown) || !this.#tryLink(target, place, shown))
+    if (!this.#copyUpFile(target, shown) || !this.#tryLink(target, place, shown))
       throw new ArchiveError(shown, `its hard link target "${shownTarget}" is in no layer`);
   }
 
@@ -272,7 +272,7 @@ export class LayerWriter implements TarSink {
   /**
    * Copies up the file at `place` from the lower layers. Returns false if they have no visible file there.
    */
-  #fetch(place: LayerPath, shown: string): boolean {
+  #copyUpFile(place: LayerPath, shown: string): boolean {
     const parent = this.#openParent(place, shown);
     if (this.#kindOf(parent, place.name) !== undefined) return false;
     const path = this.#realPath(place, place.name);
@@ -280,13 +280,13 @@ export class LayerWriter implements TarSink {
     if (lower === undefined || lower.stats.isDirectory()) return false;
     this.#count(1, Number(lower.stats.size), shown);
     copyUp(this.#libc, lower, { directory: parent, name: place.name });
-    this.#fetched.add(path);
+    this.#copiedUp.add(path);
     return true;
   }
 
   /** Returns the path of `name` in the parent directory of `place`, with symlinks resolved. */
   #realPath({ parent }: LayerPath, name: string): string {
-    const { path } = followWay(this.#libc, this.#root, parent);
+    const { path } = resolveInLayer(this.#libc, this.#root, parent);
     return path === "" ? name : `${path}/${name}`;
   }
 
@@ -298,7 +298,7 @@ export class LayerWriter implements TarSink {
       if (!hasErrno(error, EEXIST)) throw error;
       if (this.#kindOf(parent, place.name) === "directory") return;
       this.#libc.unlink(parent, place.name);
-      this.#forgetParent();
+      this.#closeParent();
       const again = this.#openParent(place, shown);
       this.#libc.makeDirectory(again, place.name);
       // The directory must be opaque, to keep hiding what the replaced file or whiteout hid.
@@ -368,7 +368,7 @@ export class LayerWriter implements TarSink {
   /** Opens the parent directory of `place`, creating any ancestors that the archive omits. */
   #openParent(place: LayerPath, shown: string): number {
     if (this.#parentPath === place.parent) return this.#parentFd;
-    this.#forgetParent();
+    this.#closeParent();
     for (;;) {
       try {
         this.#parentFd = this.#openInRoot(place.parent, openFlags.pathOnly | openFlags.directoryOnly);
@@ -376,11 +376,11 @@ export class LayerWriter implements TarSink {
         return this.#parentFd;
       } catch (error) {
         if (!hasErrno(error, ENOENT, ENOTDIR)) throw error;
-        const { path, isMissing, isHidden } = followWay(this.#libc, this.#root, place.parent);
+        const { path, isMissing, isHidden } = resolveInLayer(this.#libc, this.#root, place.parent);
         if (!isMissing) throw error;
         this.#count(1, 0, shown);
         this.#makeImplied(parseLayerPath(path, shown), isHidden, shown);
-        this.#forgetParent();
+        this.#closeParent();
       }
     }
   }
@@ -409,7 +409,7 @@ export class LayerWriter implements TarSink {
     }
   }
 
-  #forgetParent(): void {
+  #closeParent(): void {
     if (this.#parentPath !== undefined) this.#libc.close(this.#parentFd);
     this.#parentPath = undefined;
     this.#parentFd = -1;

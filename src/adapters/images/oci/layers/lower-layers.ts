@@ -29,7 +29,7 @@ export function isWhiteout(stats: BigIntStats): boolean {
 export class LowerLayers {
   readonly #libc: TreeCalls;
   readonly #roots: readonly number[] | undefined;
-  #wasAsked = false;
+  #wasQueried = false;
   #isHidden = false;
 
   /**
@@ -41,8 +41,8 @@ export class LowerLayers {
   }
 
   /** Whether the layer depends on the ones below. */
-  get wasAsked(): boolean {
-    return this.#wasAsked;
+  get wasQueried(): boolean {
+    return this.#wasQueried;
   }
 
   /** Whether the layer hides all lower layers. */
@@ -60,10 +60,10 @@ export class LowerLayers {
    */
   find(path: string): LowerEntry | undefined {
     if (this.#isHidden) return undefined;
-    this.#wasAsked = true;
+    this.#wasQueried = true;
     if (this.#roots === undefined) throw new LowerLayersNeeded();
     for (const root of this.#roots.toReversed()) {
-      const stats = this.#look(root, path);
+      const stats = this.#lookUpIn(root, path);
       if (stats === "hidden") return undefined;
       if (stats !== undefined) return isWhiteout(stats) ? undefined : { root, path, stats };
     }
@@ -71,7 +71,7 @@ export class LowerLayers {
   }
 
   /** Looks up `path` in one layer. Undefined means that the search continues in the next lower layer. */
-  #look(root: number, path: string): BigIntStats | "hidden" | undefined {
+  #lookUpIn(root: number, path: string): BigIntStats | "hidden" | undefined {
     let fd: number;
     try {
       fd = this.#libc.openPlain(root, path, openFlags.pathOnly);

@@ -8,7 +8,7 @@ import { isWhiteout } from "./lower-layers.ts";
 /** Linux's limit on symlinks in one path. */
 const linksMax = 40;
 
-export interface Way {
+export interface ResolvedPath {
   /** The path with symlinks resolved. If `isMissing`, it ends at the first missing component. */
   readonly path: string;
   readonly isMissing: boolean;
@@ -20,7 +20,7 @@ export interface Way {
  * Resolves `path` within the open directory `root`, which symlinks cannot escape. Throws SystemCallError on a
  * symlink loop or if a component is not a directory.
  */
-export function followWay(libc: TreeCalls, root: number, path: string): Way {
+export function resolveInLayer(libc: TreeCalls, root: number, path: string): ResolvedPath {
   const rest = path.split("/");
   const done: string[] = [];
   let links = 0;

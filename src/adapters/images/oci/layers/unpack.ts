@@ -79,7 +79,7 @@ async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
       outcome: "done",
       bytes: writer.bytes,
       entries: writer.entries,
-      dependsOnLower: lowerLayers.wasAsked,
+      dependsOnLower: lowerLayers.wasQueried,
       hidesLower: lowerLayers.isHidden,
     };
   } finally {

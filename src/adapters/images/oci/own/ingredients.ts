@@ -4,7 +4,7 @@ import { dirname, join, relative } from "node:path";
 import { runProgram } from "../../../../linux/run-program.ts";
 
 /** A host path and its path in the image. */
-export interface Placed {
+export interface PathMapping {
   readonly source: string;
   readonly target: string;
 }
@@ -38,7 +38,7 @@ export function certificateBundle(): string | undefined {
 export interface Sources {
   /** Path of the entry point in the image. */
   readonly main: string;
-  readonly mounts: readonly Placed[];
+  readonly mounts: readonly PathMapping[];
   /** Host paths of the source files, used to detect an upgrade. */
   readonly files: readonly string[];
 }

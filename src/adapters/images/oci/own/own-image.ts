@@ -25,7 +25,7 @@ import { errorMessage } from "../../../../model/error-message.ts";
 import type { Image } from "../../../../model/images/image.ts";
 import { ownImage } from "../../../../model/images/own-image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
-import { certificateBundle, librariesOf, sourcesOf, type Placed } from "./ingredients.ts";
+import { certificateBundle, librariesOf, sourcesOf, type PathMapping } from "./ingredients.ts";
 
 const program = "/usr/local/bin/muster";
 const engine = "/usr/local/lib/muster/bun";
@@ -33,10 +33,10 @@ const certificates = "/etc/ssl/certs/ca-certificates.crt";
 
 interface Recipe {
   readonly hex: string;
-  readonly copies: readonly Placed[];
+  readonly copies: readonly PathMapping[];
   /** Contents of generated files, by path in the image. */
   readonly texts: Readonly<Record<string, string>>;
-  readonly mounts: readonly Placed[];
+  readonly mounts: readonly PathMapping[];
   readonly executableAt: string;
   readonly env: readonly string[];
   readonly sizeBytes: number;
@@ -49,7 +49,7 @@ export class OwnImage {
   readonly #main: string | undefined;
   readonly #inUse: () => Iterable<string>;
   #recipe: Recipe | undefined;
-  #turn: Promise<unknown> = Promise.resolve();
+  #queue: Promise<unknown> = Promise.resolve();
 
   /** `command` is the command line that starts Muster. `inUse` returns the digests used by containers. */
   constructor(directory: string, command: readonly string[], inUse: () => Iterable<string>) {
@@ -61,8 +61,8 @@ export class OwnImage {
 
   /** Returns the image, building it if needed. Rejects with ImageError. */
   get(): Promise<Image> {
-    const got = this.#turn.then(() => this.#get());
-    this.#turn = got.catch(() => undefined);
+    const got = this.#queue.then(() => this.#get());
+    this.#queue = got.catch(() => undefined);
     return got.catch((cause: unknown) => {
       const detail = errorMessage(cause);
       throw new ImageError(`${ownImage} cannot be built: ${detail}`, { code: "failed", detail }, { cause });
@@ -70,7 +70,7 @@ export class OwnImage {
   }
 
   async #get(): Promise<Image> {
-    const recipe = (this.#recipe ??= await this.#make());
+    const recipe = (this.#recipe ??= await this.#build());
     const home = join(this.#directory, recipe.hex);
     return {
       reference: ownImage,
@@ -89,7 +89,7 @@ export class OwnImage {
   }
 
   /** Builds the image, and removes those of earlier builds that no container uses. */
-  async #make(): Promise<Recipe> {
+  async #build(): Promise<Recipe> {
     const recipe = await recipeOf(this.#executable, this.#main);
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const there = await readdir(this.#directory);
@@ -113,7 +113,7 @@ export class OwnImage {
     const copy = join(home, "executable");
     if (await Bun.file(copy).exists()) return copy;
     await copyFile(this.#executable, `${copy}.part`);
-    await settle(`${copy}.part`);
+    await chmodAndSync(`${copy}.part`);
     await rename(`${copy}.part`, copy);
     return copy;
   }
@@ -162,12 +162,13 @@ async function writeLayer(layer: string, { copies, texts }: Recipe): Promise<voi
   for (const { source, target } of copies) await copyFile(source, await place(target));
   for (const [target, text] of Object.entries(texts)) await writeFile(await place(target), text);
   await mkdir(join(layer, "tmp"));
-  for (const name of ["", ...(await readdir(layer, { recursive: true }))]) await settle(join(layer, name));
+  for (const name of ["", ...(await readdir(layer, { recursive: true }))])
+    await chmodAndSync(join(layer, name));
   await chmod(join(layer, "tmp"), 0o1777);
 }
 
 /** Makes a path world-readable regardless of the umask, and syncs it before the rename that publishes it. */
-async function settle(path: string): Promise<void> {
+async function chmodAndSync(path: string): Promise<void> {
   await using file = await open(path, "r");
   await file.chmod(0o755);
   await file.sync();

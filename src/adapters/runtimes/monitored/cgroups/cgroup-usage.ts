@@ -24,9 +24,9 @@ export function readUsage(tree: CgroupTree, group: string, pid: number | undefin
 }
 
 type Read = (controller: string, file: string) => string;
-type OfControllers = Omit<GroupUsage, "pids" | "receivedBytes" | "sentBytes">;
+type ControllerUsage = Omit<GroupUsage, "pids" | "receivedBytes" | "sentBytes">;
 
-function readUnified(read: Read): OfControllers {
+function readUnified(read: Read): ControllerUsage {
   const io = read("io", "io.stat");
   return {
     cpuMicros: fieldIn(read("cpu", "cpu.stat"), "usage_usec"),
@@ -40,7 +40,7 @@ function readUnified(read: Read): OfControllers {
   };
 }
 
-function readSeparate(read: Read): OfControllers {
+function readSeparate(read: Read): ControllerUsage {
   const io =
     read("blkio", "blkio.throttle.io_service_bytes_recursive") ||
     read("blkio", "blkio.throttle.io_service_bytes");

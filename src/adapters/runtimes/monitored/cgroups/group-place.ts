@@ -13,7 +13,7 @@ import type { Logger } from "../../../../ports/logger.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
 import { cgroupProcesses, readCgroupTree, removeNodeCgroup, type CgroupTree } from "./cgroups.ts";
 
-export interface GroupPlaceOptions {
+export interface CgroupParentOptions {
   /** The node's short ID. */
   readonly node: string;
   /** The parent cgroup from the settings, if any. */
@@ -24,23 +24,23 @@ export interface GroupPlaceOptions {
   readonly controlProgram: string;
 }
 
-export const groupPlaceDefaults = {
+export const cgroupParentDefaults = {
   systemdMark: "/run/systemd/system",
   runProgram: "systemd-run",
   controlProgram: "systemctl",
 } as const;
 
-export interface GroupPlace {
+export interface CgroupParent {
   readonly group: string;
   /** Releases the scope if no container uses it. */
   close(): void;
 }
 
-export async function openGroupPlace(
+export async function openCgroupParent(
   { log }: { readonly log: Logger },
-  options: GroupPlaceOptions,
-): Promise<GroupPlace> {
-  const group = options.chosen ?? besideSystemd(options);
+  options: CgroupParentOptions,
+): Promise<CgroupParent> {
+  const group = options.chosen ?? defaultParent(options);
   const place = { group, close: () => undefined };
   if (options.chosen !== undefined || !existsSync(options.systemdMark) || process.getuid?.() !== 0)
     return place;
@@ -60,12 +60,12 @@ export async function openGroupPlace(
  * Returns the parent cgroup used without systemd. Containers created by earlier releases are there even under
  * systemd.
  */
-function besideSystemd({ node }: GroupPlaceOptions): string {
+function defaultParent({ node }: CgroupParentOptions): string {
   return `/muster/${node}`;
 }
 
 /** Reuses the scope of this node's previous agent, or starts a new one. */
-async function openScope(options: GroupPlaceOptions): Promise<GroupPlace> {
+async function openScope(options: CgroupParentOptions): Promise<CgroupParent> {
   const tree = readCgroupTree();
   const unit = `muster-${options.node}.scope`;
   const scope = (await groupOfUnit(unit, options)) || (await startScope(unit, tree, options));
@@ -73,7 +73,7 @@ async function openScope(options: GroupPlaceOptions): Promise<GroupPlace> {
   return {
     group,
     close: () => {
-      removeNodeCgroup(tree, besideSystemd(options));
+      removeNodeCgroup(tree, defaultParent(options));
       if (tree.mounts.some((mount) => existsSync(`${mount}${group}`))) return;
       for (const pid of cgroupProcesses(tree, placeholderCgroupOf(scope))) sendSignal(pid, SIGKILL);
     },
@@ -86,15 +86,15 @@ function placeholderCgroupOf(scope: string): string {
 }
 
 /** Returns a systemd unit's cgroup, or an empty string if the unit does not exist. */
-async function groupOfUnit(unit: string, { controlProgram }: GroupPlaceOptions): Promise<string> {
-  const words = [controlProgram, "show", "--property=ControlGroup", "--value", unit];
-  return (await runProgram(words)).stdout.trim();
+async function groupOfUnit(unit: string, { controlProgram }: CgroupParentOptions): Promise<string> {
+  const argv = [controlProgram, "show", "--property=ControlGroup", "--value", unit];
+  return (await runProgram(argv)).stdout.trim();
 }
 
 async function startScope(
   unit: string,
   tree: CgroupTree,
-  { runProgram }: GroupPlaceOptions,
+  { runProgram }: CgroupParentOptions,
 ): Promise<string> {
   const child = Bun.spawn(
     [

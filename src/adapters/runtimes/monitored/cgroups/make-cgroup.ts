@@ -22,12 +22,12 @@ const quotaUsMin = 1_000;
  * Creates the cgroup in every hierarchy and sets its limits. Returns the `cgroup.procs` files that a process
  * writes to join it.
  */
-export function makeCgroup(tree: CgroupTree, group: string, limits: GroupLimits): readonly string[] {
+export function createCgroup(tree: CgroupTree, group: string, limits: GroupLimits): readonly string[] {
   const { controllers, isV2 } = tree;
   const mounts = isV2 ? tree.mounts : tree.mounts.filter((path) => path !== controllers.get(needsSetting));
   for (const mount of mounts) {
     mkdirSync(join(mount, group), { recursive: true });
-    if (isV2) openDown(mount, group);
+    if (isV2) enableControllers(mount, group);
   }
   const set = (controller: string, file: string, value: string): void => {
     const mount = controllers.get(controller);
@@ -58,7 +58,7 @@ function limitSwap({ controllers, isV2 }: CgroupTree, group: string, memoryBytes
 }
 
 /** Enables the controllers in all ancestors, as cgroup v2 requires. */
-function openDown(mount: string, group: string): void {
+function enableControllers(mount: string, group: string): void {
   const parts = group.split("/").filter((part) => part !== "");
   for (let depth = 0; depth < parts.length; depth += 1) {
     const control = join(mount, ...parts.slice(0, depth), "cgroup.subtree_control");

@@ -28,9 +28,9 @@ export async function* readContainerLog(path: string, options: LogReadOptions): 
 
 async function* followLog(path: string, options: LogReadOptions): AsyncIterable<LogLine> {
   let wake = () => {};
-  let hasNews = true;
+  let hasChanged = true;
   const notice = () => {
-    hasNews = true;
+    hasChanged = true;
     wake();
   };
   // Watching begins before the first read, so that nothing written in between goes unnoticed.
@@ -41,11 +41,11 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
     if (options.signal.aborted) return;
     yield* reader.kept(options);
     while (!options.signal.aborted) {
-      if (!hasNews)
+      if (!hasChanged)
         await new Promise<void>((resolve) => {
           wake = resolve;
         });
-      hasNews = false;
+      hasChanged = false;
       if (options.signal.aborted) return;
       // Check before reading, so that all output written before the exit is read below.
       const hasEnded = existsSync(join(dirname(path), exitName));

@@ -19,28 +19,28 @@ const headBytesMax = 64;
 export class LogLineReader {
   readonly #pending = new Map<LogLine["stream"], Pending>();
   /** Streams whose partial line has already been returned. */
-  readonly #given = new Set<LogLine["stream"]>();
+  readonly #flushed = new Set<LogLine["stream"]>();
 
   /** Returns the line that a record completes, or undefined if the record is partial or malformed. */
   read(bytes: Buffer): LogLine | undefined {
     const [head = "", time, streamName, tag] = record.exec(bytes.toString("latin1", 0, headBytesMax)) ?? [];
     if (time === undefined) return undefined;
     const stream = streamName === "stdout" ? "stdout" : "stderr";
-    const words = bytes.subarray(head.length);
+    const payload = bytes.subarray(head.length);
     // Skip the empty terminator of a line that has already been returned.
-    if (this.#given.delete(stream) && tag === "F" && words.length === 0) return undefined;
+    if (this.#flushed.delete(stream) && tag === "F" && payload.length === 0) return undefined;
     const line = this.#pending.get(stream) ?? { pieces: [], bytes: 0, atMs: parseTime(time) };
     this.#pending.delete(stream);
-    line.pieces.push(words);
-    line.bytes += words.length;
+    line.pieces.push(payload);
+    line.bytes += payload.length;
     if (tag === "F") return { stream, atMs: line.atMs, text: textOf(line) };
     if (line.bytes < lineBytesMax) {
       this.#pending.set(stream, line);
       return undefined;
     }
     const all = Buffer.concat(line.pieces);
-    const end = endOfLetters(all);
-    if (end === all.length) this.#given.add(stream);
+    const end = lastCharBoundary(all);
+    if (end === all.length) this.#flushed.add(stream);
     else this.#pending.set(stream, { ...line, pieces: [all.subarray(end)], bytes: all.length - end });
     return { stream, atMs: line.atMs, text: all.toString("utf8", 0, end) };
   }
@@ -52,7 +52,7 @@ export class LogLineReader {
       atMs: line.atMs,
       text: textOf(line),
     }));
-    for (const { stream } of lines) this.#given.add(stream);
+    for (const { stream } of lines) this.#flushed.add(stream);
     this.#pending.clear();
     return lines;
   }
@@ -65,7 +65,7 @@ function textOf({ pieces }: Pending): string {
 }
 
 /** Returns the offset after the last complete UTF-8 character. */
-function endOfLetters(bytes: Uint8Array): number {
+function lastCharBoundary(bytes: Uint8Array): number {
   const isInside = (at: number): boolean => ((bytes[at] ?? 0) & 0xc0) === 0x80;
   let start = bytes.length - 1;
   while (start > bytes.length - 4 && isInside(start)) start -= 1;

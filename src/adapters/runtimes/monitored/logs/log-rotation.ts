@@ -29,11 +29,11 @@ export class LogRotation {
   add(id: string, log: RotatedLog): void {
     if (log.limits.files < 2 || log.limits.fileBytes <= 0) return;
     this.#entries.set(id, { log, inode: inodeOf(keptPath(log.path)) });
-    this.look(id);
+    this.check(id);
   }
 
   /** Rotates the files if conmon has started a new one. */
-  look(id: string): void {
+  check(id: string): void {
     const entry = this.#entries.get(id);
     if (entry === undefined) return;
     const { path, limits } = entry.log;

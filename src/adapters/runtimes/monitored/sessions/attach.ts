@@ -46,7 +46,7 @@ export interface AttachPorts {
   readonly status: () => ContainerStatus | undefined;
 }
 
-export interface AttachPlace {
+export interface AttachTarget {
   /** The bundle directory, which holds conmon's attach socket and its FIFO for terminal resizes. */
   readonly directory: string;
   /** With a terminal, end of input is sent as Ctrl-D. */
@@ -57,9 +57,9 @@ export interface AttachPlace {
   readonly guardedPid?: number | undefined;
 }
 
-export async function attachTo({ clock, status }: AttachPorts, place: AttachPlace): Promise<ExecSession> {
+export async function attachTo({ clock, status }: AttachPorts, place: AttachTarget): Promise<ExecSession> {
   const drained = { wake: () => {} };
-  let isLetGo = false;
+  let isDetached = false;
   let isOverrun = false;
   let isPaused = false;
   const output = new ChunkQueue(() => {
@@ -86,7 +86,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
       },
       drain: () => drained.wake(),
       close: () => {
-        if (isLetGo || isOverrun) guard?.trigger();
+        if (isDetached || isOverrun) guard?.trigger();
         else for (const packet of packetsLeft(spare)) take(packet);
         guard?.release();
         closeSync(spare);
@@ -97,14 +97,14 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
       error: () => {},
     },
   });
-  const resize = (columns: number, rows: number): void => tellSize(place.directory, columns, rows);
+  const resize = (columns: number, rows: number): void => sendResize(place.directory, columns, rows);
   if (place.terminal !== undefined) resize(place.terminal.columns, place.terminal.rows);
   const exitCode = output.ended.then(async () => {
     if (isOverrun)
       throw new Error(
         "the output was not read in time; the session was closed and the program keeps running",
       );
-    if (isLetGo) throw new Error("the session was closed before the program had exited");
+    if (isDetached) throw new Error("the session was closed before the program had exited");
     return exitCodeOf(status, clock);
   });
   // Avoid an unhandled rejection if the caller ignores the exit code.
@@ -121,7 +121,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachPlac
     },
     resize,
     kill: () => {
-      isLetGo = true;
+      isDetached = true;
       socket.terminate();
     },
     exitCode,
@@ -177,7 +177,7 @@ async function exitCodeOf(status: () => ContainerStatus | undefined, clock: Cloc
   throw new Error("the program's exit code is unknown: its container or its monitor is gone");
 }
 
-function tellSize(directory: string, columns: number, rows: number): void {
+function sendResize(directory: string, columns: number, rows: number): void {
   try {
     const fd = openSync(join(directory, "ctl"), constants.O_WRONLY | constants.O_NONBLOCK);
     try {

@@ -27,8 +27,8 @@ const terminalBytesMax = 16 * 1024 * 1024;
  * therefore ends once this many polls in total have found nothing to read. The program's own output has
  * arrived by then.
  */
-const emptyLooksMax = 10;
-const lookIntervalMs = 100;
+const emptyPollsMax = 10;
+const pollIntervalMs = 100;
 const endOfTransmission = Uint8Array.of(4);
 /** OPOST of <termios.h>. */
 const outputProcessing = 1;
@@ -102,7 +102,7 @@ export function spawnWithTerminal(
     output.end();
     terminal.close();
   };
-  void child.exited.then(() => setTimeout(endOutput, emptyLooksMax * lookIntervalMs).unref());
+  void child.exited.then(() => setTimeout(endOutput, emptyPollsMax * pollIntervalMs).unref());
   return {
     output,
     write: async (data) => {
@@ -133,23 +133,23 @@ async function* mergeStreams(child: PipedChild, isOver: () => boolean): AsyncIte
     ["stdout", read("stdout")],
     ["stderr", read("stderr")],
   ]);
-  let emptyLooks = 0;
-  const look = (): void => {
+  let emptyPolls = 0;
+  const poll = (): void => {
     if (!isOver()) return;
-    emptyLooks += 1;
-    if (emptyLooks !== emptyLooksMax) return;
+    emptyPolls += 1;
+    if (emptyPolls !== emptyPollsMax) return;
     void readers.stdout.cancel();
     void readers.stderr.cancel();
     // Repeat, because a cancelled stream closes only later and until then still accepts the relay's writes.
     const waking = setInterval(() => {
       if (hasEnded(child)) clearInterval(waking);
       else wakeRelay(child.pid);
-    }, lookIntervalMs);
+    }, pollIntervalMs);
   };
   while (pending.size > 0) {
     // Poll only while there is nothing to read, so that a slow reader loses no output.
-    const looking = setInterval(look, lookIntervalMs);
-    const { stream, data } = await Promise.race(pending.values()).finally(() => clearInterval(looking));
+    const polling = setInterval(poll, pollIntervalMs);
+    const { stream, data } = await Promise.race(pending.values()).finally(() => clearInterval(polling));
     if (data === undefined) {
       pending.delete(stream);
       continue;
