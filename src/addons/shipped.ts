@@ -38,7 +38,7 @@ export interface Instance {
   readonly name: string;
 }
 
-export interface Declaring {
+export interface InstallContext {
   readonly self: Instance;
   /** The values of the non-secret parameters. Secret values cannot be read back. */
   readonly values: Values;
@@ -46,7 +46,7 @@ export interface Declaring {
   readonly secrets: readonly string[];
 }
 
-export interface Running {
+export interface RunContext {
   /** A client for the replica's API socket, with the permissions of the manifest's `api` field. */
   readonly client: MusterClient;
   readonly self: Instance;
@@ -55,7 +55,7 @@ export interface Running {
   /** Aborts when the replica must stop. */
   readonly signal: AbortSignal;
   /** Writes one line to the replica's log. */
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
 }
 
 export interface Addon {
@@ -69,23 +69,23 @@ export interface Addon {
    * Validates the parameters in combination, after each has passed its own check. Returns an error, or
    * undefined.
    */
-  readonly fault?: (declaring: Declaring) => string | undefined;
+  readonly fault?: (context: InstallContext) => string | undefined;
   /**
    * Returns the deployment's manifest without name, namespace and labels, such as `{ ...container, api:
    * "read" }`. `container` has the fields that make a container call `run`: `image`, `command`, `files`,
    * `user`, `readOnlyRoot` and `capabilities`.
    */
-  manifest(declaring: Declaring, container: ManifestFields): ManifestFields;
+  manifest(context: InstallContext, container: ManifestFields): ManifestFields;
   /**
    * Returns the usage hint that `muster add` prints once the add-on runs. `client` has the permissions of the
    * user who installs it.
    */
-  readonly hint?: (declaring: Declaring, client: MusterClient) => string | Promise<string>;
+  readonly hint?: (context: InstallContext, client: MusterClient) => string | Promise<string>;
   /**
    * Runs the add-on. Must resolve soon after `signal` aborts. If it rejects, the error is printed and the
    * replica restarts.
    */
-  run(running: Running): Promise<void>;
+  run(running: RunContext): Promise<void>;
 }
 
 /** The namespace filter for add-ons that watch the whole fleet. */

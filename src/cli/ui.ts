@@ -1,9 +1,9 @@
 import { Option } from "@commander-js/extra-typings";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
-import type { Asking } from "../addons/ui/asking.ts";
+import type { DashboardOptions } from "../addons/ui/asking.ts";
 import { showLines } from "../addons/ui/terminal/lines.ts";
-import { showScreen } from "../addons/ui/terminal/show-screen.ts";
-import type { Subject } from "../addons/ui/terminal/watching.ts";
+import { runTerminalDashboard } from "../addons/ui/terminal/show-screen.ts";
+import type { WatchOptions } from "../addons/ui/terminal/watching.ts";
 import { withOwnSocket } from "../client/own-socket.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
@@ -31,7 +31,7 @@ export function registerUi(program: Program, context: CliContext): void {
         );
       const { console, remote, env } = context;
       const socket = remote === undefined ? callersSocket(flags, context) : undefined;
-      const asking: Asking = {
+      const asking: DashboardOptions = {
         client: connect(flags, context),
         namespace: givenNamespace(command, flags, context),
         aimed: context.aim?.advice ?? String,
@@ -41,8 +41,8 @@ export function registerUi(program: Program, context: CliContext): void {
       // An unreachable agent fails the command here, before the terminal is touched or an empty page is served.
       const self = await asking.client.self();
       if (flags.web !== true) return showInTerminal({ ...asking, self }, flags.lines === true, context);
-      const { showPage } = await import("../addons/ui/server/show-page.ts");
-      await showPage({
+      const { runWebDashboard } = await import("../addons/ui/server/show-page.ts");
+      await runWebDashboard({
         ...asking,
         isReadOnly: flags.readOnly === true,
         port: flags.port ?? 0,
@@ -55,7 +55,7 @@ export function registerUi(program: Program, context: CliContext): void {
 }
 
 async function showInTerminal(
-  subject: Subject,
+  subject: WatchOptions,
   wantsLines: boolean,
   { console, env, remote }: CliContext,
 ): Promise<void> {
@@ -66,7 +66,7 @@ async function showInTerminal(
     return showLines({ ...subject, signal, write });
   remote?.keepOffTerminal();
   const device = { ...terminal, write: unblockedWriter() ?? write, input: () => console.input() };
-  await showScreen({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
+  await runTerminalDashboard({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
 }
 
 function parsePort(text: string): Outcome<number, string> {

@@ -5,7 +5,7 @@ import { proxySettingsOf } from "../../src/addons/entrance/haproxy/settings.ts";
 import { listeningOf } from "../../src/addons/entrance/listening.ts";
 import { settle } from "../../src/model/entrance/owners.ts";
 import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
-import { claimsOf, wantedOf, type Wanted } from "../../src/addons/entrance/wanted.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "../../src/addons/entrance/wanted.ts";
 import type { Values } from "../../src/addons/shipped.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -24,7 +24,11 @@ export class DrivenHaproxy extends RealHaproxy {
   }
 
   /** Configures these sites for the deployment `shop/web`. `parameters` are those of `muster add ingress`. */
-  async serve(sites: Json, replicas: readonly number[] = [1], parameters: Values = {}): Promise<Wanted> {
+  async serve(
+    sites: Json,
+    replicas: readonly number[] = [1],
+    parameters: Values = {},
+  ): Promise<DesiredState> {
     const listening = listeningOf({
       "http-port": `${this.http}`,
       "https-port": `${this.https}`,
@@ -33,7 +37,7 @@ export class DrivenHaproxy extends RealHaproxy {
     const route = routeOf(sites, 80, replicas);
     const { claims, invalid } = claimsOf("shop/web", route, listening);
     if (invalid.length > 0) throw new Error(JSON.stringify(invalid));
-    const wanted = wantedOf({
+    const wanted = desiredStateOf({
       directory: this.directory,
       listening,
       settings: proxySettingsOf(parameters),
@@ -47,7 +51,8 @@ export class DrivenHaproxy extends RealHaproxy {
     await waitFor(
       "the proxy has the configuration",
       async () =>
-        (await this.driver.bring(wanted)) || notYet(`${this.driver.fault?.message}\n${await this.alerts()}`),
+        (await this.driver.reconcile(wanted)) ||
+        notYet(`${this.driver.fault?.message}\n${await this.alerts()}`),
     );
     if (this.driver.fault !== undefined || wanted.backends.some(({ name }) => this.driver.hasRefused(name)))
       throw new Error(await this.alerts());

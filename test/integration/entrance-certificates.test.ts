@@ -7,8 +7,8 @@ import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
 import { followCertificates } from "../../src/addons/entrance/certificates/follow.ts";
 import { Dns } from "../../src/addons/entrance/certificates/dns.ts";
-import { keepCertificates } from "../../src/addons/entrance/certificates/keep.ts";
-import { look } from "../../src/addons/entrance/certificates/look.ts";
+import { manageCertificates } from "../../src/addons/entrance/certificates/keep.ts";
+import { selfCheck } from "../../src/addons/entrance/certificates/look.ts";
 import { certificateId } from "../../src/addons/entrance/certificates/renewal-info.ts";
 import { nothingServed, pairFor } from "../../src/addons/entrance/certificates/served.ts";
 import { keyOf, type Kind } from "../../src/addons/entrance/certificates/stored.ts";
@@ -82,9 +82,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       return put(store, key, text, conditions);
     };
     const all = { ...pebble.values, mail: "ann@example.org", ...values };
-    const done = keepCertificates(
-      { client: own, self, values: all, signal: life.signal, say: (line) => said.push(line) },
-      { wanted: () => hosts, proofPort: defined(proxy.port, "the port") },
+    const done = manageCertificates(
+      { client: own, self, values: all, signal: life.signal, log: (line) => said.push(line) },
+      { wanted: () => hosts, challengePort: defined(proxy.port, "the port") },
     );
     const kill = (): Promise<void> => (life.abort(), done);
     ingressControllers.push(kill);
@@ -291,8 +291,8 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
       securePort: defined(secure.port, "the port"),
     };
     await Promise.all([point("cdn.test"), point("moved.test")]);
-    expect(await look("cdn.test", looking)).toEqual({ hasAddress: true });
-    expect((await look("moved.test", looking)).obstacle?.message).toContain("is not part of this fleet");
+    expect(await selfCheck("cdn.test", looking)).toEqual({ hasAddress: true });
+    expect((await selfCheck("moved.test", looking)).obstacle?.message).toContain("is not part of this fleet");
   });
 
   function frontOfPebble(intercept: Parameters<typeof startAcmeFront>[1]): Values {

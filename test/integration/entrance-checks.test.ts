@@ -27,7 +27,7 @@ describe.skipIf(!hasHaproxy)("the proxy's health checks", () => {
   });
 
   async function checkedServers(replica: number): Promise<readonly string[]> {
-    return (await readServers(proxy.driver.ask))
+    return (await readServers(proxy.driver.send))
       .filter(
         ({ name, retiredMs }) => retiredMs === undefined && new RegExp(`_i-${replica}_[^_]+$`).test(name),
       )
@@ -36,8 +36,8 @@ describe.skipIf(!hasHaproxy)("the proxy's health checks", () => {
 
   async function failCheck(replica: number): Promise<void> {
     for (const server of await checkedServers(replica)) {
-      await proxy.driver.ask(`disable health ${server}`);
-      await proxy.driver.ask(`set server ${server} health down`);
+      await proxy.driver.send(`disable health ${server}`);
+      await proxy.driver.send(`set server ${server} health down`);
     }
   }
 

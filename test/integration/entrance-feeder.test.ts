@@ -7,7 +7,7 @@ import { connect } from "node:tls";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { ingressKey as self } from "../../src/model/entrance/status.ts";
 import { keyOf } from "../../src/addons/entrance/certificates/stored.ts";
-import { feed } from "../../src/addons/entrance/feeder.ts";
+import { runController } from "../../src/addons/entrance/feeder.ts";
 import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
@@ -30,8 +30,8 @@ async function rigOf(nodes: number) {
   const client = new MusterClient(node.socketPath);
   function start(): () => Promise<void> {
     const stop = new AbortController();
-    const done = feed(
-      { client, self, values, signal: stop.signal, say: () => {} },
+    const done = runController(
+      { client, self, values, signal: stop.signal, log: () => {} },
       { directory: proxy.directory, statusPort },
     );
     return () => (stop.abort(), done);

@@ -12,10 +12,15 @@ import type { Json } from "../../src/model/programs.ts";
 import type { Route } from "../../src/model/route.ts";
 import { guessesMax } from "../../src/addons/entrance/haproxy/passwords.ts";
 import { Driver } from "../../src/addons/entrance/haproxy/driver.ts";
-import { askAt, readProcesses } from "../../src/addons/entrance/haproxy/master.ts";
+import { senderAt, readProcesses } from "../../src/addons/entrance/haproxy/master.ts";
 import { settle } from "../../src/model/entrance/owners.ts";
 import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
-import { claimsOf, wantedOf, type Facts, type Wanted } from "../../src/addons/entrance/wanted.ts";
+import {
+  claimsOf,
+  desiredStateOf,
+  type DesiredStateInputs,
+  type DesiredState,
+} from "../../src/addons/entrance/wanted.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";
@@ -47,12 +52,15 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
     await proxy.close();
   });
 
-  function wantedFor(byName: Readonly<Record<string, Route>>, more: Partial<Facts> = {}): Wanted {
+  function wantedFor(
+    byName: Readonly<Record<string, Route>>,
+    more: Partial<DesiredStateInputs> = {},
+  ): DesiredState {
     const routes = new Map(Object.entries(byName));
     const claims = [...routes].flatMap(([name, route]) => claimsOf(name, route, listening).claims);
     const owners = settle({ stored: new Map(), before: new Map(), claims, unheard: new Set(), nowMs: 0 });
     const { directory } = proxy;
-    return wantedOf({
+    return desiredStateOf({
       directory,
       listening,
       routes,
@@ -64,10 +72,11 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
       ...more,
     });
   }
-  async function bring(wanted: Wanted): Promise<void> {
+  async function bring(wanted: DesiredState): Promise<void> {
     await waitFor(
       "the proxy has the configuration",
-      async () => (await driver.bring(wanted)) || notYet(`${driver.fault?.message}\n${await proxy.alerts()}`),
+      async () =>
+        (await driver.reconcile(wanted)) || notYet(`${driver.fault?.message}\n${await proxy.alerts()}`),
     );
     if (driver.fault !== undefined) throw new Error(await proxy.alerts());
   }
@@ -75,7 +84,7 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
     bring(wantedFor({ "shop/web": routeOf(sites, port, ready, draining) }));
   const visit = (address: string, how: Visit = {}) => visitAt(how.isPlain ? http : https, address, how);
   const statusOf = async (address: string, how?: Visit) => (await visit(address, how)).status;
-  const reloads = async () => (await readProcesses(askAt(`${proxy.directory}/master.sock`))).reloads;
+  const reloads = async () => (await readProcesses(senderAt(`${proxy.directory}/master.sock`))).reloads;
   const subjectAt = (at: number, servername: string) =>
     new Promise((resolve) => {
       const socket = connectTls(
@@ -498,7 +507,7 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
     ]);
 
     await proxy.stop();
-    expect([await driver.bring(wanted), driver.fault?.kind]).toEqual([false, "silent"]);
+    expect([await driver.reconcile(wanted), driver.fault?.kind]).toEqual([false, "silent"]);
     proxy.start();
     await bring(wanted);
     expect(await state()).toEqual([200, 503, 200, "good"]);
@@ -506,8 +515,8 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
 
   test("a failed reload that no site caused is reported, and the old worker still tracks the replicas", async () => {
     const wanted = wantedFor({ "shop/web": routeOf(["shop.test"], port, [3]) });
-    const broken = { ...wanted, frame: { ...wanted.frame, name: "frame-broken", text: "unknown words\n" } };
-    await waitFor("the proxy has applied the valid changes", () => driver.bring(broken));
+    const broken = { ...wanted, frame: { ...wanted.base, name: "frame-broken", text: "unknown words\n" } };
+    await waitFor("the proxy has applied the valid changes", () => driver.reconcile(broken));
     expect([driver.fault?.kind, (await visit("shop.test")).seen?.n]).toEqual(["reload", 3]);
     await bring(wanted);
   });

@@ -14,11 +14,11 @@ import { defined } from "../../src/model/assert.ts";
 import { ingressKey, type IngressControllerStatus } from "../../src/model/entrance/status.ts";
 import { serveStatus } from "../../src/addons/entrance/status-port.ts";
 import { textOf } from "../../src/addons/ui/terminal/line.ts";
-import { Teller } from "../../src/addons/ui/terminal/lines.ts";
+import { ChangeReporter } from "../../src/addons/ui/terminal/lines.ts";
 import { frameOf } from "../../src/addons/ui/terminal/screens/frame.ts";
 import { firstState } from "../../src/addons/ui/terminal/state.ts";
 import { step } from "../../src/addons/ui/terminal/step.ts";
-import { Watching } from "../../src/addons/ui/terminal/watching.ts";
+import { FleetWatcher } from "../../src/addons/ui/terminal/watching.ts";
 import { userAt } from "../callers.ts";
 import { patienceMs } from "../contract/patience.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
@@ -95,7 +95,7 @@ describe("a fleet of two", () => {
   const out = async (words: string): Promise<string> => (await node.muster(words)).out.replace(/ +/g, " ");
 
   /** Returns a dashboard's state once `isSo` holds. */
-  async function watched(isSo: (fleet: ReturnType<Watching["fleet"]>) => boolean, namespace?: string) {
+  async function watched(isSo: (fleet: ReturnType<FleetWatcher["fleet"]>) => boolean, namespace?: string) {
     const subject = {
       client,
       namespace,
@@ -103,7 +103,7 @@ describe("a fleet of two", () => {
       aimed: String,
       explained: <T>(one: T) => one,
     };
-    const watching = new Watching(subject);
+    const watching = new FleetWatcher(subject);
     const over = new AbortController();
     const running = watching.run(["deployment", "node"], over.signal, () => {});
     try {
@@ -210,7 +210,7 @@ describe("a fleet of two", () => {
   });
 
   test("the terminal dashboard and its line output show the names and their problems", async () => {
-    const isRead = ({ viewModel }: ReturnType<Watching["fleet"]>): boolean =>
+    const isRead = ({ viewModel }: ReturnType<FleetWatcher["fleet"]>): boolean =>
       (viewModel.entrance?.notes.length ?? 0) > 0;
     const fleet = await watched(isRead);
     expect(fleet.viewModel.headline).toBe("Three of three deployments need attention.");
@@ -221,11 +221,11 @@ describe("a fleet of two", () => {
     expect(screen).toContain("→ correct its A record");
     const narrow = frameOf(state, { ...size, columns: 80 }).lines.map(textOf);
     expect(narrow.join("\n")).toMatch(/\n! shop.example.org +300 +2 +3 +17 ms +1.4 s/);
-    const lines = new Teller().news(fleet).join("\n");
+    const lines = new ChangeReporter().changes(fleet).join("\n");
     expect(lines).toContain("shop.example.org routes to shop/web:80; its certificate expires on");
     expect(lines).toContain("blog/web needs attention: shop.example.org is not routed to blog/web");
     expect(screen + lines).not.toContain("\u001b");
-    expect(new Teller().news(await watched(isRead, "blog")).join("\n")).toContain(
+    expect(new ChangeReporter().changes(await watched(isRead, "blog")).join("\n")).toContain(
       "The ingress needs attention: on n1",
     );
   });

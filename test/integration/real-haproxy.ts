@@ -6,14 +6,14 @@ import { request as secureRequest } from "node:https";
 import { tmpdir } from "node:os";
 import type { Json } from "../../src/model/programs.ts";
 import type { Route, RouteReplica } from "../../src/model/route.ts";
-import { argumentsOf, startOf } from "../../src/addons/entrance/haproxy/configuration.ts";
+import { argumentsOf, bootstrapConfigOf } from "../../src/addons/entrance/haproxy/configuration.ts";
 
 export class RealHaproxy {
   readonly directory = mkdtempSync(`${tmpdir()}/entrance-`);
   #process: Bun.Subprocess | undefined;
 
   start(): void {
-    writeFileSync(`${this.directory}/start`, startOf(this.directory));
+    writeFileSync(`${this.directory}/start`, bootstrapConfigOf(this.directory));
     this.#process = Bun.spawn(["haproxy", ...argumentsOf(this.directory, `${this.directory}/start`)], {
       stdout: Bun.file(`${this.directory}/output`),
       stderr: Bun.file(`${this.directory}/log`),

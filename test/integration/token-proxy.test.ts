@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { textLines } from "../../src/client/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Logger } from "../../src/ports/logger.ts";
-import { aimedBy } from "../../src/addons/ui/aims.ts";
+import { withCommandPrefixes } from "../../src/addons/ui/aims.ts";
 import { serveTokenProxy, type TokenProxy } from "../../src/addons/ui/token-proxy/token-proxy.ts";
 import { requestHeaders } from "../../src/addons/ui/token-proxy/passage.ts";
-import { placesMax, tokenHolderFactory } from "../../src/addons/ui/token-proxy/visitor.ts";
-import { strangerLimits } from "../../src/addons/ui/token-proxy/visitors.ts";
+import { concurrencyLimits, tokenHolderFactory } from "../../src/addons/ui/token-proxy/visitor.ts";
+import { unknownTokenLimits } from "../../src/addons/ui/token-proxy/visitors.ts";
 import { subprotocol } from "../../src/addons/ui/page-messages.ts";
-import { guardHeaders } from "../../src/addons/ui/server/admission.ts";
+import { securityHeaders } from "../../src/addons/ui/server/admission.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 
@@ -131,7 +131,7 @@ test("a request has its token's permissions, whatever other headers claim", asyn
   const claims = { "muster-as": "wall", "muster-token": viewer };
   const self = await ask(editor, "/v1/self", { headers: claims });
   expect(await self.json()).toMatchObject({ caller: "ci", role: "editor", namespaces: ["shop"] });
-  expect(Object.fromEntries(self.headers)).toMatchObject(guardHeaders);
+  expect(Object.fromEntries(self.headers)).toMatchObject(securityHeaders);
   const scale = { method: "PUT", body: '{"replicas":1}' };
   expect(await statusOf(editor, "/v1/deployments/shop/web/scale", scale)).toBeLessThan(300);
   expect(await statusOf(editor, "/v1/deployments/blog/diary/scale", scale)).toBe(403);
@@ -184,7 +184,7 @@ test("requests without a token, over plain HTTP, or with a foreign host or origi
   for (const origin of [`http://${host}`, `https://${host}:8443`, "https://shop.example.org", "null"])
     expect(await statusOf(editor, "/session", { headers: { origin } })).toBe(403);
   const page = await ask(undefined, "/", { headers: { host: "Fleet.Example.org:8443" } });
-  expect([await page.text(), Object.fromEntries(page.headers)]).toMatchObject(["<p>page", guardHeaders]);
+  expect([await page.text(), Object.fromEntries(page.headers)]).toMatchObject(["<p>page", securityHeaders]);
   expect(asked).toEqual([]);
 });
 
@@ -192,11 +192,11 @@ test("unknown tokens from one network are rate-limited without affecting valid t
   const asked = playAgent(() => new Response());
   const from = (address: string) => ({ headers: { "x-forwarded-for": address } });
   const statuses: number[] = [];
-  for (let n = 0; n < strangerLimits.refusals + 5; n++)
+  for (let n = 0; n < unknownTokenLimits.refusals + 5; n++)
     for (const _twice of [1, 2])
       statuses.push(await statusOf(unknown(n), "/v1/nodes", from(`2001:db8::${n}`)));
   expect(statuses.filter((status) => status === 429).length).toBe(10);
-  expect(asked.length).toBe(strangerLimits.refusals);
+  expect(asked.length).toBe(unknownTokenLimits.refusals);
   expect(await statusOf(editor, "/v1/nodes", from("2001:db8:0:1::1"))).toBe(200);
   expect(await statusOf(editor, "/v1/nodes", from("2001:db8::1"))).toBe(200);
 });
@@ -207,8 +207,12 @@ test("each client sees only its own state, with commands that target the public 
   expect([blog?.includes("shop/web"), blog?.includes("diary")]).toEqual([false, true]);
   const { onlooker } = JSON.parse(blog ?? "");
   expect(onlooker).toMatchObject({ caller: "wall", mayChange: false });
-  expect(aimedBy(onlooker.aims, "muster logs web")).toBe(`muster --host https://${host} logs web`);
-  expect(aimedBy(onlooker.aims, "muster volume rm data")).toBe("muster --host ssh://MACHINE volume rm data");
+  expect(withCommandPrefixes(onlooker.aims, "muster logs web")).toBe(
+    `muster --host https://${host} logs web`,
+  );
+  expect(withCommandPrefixes(onlooker.aims, "muster volume rm data")).toBe(
+    "muster --host ssh://MACHINE volume rm data",
+  );
 });
 
 test("revoking a token closes its page, stream and session, and no others", async () => {
@@ -292,7 +296,8 @@ test("concurrent requests per token are limited, and finished requests free thei
   const over = new AbortController();
   const path = "/v1/deployments/shop/web/events?follow=true";
   const held: Response[] = [];
-  for (let n = 0; n < placesMax.token; n++) held.push(await ask(editor, path, { signal: over.signal }));
+  for (let n = 0; n < concurrencyLimits.token; n++)
+    held.push(await ask(editor, path, { signal: over.signal }));
   expect(held.filter(({ ok }) => !ok).length).toBe(0);
   expect([await statusOf(editor, "/v1/self"), await statusOf(viewer, "/v1/self")]).toEqual([429, 200]);
   over.abort();

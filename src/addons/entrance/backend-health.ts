@@ -12,12 +12,12 @@ export interface SiteHealth {
 }
 
 /**
- * Returns the health of each backend's replicas. `homes` maps each desired backend to its name in the running
+ * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in the running
  * worker. A replica that the worker does not have yet is `unchecked`.
  */
 export function healthOf(
   backends: readonly Backend[],
-  homes: ReadonlyMap<string, string>,
+  workerBackends: ReadonlyMap<string, string>,
   servers: readonly ServerState[],
 ): readonly SiteHealth[] {
   const checks = new Map(servers.map(({ backend, name, check }) => [`${backend}/${name}`, check]));
@@ -25,7 +25,7 @@ export function healthOf(
     backend,
     replicas: backend.servers.map(({ name, replica }) => ({
       ...replica,
-      ...(checks.get(`${homes.get(backend.name)}/${name}`) ?? { state: "unchecked" }),
+      ...(checks.get(`${workerBackends.get(backend.name)}/${name}`) ?? { state: "unchecked" }),
     })),
   }));
 }

@@ -4,19 +4,19 @@
  */
 import type { Counters } from "../../model/entrance/status.ts";
 
-export interface Counted {
+export interface ProxyCounters {
   /** The worker's uptime. Each reload starts a new worker, which counts from zero. */
   readonly countedMs: number;
   readonly byBackend: ReadonlyMap<string, Counters>;
 }
 
 /**
- * Returns the counters by backend. `ask` sends one command to the runtime socket. Rejects if the response has
+ * Returns the counters by backend. `send` sends one command to the runtime socket. Rejects if the response has
  * no counters.
  */
-export async function readCounters(ask: (command: string) => Promise<string>): Promise<Counted> {
+export async function readCounters(send: (command: string) => Promise<string>): Promise<ProxyCounters> {
   // `-1 2 -1` selects only the backend rows of all proxies.
-  const [info, stat] = await Promise.all([ask("show info"), ask("show stat -1 2 -1")]);
+  const [info, stat] = await Promise.all([send("show info"), send("show stat -1 2 -1")]);
   const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
   const [head = "", ...rows] = stat.trim().split("\n");
   if (seconds === undefined || !head.startsWith("# pxname,"))

@@ -4,9 +4,9 @@
  */
 import type { Addon } from "../shipped.ts";
 import { certificateFault, certificateParameters } from "./certificates/parameters.ts";
-import { feed } from "./feeder.ts";
+import { runController } from "./feeder.ts";
 import { allocatorEnvironment } from "./haproxy/buffers.ts";
-import { argumentsOf, startOf } from "./haproxy/configuration.ts";
+import { argumentsOf, bootstrapConfigOf } from "./haproxy/configuration.ts";
 import { proxyParameters } from "./haproxy/settings.ts";
 import { listeningFault, listeningOf, listeningParameters, portsOf } from "./listening.ts";
 
@@ -52,7 +52,7 @@ export const ingress: Addon = {
           user,
           readOnlyRoot,
           capabilities,
-          files: [{ path: startFile, content: startOf(directory) }],
+          files: [{ path: startFile, content: bootstrapConfigOf(directory) }],
           // Delay the stop signal, because it also closes the inner socket, which the last clients reach only
           // after their TLS ClientHello.
           preStop: { exec: ["sleep", "2"] },
@@ -66,5 +66,5 @@ export const ingress: Addon = {
   },
   hint: () =>
     "Add hosts: [shop.example.org] to a deployment, and point that name to the nodes in DNS. muster ingress lists the hosts.",
-  run: (running) => feed(running, { directory }),
+  run: (running) => runController(running, { directory }),
 };

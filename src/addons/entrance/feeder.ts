@@ -8,37 +8,37 @@ import type { Site } from "../../model/entrance/site.ts";
 import type { IngressControllerStatus, NameStatus } from "../../model/entrance/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
 import { hostsNeedingCertificates } from "./certificates/challenges.ts";
 import { followCertificates } from "./certificates/follow.ts";
 import { CertificateHealth, certificateGauges } from "./certificates/health.ts";
-import { keepCertificates } from "./certificates/keep.ts";
+import { manageCertificates } from "./certificates/keep.ts";
 import { settingsOf } from "./certificates/parameters.ts";
 import { certificateStatus, nothingServed, type Served } from "./certificates/served.ts";
 import { readCounters } from "./counters.ts";
 import { Driver } from "./haproxy/driver.ts";
 import { proxySettingsOf } from "./haproxy/settings.ts";
-import { Knowledge } from "./knowledge.ts";
+import { ControllerState } from "./knowledge.ts";
 import { listeningOf } from "./listening.ts";
 import { OwnersStore, ownersText } from "../../client/entrance/owners-store.ts";
 import { blockOf, has } from "../../model/entrance/owners.ts";
 import { ProxyProblems } from "./proxy-problems.ts";
 import { keepReporting, type Report } from "./reports.ts";
 import { serveStatus } from "./status-port.ts";
-import type { Wanted } from "./wanted.ts";
+import type { DesiredState } from "./wanted.ts";
 
-export interface Place {
+export interface ControllerOptions {
   /** An in-memory directory that is shared with the proxy. */
   readonly directory: string;
   readonly statusPort?: number;
 }
 
-/** Reconcile intervals: `restMs` while the proxy is up to date, and `againMs` while a change is pending. */
-const restMs = 2_000;
-const againMs = 50;
+/** Reconcile intervals: `idleIntervalMs` while the proxy is up to date, and `pendingIntervalMs` while a change is pending. */
+const idleIntervalMs = 2_000;
+const pendingIntervalMs = 50;
 /** How long a new replica waits for an unreadable store before it serves without it. */
-const patienceMs = 20_000;
+const storeTimeoutMs = 20_000;
 const rereadMs = 30_000;
 /**
  * Shorter poll interval while a claim is blocked, because an operator may release or transfer its host in the
@@ -46,19 +46,19 @@ const rereadMs = 30_000;
  */
 const blockedRereadMs = 900;
 
-export async function feed(running: Running, place: Place): Promise<void> {
+export async function runController(running: RunContext, options: ControllerOptions): Promise<void> {
   const failed = new AbortController();
   const ingressController = new IngressController(
     { ...running, signal: AbortSignal.any([running.signal, failed.signal]) },
-    place,
+    options,
   );
   await ingressController.run().finally(() => failed.abort());
 }
 
 class IngressController {
-  readonly #running: Running;
-  readonly #place: Place;
-  readonly #known: Knowledge;
+  readonly #running: RunContext;
+  readonly #options: ControllerOptions;
+  readonly #state: ControllerState;
   readonly #driver: Driver;
   readonly #store: OwnersStore;
   readonly #certificateHealth: CertificateHealth;
@@ -66,45 +66,45 @@ class IngressController {
   #served: Served = nothingServed;
   #hasCertificates = false;
   #isOrdering = false;
-  #wanted: Wanted | undefined;
+  #wanted: DesiredState | undefined;
   #isStale = true;
   /** The last event of the current watch stream, until it is acked with `took`. */
-  #owed: { readonly n: number } | undefined;
+  #unacked: { readonly n: number } | undefined;
   #breaks = 0;
   #wake = new AbortController();
   /** The last line logged for each subject, used to suppress repeats. */
-  readonly #said = new Map<string, string | undefined>();
+  readonly #lastLogged = new Map<string, string | undefined>();
 
-  constructor(running: Running, place: Place) {
+  constructor(running: RunContext, options: ControllerOptions) {
     this.#running = running;
-    this.#place = place;
-    this.#known = new Knowledge(
-      place.directory,
+    this.#options = options;
+    this.#state = new ControllerState(
+      options.directory,
       listeningOf(running.values),
       proxySettingsOf(running.values),
     );
-    this.#driver = new Driver(place.directory);
+    this.#driver = new Driver(options.directory);
     this.#store = new OwnersStore(running.client.stores, running.self);
     this.#certificateHealth = new CertificateHealth(settingsOf(running.values));
   }
 
   async run(): Promise<void> {
     const { signal } = this.#running;
-    const port = this.#place.statusPort;
+    const port = this.#options.statusPort;
     await serveStatus(() => this.#status(), { signal, ...(port === undefined ? {} : { port }) });
     await Promise.all([
       this.#followRoutes(),
-      this.#keepOwners(),
-      this.#drive(),
+      this.#syncOwners(),
+      this.#reconcileLoop(),
       keepReporting(this.#running, () => this.#report()),
       followCertificates(this.#running, (served) => {
         this.#served = served;
-        if (this.#known.hearServed(served)) this.#hasCertificates = true;
+        if (this.#state.setCertificates(served)) this.#hasCertificates = true;
         this.#changed();
       }),
-      keepCertificates(this.#running, {
+      manageCertificates(this.#running, {
         wanted: () =>
-          this.#known.isSynced && this.#store.owners !== undefined
+          this.#state.isSynced && this.#store.owners !== undefined
             ? hostsNeedingCertificates(this.#sites())
             : undefined,
         onOrdering: (isOrdering) => void (this.#isOrdering = isOrdering),
@@ -118,60 +118,64 @@ class IngressController {
   }
 
   /**
-   * Records each route event without applying it, so that a reload does not block the stream. `#drive`
+   * Records each route event without applying it, so that a reload does not block the stream. `#reconcileLoop`
    * applies and acks the events.
    */
   async #followRoutes(): Promise<void> {
     const { client, self, signal } = this.#running;
     const onBreak = (): void => {
-      this.#owed = undefined;
+      this.#unacked = undefined;
       this.#breaks += 1;
     };
     const request = { kinds: ["route" as const], program: `${self.namespace}/${self.name}` };
     for await (const line of watchFleet(client, request, { signal, onBreak })) {
-      if ("synced" in line) this.#known.hearSynced(line.unsure);
+      if ("synced" in line) this.#state.markSynced(line.unsure);
       else if ("route" in line) {
-        this.#known.hearRoute(line.route, "is" in line ? line.is : undefined);
-        this.#owed = { n: line.n };
+        this.#state.setRoute(line.route, "is" in line ? line.is : undefined);
+        this.#unacked = { n: line.n };
       } else continue;
       this.#changed();
     }
   }
 
-  async #drive(): Promise<void> {
+  async #reconcileLoop(): Promise<void> {
     const { signal } = this.#running;
-    const patientUntilMs = performance.now() + patienceMs;
+    const storeDeadlineMs = performance.now() + storeTimeoutMs;
     while (!signal.aborted) {
       this.#wake = new AbortController();
       const hasStore = this.#hasCertificates && this.#store.owners !== undefined;
-      const isTold = this.#known.isSynced && (hasStore || performance.now() > patientUntilMs);
-      let isInForce = false;
-      if (isTold || this.#known.isInherited) {
-        const [owed, breaks] = [this.#owed, this.#breaks];
-        isInForce = await this.#driver.bring(this.#wantedNow());
-        this.#sayOnce("proxy", this.#driver.fault?.message, "HAProxy accepts changes again");
-        if (isInForce && owed !== undefined && breaks === this.#breaks) {
-          if (this.#owed === owed) this.#owed = undefined;
-          void this.#answer(owed.n, breaks);
+      const hasState = this.#state.isSynced && (hasStore || performance.now() > storeDeadlineMs);
+      let isApplied = false;
+      if (hasState || this.#state.isInherited) {
+        const [unacked, breaks] = [this.#unacked, this.#breaks];
+        isApplied = await this.#driver.reconcile(this.#wantedNow());
+        this.#logOnce("proxy", this.#driver.fault?.message, "HAProxy accepts changes again");
+        if (isApplied && unacked !== undefined && breaks === this.#breaks) {
+          if (this.#unacked === unacked) this.#unacked = undefined;
+          void this.#ack(unacked.n, breaks);
         }
       }
-      const pauseMs = isInForce ? restMs : this.#driver.fault === undefined ? againMs : 4 * againMs;
+      const pauseMs = isApplied
+        ? idleIntervalMs
+        : this.#driver.fault === undefined
+          ? pendingIntervalMs
+          : 4 * pendingIntervalMs;
       await sleep(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
     }
   }
 
-  async #answer(n: number, breaks: number): Promise<void> {
+  async #ack(n: number, breaks: number): Promise<void> {
     await this.#driver.drained();
     // A failed ack can be ignored. The stream then breaks too, and the agent does not wait for a disconnected
     // watcher.
     if (breaks === this.#breaks) await this.#running.client.took(n).catch(() => {});
   }
 
-  #wantedNow(): Wanted {
+  #wantedNow(): DesiredState {
     if (this.#isStale || this.#wanted === undefined) {
       this.#isStale = false;
-      this.#known.settle(this.#store.owners, Date.now());
-      this.#wanted = this.#known.wanted();
+      this.#state.settle(this.#store.owners, Date.now());
+      this.#wanted = this.#state.wanted();
     }
     return this.#wanted;
   }
@@ -180,27 +184,27 @@ class IngressController {
    * Keeps the host owners in sync with the store. Reads are infrequent: another controller's write matters
    * only if this one computes different owners, and then this one's write fails and triggers a read.
    */
-  async #keepOwners(): Promise<void> {
+  async #syncOwners(): Promise<void> {
     const { signal } = this.#running;
-    const textOf = (owners = this.#known.owners) => ownersText(owners);
+    const textOf = (owners = this.#state.owners) => ownersText(owners);
     for (let readMs = -Infinity; !signal.aborted; await sleep(500, signal)) {
       const [storedBefore, before] = [this.#store.owners, textOf()];
       try {
-        const isBlocked = this.#known.claims.some((claim) => !has(this.#known.owners, claim));
+        const isBlocked = this.#state.claims.some((claim) => !has(this.#state.owners, claim));
         if (performance.now() >= readMs + (isBlocked ? blockedRereadMs : rereadMs)) {
           await this.#store.read();
           readMs = performance.now();
           if (this.#store.owners !== storedBefore) this.#changed();
         }
-        if (!this.#known.isSynced) continue;
-        const owners = this.#known.settle(this.#store.owners, Date.now());
+        if (!this.#state.isSynced) continue;
+        const owners = this.#state.settle(this.#store.owners, Date.now());
         if (textOf(owners) !== before && this.#wanted !== undefined) this.#changed();
         if (textOf(owners) !== textOf(this.#store.owners)) await this.#store.write(owners);
-        this.#sayOnce("store", undefined, "host owners are being saved to the store again");
+        this.#logOnce("store", undefined, "host owners are being saved to the store again");
       } catch (error) {
         readMs = -Infinity;
         if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
-        this.#sayOnce(
+        this.#logOnce(
           "store",
           `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`,
         );
@@ -209,20 +213,20 @@ class IngressController {
     }
   }
 
-  #sayOnce(subject: string, fault: string | undefined, mended = ""): void {
-    if (this.#said.get(subject) !== fault) this.#running.say(fault ?? mended);
-    this.#said.set(subject, fault);
+  #logOnce(subject: string, fault: string | undefined, recoveryMessage = ""): void {
+    if (this.#lastLogged.get(subject) !== fault) this.#running.log(fault ?? recoveryMessage);
+    this.#lastLogged.set(subject, fault);
   }
 
   /** Returns the sites whose deployment owns the host. */
   #sites(): readonly Site[] {
-    const { claims, owners } = this.#known;
+    const { claims, owners } = this.#state;
     return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
   }
 
   /** Returns all problems of this replica, because each report replaces the previous one. */
   #report(): Report | undefined {
-    if (!this.#known.isSynced || this.#served === nothingServed) return undefined;
+    if (!this.#state.isSynced || this.#served === nothingServed) return undefined;
     const sites = this.#sites();
     const refused = this.#refusedHosts().map((host) => ({
       id: `certificate:${host}`,
@@ -249,8 +253,8 @@ class IngressController {
   }
 
   async #status(): Promise<IngressControllerStatus> {
-    const counted = await readCounters(this.#driver.ask).catch(() => undefined);
-    const { claims, owners, invalid } = this.#known;
+    const counted = await readCounters(this.#driver.send).catch(() => undefined);
+    const { claims, owners, invalid } = this.#state;
     const { backends = [] } = this.#wanted ?? {};
     const bySite = new Map(this.#health().map((health) => [health.backend.site, health]));
     const names = claims.flatMap((claim): NameStatus[] => {
@@ -258,16 +262,16 @@ class IngressController {
       if (site.kind === "closed") return [];
       const health = bySite.get(site);
       const backend = health?.backend;
-      const home = backend && this.#driver.homes.get(backend.name);
-      const counters = counted?.byBackend.get(home ?? "");
+      const workerBackend = backend && this.#driver.homes.get(backend.name);
+      const counters = counted?.byBackend.get(workerBackend ?? "");
       const path = site.kind === "tls" ? "/" : site.prefix.endsWith("/") ? site.path : `${site.path}*`;
       return [
         {
           host: site.host,
           path,
           deployment,
-          ready: home === undefined ? 0 : (backend?.servers.length ?? 0),
-          ...(home === undefined ? {} : backendFields(health)),
+          ready: workerBackend === undefined ? 0 : (backend?.servers.length ?? 0),
+          ...(workerBackend === undefined ? {} : backendFields(health)),
           ...(site.kind === "redirect" ? {} : { port: site.port }),
           ...(site.kind === "tls" ? { listen: site.listen } : {}),
           ...blockOf(owners, claim),

@@ -10,13 +10,13 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/route.ts";
 import type { Certified } from "./certificates/challenges.ts";
 import type { Served } from "./certificates/served.ts";
-import { writeWhole } from "./haproxy/driver.ts";
+import { writeAtomically } from "./haproxy/driver.ts";
 import type { ProxySettings } from "./haproxy/settings.ts";
 import type { Listening } from "./listening.ts";
 import { ownersIn, ownersText } from "../../client/entrance/owners-store.ts";
 import { settle, type Claim, type Owners } from "../../model/entrance/owners.ts";
 import { selfSigned } from "./self-signed.ts";
-import { claimsOf, wantedOf, type Wanted } from "./wanted.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "./wanted.ts";
 
 interface Keys {
   readonly fallbackPem: string;
@@ -25,12 +25,12 @@ interface Keys {
   readonly pems: readonly (readonly [string, string])[];
 }
 
-export class Knowledge {
+export class ControllerState {
   readonly #directory: string;
   readonly #listening: Listening;
   readonly #settings: ProxySettings;
   readonly #routes: Map<DeploymentName, Route>;
-  readonly #read = new WeakMap<Route, ReturnType<typeof claimsOf>>();
+  readonly #claimsCache = new WeakMap<Route, ReturnType<typeof claimsOf>>();
   /** Routes loaded from the previous controller that the agent has not sent yet. */
   readonly #inherited: Set<DeploymentName>;
   /** Deployments whose routes the agent is unsure about. Undefined until the initial sync is complete. */
@@ -44,39 +44,39 @@ export class Knowledge {
     this.#directory = directory;
     this.#listening = listening;
     this.#settings = settings;
-    const left = (name: string) =>
+    const readSaved = (name: string) =>
       existsSync(`${directory}/${name}`) ? readFileSync(`${directory}/${name}`, "utf8") : undefined;
     // These files need no versioning. The directory is deleted with the replica, so the same executable
     // writes and reads them.
-    const [routes, keys] = [left("routes.json"), left("keys.json")];
+    const [routes, keys] = [readSaved("routes.json"), readSaved("keys.json")];
     this.#routes = new Map(JSON.parse(routes ?? "[]") as [DeploymentName, Route][]);
     this.#inherited = new Set(this.#routes.keys());
     this.isInherited = routes !== undefined;
-    this.owners = ownersIn(left("owners.json") ?? "[]");
+    this.owners = ownersIn(readSaved("owners.json") ?? "[]");
     this.#keys =
       keys === undefined
         ? { fallbackPem: selfSigned("No certificate for this host"), pems: [] }
         : (JSON.parse(keys) as Keys);
-    writeWhole(directory, "keys.json", JSON.stringify(this.#keys));
+    writeAtomically(directory, "keys.json", JSON.stringify(this.#keys));
   }
 
   get isSynced(): boolean {
     return this.#unsure !== undefined;
   }
 
-  hearRoute(name: DeploymentName, route: Route | undefined): void {
+  setRoute(name: DeploymentName, route: Route | undefined): void {
     this.#inherited.delete(name);
     if (route === undefined) this.#routes.delete(name);
     else this.#routes.set(name, route);
   }
 
-  hearSynced(unsure: readonly DeploymentName[]): void {
+  markSynced(unsure: readonly DeploymentName[]): void {
     this.#unsure = unsure;
-    for (const name of this.#inherited) if (!unsure.includes(name)) this.hearRoute(name, undefined);
+    for (const name of this.#inherited) if (!unsure.includes(name)) this.setRoute(name, undefined);
   }
 
   /** Stores the certificates. Returns false, and keeps the previous ones, if the store could not be read. */
-  hearServed({ thumbprint, pairs, certified, fault }: Served): boolean {
+  setCertificates({ thumbprint, pairs, certified, fault }: Served): boolean {
     if (fault !== undefined && thumbprint === undefined && pairs.size === 0) return false;
     this.#keys = {
       ...this.#keys,
@@ -84,16 +84,16 @@ export class Knowledge {
       certified,
       pems: [...pairs].map(([host, { pem }]) => [host, pem]),
     };
-    writeWhole(this.#directory, "keys.json", JSON.stringify(this.#keys));
+    writeAtomically(this.#directory, "keys.json", JSON.stringify(this.#keys));
     return true;
   }
 
   get claims(): readonly Claim[] {
-    return this.#readings().flatMap(({ claims }) => claims);
+    return this.#parsedRoutes().flatMap(({ claims }) => claims);
   }
 
   get invalid(): readonly InvalidItem[] {
-    return this.#readings().flatMap(({ invalid }) => invalid);
+    return this.#parsedRoutes().flatMap(({ invalid }) => invalid);
   }
 
   /** Recomputes and returns the host owners. `stored` is undefined if the store has not been read yet. */
@@ -106,11 +106,11 @@ export class Knowledge {
   }
 
   /** Returns the desired proxy state, and saves the routes and owners for the next controller. */
-  wanted(): Wanted {
-    writeWhole(this.#directory, "owners.json", ownersText(this.owners));
-    writeWhole(this.#directory, "routes.json", JSON.stringify([...this.#routes]));
+  wanted(): DesiredState {
+    writeAtomically(this.#directory, "owners.json", ownersText(this.owners));
+    writeAtomically(this.#directory, "routes.json", JSON.stringify([...this.#routes]));
     const { fallbackPem, thumbprint, certified, pems } = this.#keys;
-    return wantedOf({
+    return desiredStateOf({
       directory: this.#directory,
       listening: this.#listening,
       settings: this.#settings,
@@ -124,11 +124,11 @@ export class Knowledge {
     });
   }
 
-  #readings() {
+  #parsedRoutes() {
     return [...this.#routes].map(([name, route]) => {
-      const read = this.#read.get(route) ?? claimsOf(name, route, this.#listening);
-      this.#read.set(route, read);
-      return read;
+      const claimsCache = this.#claimsCache.get(route) ?? claimsOf(name, route, this.#listening);
+      this.#claimsCache.set(route, claimsCache);
+      return claimsCache;
     });
   }
 }

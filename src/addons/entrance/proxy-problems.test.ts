@@ -9,7 +9,15 @@ import { claimsOf } from "./wanted.ts";
 function siteWith(...states: readonly BackendStatus["state"][]): SiteHealth[] {
   const { claims } = claimsOf("shop/web", routeOf(["shop.test/api"], 80, []), listeningOf({}));
   return claims.map((claim) => ({
-    backend: { ...claim, key: "shop.test/api/", name: "b", kin: "k", rules: [], isPlain: true, servers: [] },
+    backend: {
+      ...claim,
+      key: "shop.test/api/",
+      name: "b",
+      poolGroup: "k",
+      rules: [],
+      isPlain: true,
+      servers: [],
+    },
     replicas: states.map((state, replica) => ({
       replica,
       node: "n1",

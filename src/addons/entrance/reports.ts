@@ -2,7 +2,7 @@
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import { gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 
 export interface Report {
   readonly problems: readonly ProgramProblem[];
@@ -16,10 +16,10 @@ const pollMs = 1_000;
  * report.
  */
 export async function keepReporting(
-  { client, signal, say }: Pick<Running, "client" | "signal" | "say">,
+  { client, signal, log }: Pick<RunContext, "client" | "signal" | "log">,
   current: () => Report | undefined,
 ): Promise<void> {
-  const reporter = new ProblemReporter(client, { signal, log: say });
+  const reporter = new ProblemReporter(client, { signal, log });
   let sent: { readonly gauges: readonly Gauge[]; readonly atMs: number } | undefined;
   for (; !signal.aborted; await sleep(pollMs, signal)) {
     const report = current();

@@ -19,11 +19,11 @@ export async function serveStatus(
 ): Promise<number> {
   const readers = new Set<Socket>();
   // Concurrent requests share one query to the proxy.
-  let underWay: Promise<string> | undefined;
+  let inFlight: Promise<string> | undefined;
   const line = (): Promise<string> =>
-    (underWay ??= status()
+    (inFlight ??= status()
       .then((one) => `${JSON.stringify(one)}\n`)
-      .finally(() => (underWay = undefined)));
+      .finally(() => (inFlight = undefined)));
   const server = createServer((socket) => {
     readers.add(socket);
     socket.on("close", () => readers.delete(socket)).on("error", () => socket.destroy());

@@ -12,7 +12,7 @@ import {
   type Certified,
 } from "./certificates/challenges.ts";
 import { addedBytesOf } from "./haproxy/buffers.ts";
-import { backendRules, fixed, flagKey, frameOf, plainRules } from "./haproxy/configuration.ts";
+import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
 import { serverOptions, type Server } from "./haproxy/servers.ts";
 import { proxySettingsOf, type ProxySettings } from "./haproxy/settings.ts";
@@ -28,7 +28,7 @@ export interface Backend extends Claim {
    * Hash of the site, deployment and access restrictions. Backends with the same hash can substitute for each
    * other.
    */
-  readonly kin: string;
+  readonly poolGroup: string;
   readonly rules: readonly string[];
   /** Whether the rules equal those of a spare backend. */
   readonly isPlain: boolean;
@@ -50,9 +50,9 @@ export interface Certificate {
   readonly pem: string;
 }
 
-export interface Wanted {
+export interface DesiredState {
   /** The base configuration: everything except the sites' backends. */
-  readonly frame: { readonly name: string; readonly text: string; readonly pages: ErrorPages };
+  readonly base: { readonly name: string; readonly text: string; readonly pages: ErrorPages };
   /** The sites' backends, with wildcards first. */
   readonly backends: readonly Backend[];
   readonly entries: ReadonlyMap<string, Entry>;
@@ -62,7 +62,7 @@ export interface Wanted {
   readonly running: ReadonlyMap<string, ReadonlySet<string>>;
 }
 
-export interface Facts {
+export interface DesiredStateInputs {
   readonly directory: string;
   readonly listening: Listening;
   readonly settings?: ProxySettings;
@@ -86,18 +86,18 @@ export function claimsOf(
   { further }: Listening,
 ): { readonly claims: readonly Claim[]; readonly invalid: readonly InvalidItem[] } {
   const { sites, faults } = readSites(settings, ports);
-  const unheard = sites.flatMap((site) =>
+  const closedPortErrors = sites.flatMap((site) =>
     site.kind === "tls" && site.listen !== httpsPort && !further.includes(site.listen)
       ? `${site.host}: the ingress does not listen on port ${site.listen}; open it with muster add ingress tls-ports=${[...further, site.listen].join(",")}`
       : [],
   );
   return {
     claims: sites.map((site) => ({ deployment, site, hasApi })),
-    invalid: [...faults.map(faultWords), ...unheard].map((fault) => ({ deployment, fault })),
+    invalid: [...faults.map(faultWords), ...closedPortErrors].map((fault) => ({ deployment, fault })),
   };
 }
 
-export function wantedOf(facts: Facts): Wanted {
+export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
   const { routes, owners, thumbprint, settings = proxySettingsOf({}) } = facts;
   const backends = facts.claims
     .filter((claim) => has(owners, claim) && claim.site.kind !== "closed")
@@ -106,15 +106,18 @@ export function wantedOf(facts: Facts): Wanted {
       (a, b) => Number(b.key.includes("*")) - Number(a.key.includes("*")) || (a.key < b.key ? -1 : 1),
     );
   const byKey = new Map(backends.map((backend) => [backend.key, backend]));
-  const text = frameOf({
+  const text = baseConfigOf({
     ...facts,
     settings,
     passesHttps: backends.some(({ site }) => site.kind === "tls" && site.listen === httpsPort),
-    silenceMs: Math.max(60_000, ...backends.map(({ site }) => (site.kind === "web" ? site.timeoutMs : 0))),
+    clientTimeoutMs: Math.max(
+      60_000,
+      ...backends.map(({ site }) => (site.kind === "web" ? site.timeoutMs : 0)),
+    ),
     addedBytes: Math.max(0, ...backends.map(({ site }) => addedBytesOf(site))),
   });
   return {
-    frame: { name: `frame-${digest(text, [...settings.pages])}`, text, pages: settings.pages },
+    base: { name: `frame-${digest(text, [...settings.pages])}`, text, pages: settings.pages },
     backends,
     entries: new Map<string, Entry>([
       ["!thumbprint", { to: thumbprint ?? "-" }],
@@ -138,7 +141,11 @@ export function wantedOf(facts: Facts): Wanted {
   };
 }
 
-function flagEntries({ claims, owners, certified = nothingCertified }: Facts): [string, Entry][] {
+function flagEntries({
+  claims,
+  owners,
+  certified = nothingCertified,
+}: DesiredStateInputs): [string, Entry][] {
   const sites = claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
   return [
     ...[...passedHosts(sites)].map((host) => flagKey("passed", host)),
@@ -154,7 +161,7 @@ function keyOf(host: string, place: string): string {
 function backendOf({ deployment, site }: Claim, route: Route | undefined): Backend {
   const key = keyOf(site.host, placeOf(site));
   const rules = backendRules(site, digest(key));
-  const kin = digest(key, deployment, site.kind, guardsOf(site));
+  const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
   const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
     if (site.kind !== "web" && site.kind !== "tls") return [];
     // Every node must pick the same address, because the sticky cookie is derived from it.
@@ -166,10 +173,19 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
     return { name, options, replica: { replica, node, address } };
   });
   const isPlain = rules.join("\n") === plainRules.join("\n");
-  return { deployment, site, key, name: `${kin}-${digest(rules)}`, kin, rules, isPlain, servers };
+  return {
+    deployment,
+    site,
+    key,
+    name: `${group}-${digest(rules)}`,
+    poolGroup: group,
+    rules,
+    isPlain,
+    servers,
+  };
 }
 
-export function guardsOf(site: Site): readonly unknown[] {
+export function accessRestrictionsOf(site: Site): readonly unknown[] {
   return site.kind === "closed" ? [] : [...site.addresses, ...(site.kind === "tls" ? [] : site.users)];
 }
 
@@ -192,7 +208,7 @@ function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const pathsOf = (name: string) =>
     placesOf(name)
       .filter((place) => place.startsWith("/"))
-      .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixed.closed] as const);
+      .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixedBackends.closed] as const);
   const isPassed = placesOf(host).includes(`:${httpsPort}`);
   const own = pathsOf(host);
   // The sites of a TLS passthrough host serve only plain HTTP, so no other host inherits them.
@@ -201,11 +217,11 @@ function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const inherited = (wildcard === undefined ? [] : pathsOf(wildcard)).filter(
     ([prefix]) => !own.some(([wider]) => prefix.startsWith(wider)),
   );
-  const otherwise = isPassed ? fixed.passed : fixed.unknown;
+  const otherwise = isPassed ? fixedBackends.passed : fixedBackends.unknown;
   const paths = [...new Map<string, Backend | string>([["/", otherwise], ...inherited, ...own])];
   if (paths.length === 1) return paths.map(([prefix, to]) => [`${host}${prefix}`, { to }]);
   const isGuarded = paths.some(([, to]) =>
-    typeof to === "string" ? to === fixed.closed : guardsOf(to.site).length > 0,
+    typeof to === "string" ? to === fixedBackends.closed : accessRestrictionsOf(to.site).length > 0,
   );
   return paths.flatMap(([prefix, to]): [string, Entry][] => {
     const mark = isGuarded ? digest(prefix.toLowerCase()) : "-";
@@ -219,22 +235,23 @@ function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
 function portEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
   const places = Object.keys(owners.get(host)?.places ?? {});
   const isOwn = ownWildcard(host, owners) !== undefined;
-  const isEnded = (port: string) => port === `:${httpsPort}` && places.some((one) => one.startsWith("/"));
+  const isTerminated = (port: string) =>
+    port === `:${httpsPort}` && places.some((one) => one.startsWith("/"));
   // A passthrough wildcard must not capture a host of another namespace, or a host whose TLS is terminated
   // here.
   const shielded = Object.keys(owners.get(wildcardOver(host))?.places ?? {}).filter(
-    (port) => port.startsWith(":") && (!isOwn || isEnded(port)),
+    (port) => port.startsWith(":") && (!isOwn || isTerminated(port)),
   );
   return [
     ...shielded.map((port): [string, Entry] => [
       keyOf(host, port),
-      { to: port === `:${httpsPort}` ? fixed.ending : fixed.refusing },
+      { to: port === `:${httpsPort}` ? fixedBackends.ending : fixedBackends.refusing },
     ]),
     ...places
       .filter((place) => place.startsWith(":"))
       .map((port): [string, Entry] => [
         keyOf(host, port),
-        { to: byKey.get(keyOf(host, port)) ?? fixed.refusing },
+        { to: byKey.get(keyOf(host, port)) ?? fixedBackends.refusing },
       ]),
   ];
 }

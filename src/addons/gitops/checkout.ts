@@ -97,28 +97,30 @@ export async function checkOut(
   signal: AbortSignal,
   paths: readonly string[] = ["."],
 ): Promise<Checkout> {
-  const asked = crypto.randomUUID();
+  const requestId = crypto.randomUUID();
   // Opening the pipe fails until the sidecar has opened it for reading.
-  const pipe = await soon(10, signal, () =>
+  const pipe = await retryFor(10, signal, () =>
     open(join(exchange, "ask"), constants.O_WRONLY | constants.O_NONBLOCK),
   );
   try {
     await writeFile(join(exchange, "patterns.next"), patternsOf(paths));
     await rename(join(exchange, "patterns.next"), join(exchange, "patterns"));
-    await pipe.write(`${asked}\n`);
+    await pipe.write(`${requestId}\n`);
   } finally {
     await pipe.close();
   }
-  const answer = await soon(4 * fetchSecondsMax + 40, signal, () => readFile(join(exchange, asked), "utf8"));
-  await rm(join(exchange, asked));
-  const [, commit, subject = ""] = /^([0-9a-f]{40,64}) (.*)/.exec(answer) ?? [];
+  const response = await retryFor(4 * fetchSecondsMax + 40, signal, () =>
+    readFile(join(exchange, requestId), "utf8"),
+  );
+  await rm(join(exchange, requestId));
+  const [, commit, subject = ""] = /^([0-9a-f]{40,64}) (.*)/.exec(response) ?? [];
   if (commit !== undefined) return { commit, subject: subject.slice(0, 200), folder: join(exchange, "tree") };
-  if (/No space left on device|unable to write file/.test(answer))
+  if (/No space left on device|unable to write file/.test(response))
     throw new Error(
       `the commit exceeds the limit of ${checkoutMiBMax} MiB: narrow path=, and enable uploadpack.allowFilter on the git server`,
     );
   const why =
-    answer
+    response
       .slice(1)
       .trim()
       .replace(/\s*\n\s*/g, " ") || `git timed out (the limit for a fetch is ${fetchSecondsMax} s)`;
@@ -126,7 +128,7 @@ export async function checkOut(
   throw new Error(`the repository cannot be fetched: ${why.replace(/ after \d+ ms/g, "")}`);
 }
 
-async function soon<T>(seconds: number, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
+async function retryFor<T>(seconds: number, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
   for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs;) {
     const result = await attempt().catch(() => undefined);
     if (result !== undefined) return result;

@@ -1,13 +1,17 @@
 import { expect, test } from "bun:test";
-import { decide, type Wanted } from "./decide.ts";
+import { decide, type DesiredDeployment } from "./decide.ts";
 
-const one = (name: string, has: Wanted["has"], more: Partial<Wanted> = {}): Wanted => ({
+const one = (
+  name: string,
+  has: DesiredDeployment["has"],
+  more: Partial<DesiredDeployment> = {},
+): DesiredDeployment => ({
   name,
   has,
   version: "v2",
   fields: [],
   after: [],
-  heirs: [],
+  newHostOwners: [],
   isDown: false,
   ...more,
 });
@@ -69,7 +73,8 @@ test("a held update is not drift, and an unresponsive deployment is skipped", ()
 });
 
 test("a deployment that gives up a host is applied with the new owner, and waits until that one can serve", () => {
-  const decided = (heir: Wanted) => decide([one("old", "other-fields", { heirs: ["web"] }), heir], [], false);
+  const decided = (heir: DesiredDeployment) =>
+    decide([one("old", "other-fields", { newHostOwners: ["web"] }), heir], [], false);
   expect(decided(one("web", "same")).declared).toEqual(["old", "web"]);
   expect(decided(one("web", "other-version", { isDown: true })).declared).toEqual(["old", "web"]);
   for (const heir of [

@@ -1,12 +1,12 @@
 /** Decides which of a commit's deployments to apply now, and which to skip. */
 import type { Standing } from "../../applying/deployments/standing.ts";
 
-export interface Wanted extends Standing {
+export interface DesiredDeployment extends Standing {
   readonly name: string;
   /** The names in the deployment's `after` field. */
   readonly after: readonly string[];
   /** The deployments that take over some of this deployment's hosts. */
-  readonly heirs: readonly string[];
+  readonly newHostOwners: readonly string[];
   /** Whether the deployment exists but lacks a ready replica. */
   readonly isDown: boolean;
 }
@@ -19,7 +19,7 @@ export interface Failed {
 
 export interface Decision {
   /** The deployments that differ from the commit and must be applied. */
-  readonly differing: readonly Wanted[];
+  readonly differing: readonly DesiredDeployment[];
   /**
    * The names to apply: the differing deployments, the prerequisites that their updates wait for, and the new
    * owners of their hosts.
@@ -35,7 +35,11 @@ export interface Decision {
  * - `remembered` holds earlier failures, because the fleet forgets a failure on the next apply.
  * - `isNew` is true until the commit has been fully applied.
  */
-export function decide(all: readonly Wanted[], remembered: readonly Failed[], isNew: boolean): Decision {
+export function decide(
+  all: readonly DesiredDeployment[],
+  remembered: readonly Failed[],
+  isNew: boolean,
+): Decision {
   const failed = all.flatMap(({ name, version, has, failure }) => {
     // If the fleet has the failed version again, a user has retried it, so the remembered failure is dropped.
     const isAway = has === "other-version" || has === "nothing" || has === "unknown";
@@ -43,35 +47,36 @@ export function decide(all: readonly Wanted[], remembered: readonly Failed[], is
     const cause = before?.cause ?? failure;
     return cause === undefined ? [] : [{ name, version, cause }];
   });
-  const stuck = new Set(failed.map(({ name }) => name));
+  const blocked = new Set(failed.map(({ name }) => name));
   const waiting: string[] = [];
-  for (const { name } of all.filter((one) => one.has === "unknown" && !stuck.has(one.name))) {
-    stuck.add(name);
+  for (const { name } of all.filter((one) => one.has === "unknown" && !blocked.has(one.name))) {
+    blocked.add(name);
     waiting.push(`${name} waits: its leader does not respond`);
   }
   // `apply` keeps a host on its old deployment until the new owner runs, but only if both are applied
   // together.
-  const cannotServe = all.filter(({ name, has, isDown }) => stuck.has(name) || (has === "same" && isDown));
-  for (const { name, heirs } of all.filter((one) => !stuck.has(one.name))) {
-    const heir = cannotServe.find((one) => heirs.includes(one.name));
-    if (heir === undefined) continue;
-    stuck.add(name);
-    waiting.push(`${name} keeps its host names until ${heir.name} runs`);
+  const cannotServe = all.filter(({ name, has, isDown }) => blocked.has(name) || (has === "same" && isDown));
+  for (const { name, newHostOwners } of all.filter((one) => !blocked.has(one.name))) {
+    const newOwner = cannotServe.find((one) => newHostOwners.includes(one.name));
+    if (newOwner === undefined) continue;
+    blocked.add(name);
+    waiting.push(`${name} keeps its host names until ${newOwner.name} runs`);
   }
   // Iterating a Set also visits entries added during the loop. Only updates are blocked here, because a new
   // deployment waits for its prerequisites automatically.
-  for (const other of stuck)
+  for (const other of blocked)
     for (const { name, has, after } of all)
-      if (has === "other-version" && after.includes(other) && !stuck.has(name)) {
-        stuck.add(name);
+      if (has === "other-version" && after.includes(other) && !blocked.has(name)) {
+        blocked.add(name);
         waiting.push(`${name} waits for ${other}`);
       }
-  const free = all.filter(({ name }) => !stuck.has(name));
+  const free = all.filter(({ name }) => !blocked.has(name));
   const differing = free.filter(({ has }) => has !== "same" && (has !== "held" || isNew));
   const declared = new Set(differing.map(({ name }) => name));
   for (const name of declared) {
-    const { after = [], heirs = [] } = free.find((one) => one.name === name) ?? {};
-    for (const other of [...after, ...heirs]) if (free.some((one) => one.name === other)) declared.add(other);
+    const { after = [], newHostOwners = [] } = free.find((one) => one.name === name) ?? {};
+    for (const other of [...after, ...newHostOwners])
+      if (free.some((one) => one.name === other)) declared.add(other);
   }
   return { differing, declared: [...declared], failed, waiting };
 }

@@ -7,7 +7,7 @@ import { refuseUnreadPrune } from "../../applying/unread.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { Running, Values } from "../shipped.ts";
+import type { RunContext, Values } from "../shipped.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 
@@ -23,7 +23,7 @@ export const sourceOf = (values: Values): string =>
  * it as owned by the add-on.
  */
 export async function readCommit(
-  { self, values, signal }: Pick<Running, "self" | "values" | "signal">,
+  { self, values, signal }: Pick<RunContext, "self" | "values" | "signal">,
   folder: string,
   onAccess: (path: string) => void = () => {},
 ): Promise<Projects> {

@@ -2,7 +2,7 @@
  * The GitOps add-on, which keeps a namespace in sync with a git repository. Documented in
  * docs/guides/gitops.md.
  */
-import type { Running, Addon, Values } from "../shipped.ts";
+import type { RunContext, Addon, Values } from "../shipped.ts";
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
 import { sparseCheckOut } from "./sparse.ts";
@@ -10,8 +10,8 @@ import { sparseCheckOut } from "./sparse.ts";
 const isHttps = (url = ""): boolean => url.startsWith("https:");
 const isSsh = (url = ""): boolean => !/^(https?|git):/.test(url);
 const hostKeyPattern = /(?:^|\s)((?:ssh|ecdsa)-[\w@.-]+ [A-Za-z0-9+/]{32,}=*)/g;
-const expecting = (pattern: RegExp, words: string) => (value: string) =>
-  pattern.test(value) ? undefined : `expected ${words}`;
+const expecting = (pattern: RegExp, description: string) => (value: string) =>
+  pattern.test(value) ? undefined : `expected ${description}`;
 
 function repositoryFault(url: string): string | undefined {
   if (/^(https?:\/\/[^/]*@|\w+:\/\/[^/@]*:[^/@]*@)|\?/.test(url))
@@ -40,7 +40,7 @@ export function fetchVariables({ repository = "", branch, user = "", ca = "", ..
  * Throws if a token would be sent over http://. Release 0.2.0 accepted that combination, and its stored
  * script would send the token on any request.
  */
-export async function refusePlainToken({ client, self, values }: Running): Promise<void> {
+export async function refusePlainToken({ client, self, values }: RunContext): Promise<void> {
   if (!values["repository"]?.startsWith("http:")) return;
   const { containers } = (await client.inspect(self)).spec.template;
   if (containers.some(({ files }) => files.some(({ path }) => path === "/run/secrets/token")))

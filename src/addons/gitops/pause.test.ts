@@ -29,7 +29,7 @@ beforeEach(async () => {
 afterEach(() => node.close());
 
 const muster = (words: string, input?: string) => node.muster(`${words} -n shop`, input);
-const running = (signal: AbortSignal) => ({ client, self, values: { every: "9999m" }, signal, say() {} });
+const running = (signal: AbortSignal) => ({ client, self, values: { every: "9999m" }, signal, log() {} });
 const oneRound = () => round(running(new AbortController().signal), async () => head);
 const desired = async () => (await client.inspect({ ...self, name: "web" })).desired;
 

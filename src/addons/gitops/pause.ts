@@ -4,12 +4,12 @@
  */
 import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/store.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 
 const pollMs = 2_000;
 
 /** Returns the version of the pause value, or undefined if the add-on is not paused. */
-export async function readPause({ client, self }: Pick<Running, "client" | "self">, stale = false) {
+export async function readPause({ client, self }: Pick<RunContext, "client" | "self">, stale = false) {
   return (await client.stores.get(self, pauseKey, { stale }))?.version;
 }
 
@@ -17,7 +17,7 @@ export async function readPause({ client, self }: Pick<Running, "client" | "self
  * Calls `onChange` after each pause and resume, until the signal aborts. Store errors are ignored here,
  * because the rounds report them.
  */
-export async function watchPause(running: Running, onChange: () => void): Promise<void> {
+export async function watchPause(running: RunContext, onChange: () => void): Promise<void> {
   for (let seen: number | undefined; !running.signal.aborted;) {
     const version = await readPause(running).catch(() => seen);
     if (version !== seen) onChange();

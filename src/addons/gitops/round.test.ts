@@ -37,7 +37,7 @@ async function push(files: Readonly<Record<string, string>>): Promise<void> {
 }
 
 async function look(values: Values = {}, checkOut = async () => head): Promise<Status> {
-  await round({ client, self, values, signal, say: (line) => said.push(line) }, checkOut);
+  await round({ client, self, values, signal, log: (line) => said.push(line) }, checkOut);
   return (await readStatus(client, self, false)).status;
 }
 
@@ -421,7 +421,7 @@ test("a commit is rejected if the repository lacks a value, and other notes appe
 });
 
 test("a stored add-on with a token for http:// refuses to fetch", async () => {
-  const running = { client, self, values: { repository: "http://example.org/a" }, signal, say() {} };
+  const running = { client, self, values: { repository: "http://example.org/a" }, signal, log() {} };
   await byHand("apply -f -", service("gitops"));
   await refusePlainToken(running);
   await byHand(

@@ -16,9 +16,9 @@ import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import type { Checkout } from "./checkout.ts";
-import { decide, type Wanted } from "./decide.ts";
+import { decide, type DesiredDeployment } from "./decide.ts";
 import { readCommit, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";
 import { readPause } from "./pause.ts";
 import { managerOf, readStatus, statusKey, statusLines, type Status } from "./status.ts";
@@ -27,8 +27,8 @@ import { managerOf, readStatus, statusKey, statusLines, type Status } from "./st
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
 
 /** Runs one round and returns the new status. Rejects if the store cannot be read or written. */
-export async function round(running: Running, checkOut: () => Promise<Checkout>): Promise<Status> {
-  const { client, self, say, signal } = running;
+export async function round(running: RunContext, checkOut: () => Promise<Checkout>): Promise<Status> {
+  const { client, self, log, signal } = running;
   let { status, version } = await readStatus(client, self, false);
   const save: Save = async (change, isFence = false) => {
     const next = { ...status, trouble: undefined, pauseVersion: undefined, ...change };
@@ -36,13 +36,13 @@ export async function round(running: Running, checkOut: () => Promise<Checkout>)
     const bytes = Buffer.from(JSON.stringify(next));
     const condition = version === undefined ? { ifAbsent: true } : { ifVersion: version };
     ({ version } = await client.stores.put(self, statusKey, bytes, condition));
-    const said = new Set(
+    const logged = new Set(
       next.commit?.id === status.commit?.id ? statusLines({ ...status, putBack: [] }) : [],
     );
     const putBack = next.putBack.filter((one) => !status.putBack.includes(one));
-    for (const line of statusLines({ ...next, putBack })) if (!said.has(line)) say(line);
+    for (const line of statusLines({ ...next, putBack })) if (!logged.has(line)) log(line);
     if (next.pauseVersion !== status.pauseVersion)
-      say(next.pauseVersion === undefined ? "resumed" : "paused");
+      log(next.pauseVersion === undefined ? "resumed" : "paused");
     status = next;
   };
   const pauseVersion = await readPause(running);
@@ -50,7 +50,7 @@ export async function round(running: Running, checkOut: () => Promise<Checkout>)
   if (pauseVersion !== undefined) return save({ pauseVersion }).then(() => status);
   try {
     checkout = await checkOut();
-    await follow(running, checkout, status, save);
+    await applyCommit(running, checkout, status, save);
   } catch (error) {
     if (signal.aborted) throw error;
     await save({
@@ -67,8 +67,13 @@ export async function round(running: Running, checkOut: () => Promise<Checkout>)
 /** Saves a status change. With `isFence`, writes even if nothing changed, to fence other instances. */
 type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
 
-async function follow(running: Running, checkout: Checkout, before: Status, save: Save): Promise<void> {
-  const { client, self, values, say } = running;
+async function applyCommit(
+  running: RunContext,
+  checkout: Checkout,
+  before: Status,
+  save: Save,
+): Promise<void> {
+  const { client, self, values, log } = running;
   const source = sourceOf(values);
   const known = before.commit?.id === checkout.commit ? before.commit : undefined;
   const commit = known ?? { id: checkout.commit, subject: checkout.subject, seenMs: Date.now() };
@@ -84,7 +89,7 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
       .filter(isKnown)
       .filter(({ status }) => status === "active");
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
-    const left = removedFrom(projects, owned, values, before.source);
+    const removed = removedFrom(projects, owned, values, before.source);
     const notes = [
       ...projects.notes,
       ...owned
@@ -95,9 +100,9 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
     ]
       .slice(0, linesMax)
       .map((note) => note.slice(0, lineLengthMax));
-    const wanted: Wanted[] = [];
+    const wanted: DesiredDeployment[] = [];
     const moves = hostMovesOf({ specs, live: views, pruned: [], isOperator: false });
-    for (const spec of specs) wanted.push(await wantedOf(running, spec, views, moves));
+    for (const spec of specs) wanted.push(await desiredDeploymentOf(running, spec, views, moves));
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting];
@@ -108,14 +113,14 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
       .map(({ name }) => name);
-    const prune = left.length > 0 && failed.length + waiting.length === 0;
-    const staying = new Set(left.map(({ name }) => name));
+    const prune = removed.length > 0 && failed.length + waiting.length === 0;
+    const notYetPruned = new Set(removed.map(({ name }) => name));
     if (declared.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
       await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
       // `apply` moves hosts without downtime only to deployments that are part of the same apply.
       const movesHosts =
-        prune && starting.length === 0 && left.some(({ spec }) => spec.programs !== undefined);
+        prune && starting.length === 0 && removed.some(({ spec }) => spec.programs !== undefined);
       const declarations = specs
         .filter(({ name, programs }) => declared.includes(name) || (movesHosts && programs !== undefined))
         .map((spec) => ({ kind: "deployment", spec }) as const);
@@ -126,22 +131,22 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
         { prune, areRunning: async () => starting.length === 0 },
       );
       const isUntouched = isNew && !writes.some(({ answer }) => answer.changed);
-      if (refusals.some((one) => isUntouched || !isFaultOfCommit(one))) throw new AggregateError(refusals);
+      if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
       for (const { key, answer, end } of writes) {
         const one = differing.find(({ name }) => name === key.name);
         const wasDue = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
-        if (end !== undefined) staying.delete(key.name);
-        if (end !== undefined) say(`${key.name}: deleted`);
+        if (end !== undefined) notYetPruned.delete(key.name);
+        if (end !== undefined) log(`${key.name}: deleted`);
         else if (one === undefined || !answer.changed) continue;
-        else if (isNew || wasDue) say(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
+        else if (isNew || wasDue) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
         else putBack = [...putBack, { atMs: Date.now(), what: driftWords(one) }].slice(-putBackMax);
       }
     }
-    const isOnlyWaiting = staying.size > 0 && faults.length + failed.length === 0;
+    const isOnlyWaiting = notYetPruned.size > 0 && faults.length + failed.length === 0;
     const once = isOnlyWaiting ? `these are running: ${starting.join(", ")}` : "the rest is applied";
     faults.push(
-      ...[...staying].map((name) => `${name} will be deleted once ${once}`.slice(0, lineLengthMax)),
+      ...[...notYetPruned].map((name) => `${name} will be deleted once ${once}`.slice(0, lineLengthMax)),
     );
     const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
     await save({
@@ -155,28 +160,28 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
       isOnlyWaiting,
     });
   } catch (error) {
-    if (!isNew || !isFaultOfCommit(error)) throw error;
+    if (!isNew || !isCausedByCommit(error)) throw error;
     await save({ commit, outcome: "refused", notes: [], faults: linesOf(error).slice(0, linesMax) });
   }
 }
 
-async function wantedOf(
-  { client, self }: Running,
+async function desiredDeploymentOf(
+  { client, self }: RunContext,
   spec: DeploymentSpec,
   views: readonly DeploymentView[],
   moves: readonly HostMove[],
-): Promise<Wanted> {
+): Promise<DesiredDeployment> {
   const view = views.find(({ name }) => name === spec.name);
   const owner = view && managerOf(view, views);
   if (owner !== undefined && owner.name !== self.name)
     throw unusable(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in only one repository");
   const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
-  const heirs = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
+  const newHostOwners = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
   const isDown = spec.replicas > 0 && view?.running === 0;
-  return { name: spec.name, after, heirs, isDown, ...(await standingOf(client, spec, view)) };
+  return { name: spec.name, after, newHostOwners, isDown, ...(await standingOf(client, spec, view)) };
 }
 
-function driftWords({ name, has, fields }: Wanted): string {
+function driftWords({ name, has, fields }: DesiredDeployment): string {
   return `${name}, ${has === "nothing" ? "which was deleted" : `changed in ${fields.join(", ")}`}`.slice(
     0,
     lineLengthMax,
@@ -194,8 +199,8 @@ const refusingCodes: readonly string[] = [
   "conflict",
 ];
 
-function isFaultOfCommit(error: unknown): boolean {
-  if (error instanceof AggregateError) return error.errors.every(isFaultOfCommit);
+function isCausedByCommit(error: unknown): boolean {
+  if (error instanceof AggregateError) return error.errors.every(isCausedByCommit);
   return (
     error instanceof CommandFailure ||
     (error instanceof ProblemError && refusingCodes.includes(error.problem.code))

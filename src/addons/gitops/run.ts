@@ -1,7 +1,7 @@
 /** The add-on's main loop, which runs one reconcile round per polling interval. */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import type { Checkout } from "./checkout.ts";
 import { watchPause } from "./pause.ts";
 import { problemsOf } from "./problems.ts";
@@ -10,11 +10,11 @@ import { linesOf, round } from "./round.ts";
 const retryMs = 10_000;
 
 export async function run(
-  running: Running,
+  running: RunContext,
   checkOut: (signal: AbortSignal) => Promise<Checkout>,
 ): Promise<void> {
-  const { client, self, values, say } = running;
-  const reporter = new ProblemReporter(client, { signal: running.signal, log: say });
+  const { client, self, values, log } = running;
+  const reporter = new ProblemReporter(client, { signal: running.signal, log });
   const every = values["every"] ?? "";
   const everyMs = Number.parseInt(every, 10) * (every.endsWith("m") ? 60_000 : 1000);
   // A pause or resume aborts a fetch or a sleep, but never an apply.
@@ -29,7 +29,7 @@ export async function run(
     );
     if (signal.aborted) continue;
     reporter.report(problemsOf(self, status, Date.now()));
-    if (failure !== logged) say(failure || "recovered");
+    if (failure !== logged) log(failure || "recovered");
     logged = failure;
     await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, signal);
   }

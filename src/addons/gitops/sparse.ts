@@ -4,7 +4,7 @@
  */
 import { join, normalize } from "node:path";
 import { isCovered, neededPaths, outermost } from "../../applying/needed-paths.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import { checkOut, type Checkout } from "./checkout.ts";
 import { pathsOf, readCommit } from "./declarations.ts";
 
@@ -12,7 +12,7 @@ import { pathsOf, readCommit } from "./declarations.ts";
 const partialFetchesMax = 6;
 
 export function sparseCheckOut(
-  running: Pick<Running, "self" | "values" | "signal">,
+  running: Pick<RunContext, "self" | "values" | "signal">,
   exchange: string,
 ): (signal: AbortSignal) => Promise<Checkout> {
   const given = outermost(pathsOf(running.values).map((path) => normalize(`${path}/`).slice(0, -1)));

@@ -65,8 +65,8 @@ export function statusLines(
   { commit, outcome, faults, failed, notes, putBack, trouble: problem }: Status,
   nowMs?: number,
 ): readonly string[] {
-  const ago = (words: string, ms: number): string =>
-    nowMs === undefined ? "" : ` (${words}${formatAge(nowMs - ms)} ago)`;
+  const ago = (prefix: string, ms: number): string =>
+    nowMs === undefined ? "" : ` (${prefix}${formatAge(nowMs - ms)} ago)`;
   return [
     ...(commit && outcome
       ? [

@@ -39,7 +39,7 @@ function idOf(...parts: readonly unknown[]): string {
  * Returns the message for a deployment event. `bookmark` is the stream's position in the deployment's history
  * before this event.
  */
-export function ofDeployment(
+export function deploymentMessage(
   prefix: string,
   line: EventLine,
   bookmark: string | undefined,
@@ -60,7 +60,7 @@ export function ofDeployment(
   });
 }
 
-export function ofMachine(prefix: string, event: NodeEvent, machine: NodeView | undefined): Message {
+export function nodeMessage(prefix: string, event: NodeEvent, machine: NodeView | undefined): Message {
   const { node, nodeName, kind, atMs } = event;
   const body = { ...event, ...(machine === undefined ? {} : { machine }) };
   return { subject: subjectOf(prefix, "machine", nodeName, kind), id: idOf(node, kind, atMs), body };
@@ -69,12 +69,12 @@ export function ofMachine(prefix: string, event: NodeEvent, machine: NodeView | 
 /**
  * The position that a stream has reached: a bookmark for each deployment, and the last state of each node.
  */
-export class Standing {
+export class StreamPosition {
   readonly bookmarks = new Map<string, string>();
   readonly machines = new Map<string, { readonly is: NodeView; readonly atMs: number }>();
 
   /** Records a message body. Must be called in stream order. Messages from other publishers are ignored. */
-  note(body: unknown): void {
+  record(body: unknown): void {
     if (typeof body !== "object" || body === null) return;
     const known = body as Body;
     if ("deployment" in known) {

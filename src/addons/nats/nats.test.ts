@@ -10,12 +10,12 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Values } from "../shipped.ts";
-import { ofMachine } from "./messages.ts";
+import { nodeMessage } from "./messages.ts";
 import { nats } from "./nats.ts";
 
 test("a name is escaped into a single subject token", () => {
   const event = { node: "a" as NodeId, nodeName: "n1.example *>", kind: "dead", atMs: 0, cause: "" } as const;
-  expect(ofMachine("muster", event, undefined).subject).toBe("muster.machine.n1%2Eexample%20%2A%3E.dead");
+  expect(nodeMessage("muster", event, undefined).subject).toBe("muster.machine.n1%2Eexample%20%2A%3E.dead");
 });
 
 test("a server URL with credentials is rejected", () => {
@@ -71,7 +71,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       ...more,
     };
     const [client, self] = [new MusterClient(node.socketPath), { namespace: "muster", name: "nats" }];
-    const running = nats.run({ client, self, values, signal: over.signal, say: (line) => said.push(line) });
+    const running = nats.run({ client, self, values, signal: over.signal, log: (line) => said.push(line) });
     stops.push(() => (over.abort(), running.catch(() => {})));
     return running;
   }

@@ -3,8 +3,8 @@
  */
 import { namespacesParameter, type Addon } from "../shipped.ts";
 
-function expecting(form: RegExp, words: string): (value: string) => string | undefined {
-  return (value) => (form.test(value) ? undefined : `expected ${words}`);
+function expecting(form: RegExp, description: string): (value: string) => string | undefined {
+  return (value) => (form.test(value) ? undefined : `expected ${description}`);
 }
 
 function serverFault(value: string): string | undefined {

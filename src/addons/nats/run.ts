@@ -11,21 +11,21 @@ import { NodeNews } from "../../client/streams/node-news.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch.ts";
-import { namespacesIn, type Running } from "../shipped.ts";
-import { ofDeployment, ofMachine, type Message, type Standing } from "./messages.ts";
-import { openStream, Unfit, type Stream } from "./stream.ts";
+import { namespacesIn, type RunContext } from "../shipped.ts";
+import { deploymentMessage, nodeMessage, type Message, type StreamPosition } from "./messages.ts";
+import { openStream, PermanentError, type Stream } from "./stream.ts";
 
 /** Maximum number of node events to queue in memory. Nodes have no history to replay from. */
-const waitingMax = 10_000;
+const queueLengthMax = 10_000;
 /** Number of consecutive failures after which a problem is reported. The attempts take at least 3 s. */
 const failuresReported = 4;
 
-export async function publishEvents(running: Running): Promise<void> {
-  const { values, say } = running;
-  const over = new AbortController();
-  const signal = AbortSignal.any([running.signal, over.signal]);
-  const waiting: Message[] = [];
-  const reporter = new ProblemReporter(running.client, { signal, log: say });
+export async function publishEvents(running: RunContext): Promise<void> {
+  const { values, log } = running;
+  const finished = new AbortController();
+  const signal = AbortSignal.any([running.signal, finished.signal]);
+  const queue: Message[] = [];
+  const reporter = new ProblemReporter(running.client, { signal, log });
   let machines: Promise<void> | undefined;
   let failures = 0;
   try {
@@ -35,18 +35,22 @@ export async function publishEvents(running: Running): Promise<void> {
       let stream: Stream | undefined;
       try {
         stream = await openStream(values);
-        say(`publishing to the stream ${values["stream"]} at ${values["server"]}`);
-        machines ??= watchMachines({ ...running, signal }, stream.standing, waiting).catch((error) =>
-          over.abort(error),
+        log(`publishing to the stream ${values["stream"]} at ${values["server"]}`);
+        machines ??= watchMachines({ ...running, signal }, stream.position, queue).catch((error) =>
+          finished.abort(error),
         );
         const closed = stream.closed.then(() => Promise.reject(new Error("the connection was closed")));
         failures = 0;
         reporter.report([]);
-        await Promise.race([tellDeployments(session, stream), tellWaiting(session, stream, waiting), closed]);
+        await Promise.race([
+          publishDeploymentEvents(session, stream),
+          publishQueued(session, stream, queue),
+          closed,
+        ]);
       } catch (error) {
-        if (error instanceof Unfit) throw error;
+        if (error instanceof PermanentError) throw error;
         const why = errorMessage(error);
-        if (failures++ === 0) say(`cannot publish to ${values["server"]}, so events are queued: ${why}`);
+        if (failures++ === 0) log(`cannot publish to ${values["server"]}, so events are queued: ${why}`);
         const message = `events are not published to ${values["server"]}: ${why}`;
         if (failures >= failuresReported)
           reporter.report([
@@ -58,14 +62,17 @@ export async function publishEvents(running: Running): Promise<void> {
       }
       await sleep(Math.min(5_000, 250 * 2 ** failures), signal);
     }
-    over.signal.throwIfAborted();
+    finished.signal.throwIfAborted();
   } finally {
-    over.abort();
+    finished.abort();
   }
 }
 
-async function tellDeployments({ client, values, signal }: Running, stream: Stream): Promise<void> {
-  const { bookmarks } = stream.standing;
+async function publishDeploymentEvents(
+  { client, values, signal }: RunContext,
+  stream: Stream,
+): Promise<void> {
+  const { bookmarks } = stream.position;
   const namespaces = namespacesIn(values);
   const request = { kinds: ["event"], have: { event: Object.fromEntries(bookmarks) } } as const;
   for await (const line of watchFleet(client, request, { signal })) {
@@ -74,19 +81,19 @@ async function tellDeployments({ client, values, signal }: Running, stream: Stre
     // Skip events that were already published, but that the stream's retention limits have dropped along with
     // their bookmark.
     if (bookmark === undefined && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
-    const message = ofDeployment(values["prefix"] ?? "", line, bookmark);
+    const message = deploymentMessage(values["prefix"] ?? "", line, bookmark);
     if (message === undefined) continue;
     await stream.publish(message);
-    stream.standing.note(message.body);
+    stream.position.record(message.body);
   }
 }
 
-async function tellWaiting({ signal }: Running, stream: Stream, waiting: Message[]): Promise<void> {
+async function publishQueued({ signal }: RunContext, stream: Stream, queue: Message[]): Promise<void> {
   while (!signal.aborted) {
-    const [message] = waiting;
+    const [message] = queue;
     if (message === undefined) await sleep(50);
     else await stream.publish(message);
-    if (message !== undefined && waiting[0] === message) waiting.shift();
+    if (message !== undefined && queue[0] === message) queue.shift();
   }
 }
 
@@ -95,27 +102,27 @@ async function tellWaiting({ signal }: Running, stream: Stream, waiting: Message
  * previous replica's node is published too.
  */
 async function watchMachines(
-  { client, values, signal, say }: Running,
-  standing: Standing,
-  waiting: Message[],
+  { client, values, signal, log }: RunContext,
+  position: StreamPosition,
+  queue: Message[],
 ): Promise<void> {
   const news = new NodeNews();
-  const unheard = new Set<string>();
-  for (const { is, atMs } of standing.machines.values()) {
+  const unseen = new Set<string>();
+  for (const { is, atMs } of position.machines.values()) {
     news.hear({ node: is.name, version: "", is }, { nowMs: atMs, isFirst: true });
-    unheard.add(is.name);
+    unseen.add(is.name);
   }
-  const hear = (line: NodeLine): void => {
-    unheard.delete(line.node);
+  const handleLine = (line: NodeLine): void => {
+    unseen.delete(line.node);
     for (const event of news.hear(line, { nowMs: Date.now(), isFirst: false }))
       if (
-        waiting.push(ofMachine(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >
-        waitingMax
+        queue.push(nodeMessage(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >
+        queueLengthMax
       )
-        say(`the event queue is full; dropped ${waiting.shift()?.subject}`);
+        log(`the event queue is full; dropped ${queue.shift()?.subject}`);
   };
   for await (const line of watchFleet(client, { kinds: ["node"] }, { signal })) {
-    if ("node" in line) hear(line);
-    if ("synced" in line) for (const node of unheard) hear({ node, gone: true });
+    if ("node" in line) handleLine(line);
+    if ("synced" in line) for (const node of unseen) handleLine({ node, gone: true });
   }
 }

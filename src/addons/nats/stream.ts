@@ -19,13 +19,13 @@ import {
   type NatsConnection,
 } from "@nats-io/transport-node";
 import type { Values } from "../shipped.ts";
-import { Standing, type Message } from "./messages.ts";
+import { StreamPosition, type Message } from "./messages.ts";
 
 /** A configuration error that retrying cannot fix. */
-export class Unfit extends Error {}
+export class PermanentError extends Error {}
 
 export interface Stream {
-  readonly standing: Standing;
+  readonly position: StreamPosition;
   /**
    * The time before which the stream's retention limits have dropped all messages, or 0 if none were dropped.
    */
@@ -36,7 +36,7 @@ export interface Stream {
   close(): Promise<void>;
 }
 
-const answerMs = 5_000;
+const requestTimeoutMs = 5_000;
 
 /**
  * Connects and opens the stream. Automatic reconnection is off, because after a disconnect the stream must be
@@ -46,7 +46,13 @@ export async function openStream(values: Values): Promise<Stream> {
   const { server = "", stream: name = "", prefix = "", user, password, token, creds, ca } = values;
   const servers = server.split(",").map((one) => one.trim().toLowerCase());
   const connection = await connect({
-    ...{ servers, name: "muster", reconnect: false, timeout: answerMs, pingInterval: 2 * answerMs },
+    ...{
+      servers,
+      name: "muster",
+      reconnect: false,
+      timeout: requestTimeoutMs,
+      pingInterval: 2 * requestTimeoutMs,
+    },
     ...(user === undefined ? {} : { user, pass: password ?? "" }),
     ...(token === undefined ? {} : { token: token.trim() }),
     ...(creds === undefined
@@ -59,16 +65,16 @@ export async function openStream(values: Values): Promise<Stream> {
         : {}),
   }).catch((error: unknown) => {
     if (!(error instanceof AuthorizationError)) throw error;
-    throw new Unfit(
+    throw new PermanentError(
       `${server} rejected the credentials: set user and password, token, or creds, as the server requires`,
     );
   });
   try {
-    const manager = await jetstreamManager(connection, { timeout: answerMs, checkAPI: false });
-    const { state } = await foundOrMade(manager, name, prefix);
-    const client = jetstream(connection, { timeout: answerMs });
+    const manager = await jetstreamManager(connection, { timeout: requestTimeoutMs, checkAPI: false });
+    const { state } = await ensureStream(manager, name, prefix);
+    const client = jetstream(connection, { timeout: requestTimeoutMs });
     return {
-      standing: await standingOf(connection, name, prefix),
+      position: await readPosition(connection, name, prefix),
       keptSinceMs: state.first_seq > 1 ? Date.parse(state.messages > 0 ? state.first_ts : state.last_ts) : 0,
       async publish({ subject, id, body }) {
         await client.publish(subject, JSON.stringify(body), { msgID: id, expect: { streamName: name } });
@@ -88,47 +94,55 @@ export async function openStream(values: Values): Promise<Stream> {
         { cause: error },
       );
     // A cluster without a leader returns 503, which is temporary.
-    const isLasting =
+    const isPermanent =
       cause instanceof JetStreamApiError &&
       (cause.status !== 503 || cause.code === JetStreamApiCodes.JetStreamNotEnabledForAccount);
-    throw isLasting ? new Unfit(`${server} rejected the stream ${name}: ${cause.message}`) : error;
+    throw isPermanent ? new PermanentError(`${server} rejected the stream ${name}: ${cause.message}`) : error;
   }
 }
 
 /** Returns the stream, creating it if needed. An existing stream's configuration is not changed. */
-async function foundOrMade({ streams }: JetStreamManager, name: string, prefix: string): Promise<StreamInfo> {
+async function ensureStream(
+  { streams }: JetStreamManager,
+  name: string,
+  prefix: string,
+): Promise<StreamInfo> {
   const all = `${prefix}.>`;
   const info = await streams.info(name).catch((error: unknown) => {
     if (!(error instanceof JetStreamApiError) || error.code !== JetStreamApiCodes.StreamNotFound) throw error;
     return streams.add({ name, subjects: [all], max_bytes: 256 * 2 ** 20, duplicate_window: nanos(600_000) });
   });
   if (info.config.subjects?.includes(all) === true) return info;
-  throw new Unfit(
+  throw new PermanentError(
     `the stream ${name} does not include the subjects ${all}: add them to it, or choose another stream`,
   );
 }
 
-async function standingOf(connection: NatsConnection, name: string, prefix: string): Promise<Standing> {
-  const standing = new Standing();
-  const consumer = await jetstream(connection, { timeout: answerMs }).consumers.get(name, {
+async function readPosition(
+  connection: NatsConnection,
+  name: string,
+  prefix: string,
+): Promise<StreamPosition> {
+  const position = new StreamPosition();
+  const consumer = await jetstream(connection, { timeout: requestTimeoutMs }).consumers.get(name, {
     deliver_policy: DeliverPolicy.LastPerSubject,
     filter_subjects: `${prefix}.>`,
-    inactive_threshold: 2 * answerMs,
+    inactive_threshold: 2 * requestTimeoutMs,
   });
   for (let left = (await consumer.info()).num_pending; left > 0;) {
     const before = left;
     for await (const message of await consumer.fetch({
       max_messages: Math.min(left, 1_000),
-      expires: answerMs,
+      expires: requestTimeoutMs,
     })) {
       left -= 1;
       try {
-        standing.note(message.json());
+        position.record(message.json());
       } catch {
         // A message that is not JSON comes from another publisher.
       }
     }
     if (left === before) throw new Error("timed out reading the stream's last messages");
   }
-  return standing;
+  return position;
 }

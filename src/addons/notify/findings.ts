@@ -35,7 +35,7 @@ export interface Finding {
  * Number of restarts from which a replica is reported. One or two restarts need no attention if it runs
  * again.
  */
-const restartsTold = 3;
+const restartsReportedMin = 3;
 
 /** Prefix of the mark for a problem that a program reports. */
 export const reportedMark = "reported ";
@@ -59,24 +59,24 @@ export function findingsOf(
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : problemsOfWatched(view, source, { nowMs, others });
-    found.set(name, ofDeployment(name, problems));
+    found.set(name, deploymentFinding(name, problems));
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
   for (const machine of state.machines.values()) {
-    const news = (byNode.get(machine.id) ?? []).filter(({ atMs }) => atMs > sinceMs(machine.id));
-    found.set(machine.id, ofMachine(machine, [...new Set(news.map(({ deployment }) => deployment))]));
+    const newDeaths = (byNode.get(machine.id) ?? []).filter(({ atMs }) => atMs > sinceMs(machine.id));
+    found.set(machine.id, nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))]));
   }
   return found;
 }
 
-function ofDeployment(deployment: DeploymentName, all: readonly DeploymentProblem[]): Finding {
+function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentProblem[]): Finding {
   const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
-  const grave = problems.filter(
-    (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsTold),
+  const serious = problems.filter(
+    (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
   );
   const plain = { about: "deployment", name: deployment, marks: [], isIncident: false, details: [] } as const;
-  const [first, ...rest] = details(grave, plainSymptomWords);
+  const [first, ...rest] = details(serious, plainSymptomWords);
   if (first === undefined)
     return {
       ...plain,
@@ -84,19 +84,19 @@ function ofDeployment(deployment: DeploymentName, all: readonly DeploymentProble
       headline: `${deployment} is healthy again`,
     };
   const [namespace = "", name = ""] = deployment.split("/");
-  const adviceFor = (problem: DeploymentProblem): string[] => {
+  const hintsFor = (problem: DeploymentProblem): string[] => {
     const { next } = formatProblem({ namespace, name }, problem);
     return next === "" ? [] : [`next: ${next}`];
   };
   return {
     ...plain,
     state: "unwell",
-    marks: [...new Set(grave.map(markOf))],
-    isIncident: grave.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
+    marks: [...new Set(serious.map(markOf))],
+    isIncident: serious.some(({ kind }) => ["run-failed", "run-missed", "version-failed"].includes(kind)),
     headline: `${deployment}: ${first.what}`,
     details: [
-      ...adviceFor(first.trouble),
-      ...rest.flatMap(({ what, trouble: problem }) => [what, ...adviceFor(problem)]),
+      ...hintsFor(first.trouble),
+      ...rest.flatMap(({ what, trouble: problem }) => [what, ...hintsFor(problem)]),
     ],
   };
 }
@@ -110,8 +110,8 @@ function markOf(problem: DeploymentProblem): string {
 
 export const death = { state: "unwell", marks: ["dead"], isIncident: true } as const;
 
-function ofMachine({ name, status, condition }: NodeView, hit: readonly DeploymentName[]): Finding {
-  const plain = { about: "machine", name, marks: [], isIncident: false, details: [], hit } as const;
+function nodeFinding({ name, status, condition }: NodeView, affected: readonly DeploymentName[]): Finding {
+  const plain = { about: "machine", name, marks: [], isIncident: false, details: [], hit: affected } as const;
   if (status === "dead") {
     const headline =
       condition === "lost" ? `${name} is considered lost: its disk is not writable` : `${name} died`;
@@ -125,15 +125,19 @@ function ofMachine({ name, status, condition }: NodeView, hit: readonly Deployme
  * Describes what happened to a dead node's replicas, such as `1 replica moved to n1`. Deployments with the
  * same outcome share a line.
  */
-export function fatesOf(state: FleetState, node: NodeId, hit: readonly DeploymentName[]): readonly string[] {
+export function replicaOutcomesOf(
+  state: FleetState,
+  node: NodeId,
+  affected: readonly DeploymentName[],
+): readonly string[] {
   const names = (id: NodeId): string => state.machines.get(id)?.name ?? shortId(id);
-  const fates = hit.toSorted().flatMap((deployment) => {
+  const outcomes = affected.toSorted().flatMap((deployment) => {
     const incident = incidentsOf(state.histories.get(deployment) ?? [], names).findLast(
       ({ kind, headline }) => kind === "death" && headline.split(/[ ,]/).includes(names(node)),
     );
     return incident === undefined ? [] : { deployment, fate: incident.headline.replace(/^.*? died: /, "") };
   });
-  return [...Map.groupBy(fates, ({ fate }) => fate)].map(([fate, alike]) => {
+  return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, alike]) => {
     const named = alike.slice(0, 8).map(({ deployment }) => deployment);
     const more = alike.length > named.length ? ` and ${counted(alike.length - named.length, "other")}` : "";
     return `${named.join(", ")}${more}: ${alike.length > 1 ? "for each, " : ""}${fate}`;

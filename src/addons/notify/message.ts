@@ -41,11 +41,11 @@ function sizeOf(text: string): number {
 const withheldQuote = new RegExp(`:? ?${withheld}`, "g");
 
 /** Sanitizes user-controlled text into one line of at most `maxBytes`. */
-function line(text: string, maxBytes: number): string {
-  const whole = harmless(text).replace(withheldQuote, "");
-  if (sizeOf(whole) <= maxBytes) return whole;
+function toLine(text: string, maxBytes: number): string {
+  const sanitized = harmless(text).replace(withheldQuote, "");
+  if (sizeOf(sanitized) <= maxBytes) return sanitized;
   let kept = "";
-  for (const char of whole) {
+  for (const char of sanitized) {
     if (sizeOf(`${kept}${char}…`) > maxBytes) break;
     kept += char;
   }
@@ -56,25 +56,25 @@ export function messageOf(all: readonly Item[], atMs: number): Message {
   const rank = ({ state, about }: Item): number =>
     (state === "unwell" ? 0 : 2) + (about === "machine" ? 0 : 1);
   const items: Item[] = [];
-  let room = textMaxBytes;
+  let bytesLeft = textMaxBytes;
   for (const item of all.toSorted((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1))) {
     const left = item.details.length - detailsMax;
     const details = [...item.details.slice(0, detailsMax), ...(left > 0 ? [`and ${left} more`] : [])];
     const short = {
       ...item,
-      headline: line(item.headline, lineMaxBytes),
-      details: details.map((one) => line(one, lineMaxBytes)),
+      headline: toLine(item.headline, lineMaxBytes),
+      details: details.map((one) => toLine(one, lineMaxBytes)),
     };
-    room -= sizeOf(wordsOf(short)) + 1;
-    if (room < 0) break;
+    bytesLeft -= sizeOf(formatItem(short)) + 1;
+    if (bytesLeft < 0) break;
     items.push(short);
   }
   const others = all.length > 1 ? `, and ${all.length - 1} more` : "";
-  const title = `${line(items[0]?.headline ?? "", titleMaxBytes - others.length)}${others}`;
+  const title = `${toLine(items[0]?.headline ?? "", titleMaxBytes - others.length)}${others}`;
   return { atMs, title, items, more: all.length - items.length };
 }
 
-function wordsOf({ headline, details }: Item): string {
+function formatItem({ headline, details }: Item): string {
   return [headline, ...details.map((one) => `  ${one}`)].join("\n");
 }
 
@@ -83,7 +83,7 @@ function wordsOf({ headline, details }: Item): string {
  */
 export function textOf({ items, more }: Message, dropped: number): string {
   return [
-    ...items.map(wordsOf),
+    ...items.map(formatItem),
     ...(more > 0 ? [`and ${more} more: muster ps -A lists them`] : []),
     ...(dropped > 0 ? [`earlier messages that could not be delivered: ${dropped}`] : []),
   ].join("\n");

@@ -47,7 +47,7 @@ function start(client = new MusterClient(node.socketPath)): void {
     gather: "1s",
     patience: "1s",
   };
-  const running = notify.run({ client, self, values, signal: over.signal, say: (line) => said.push(line) });
+  const running = notify.run({ client, self, values, signal: over.signal, log: (line) => said.push(line) });
   stop = () => (over.abort(), running);
 }
 

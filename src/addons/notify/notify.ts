@@ -17,20 +17,20 @@ const urlHelp: Readonly<Record<Service, string>> = {
 
 const unitMs: Readonly<Record<string, number>> = { s: 1_000, m: 60_000 };
 
-function spanMs(text = ""): number {
+function parseDurationMs(text = ""): number {
   const [, count, unit = ""] = /^(\d{1,4})([sm])$/i.exec(text.trim()) ?? [];
   return Number(count) * (unitMs[unit.toLowerCase()] ?? NaN);
 }
 
-function span(name: string, help: string, usual: string): Parameter {
+function durationParameter(name: string, help: string, defaultValue: string): Parameter {
   const fault = (text: string) =>
-    spanMs(text) >= 1_000 && spanMs(text) <= 3_600_000
+    parseDurationMs(text) >= 1_000 && parseDurationMs(text) <= 3_600_000
       ? undefined
       : "expected a duration from 1s to 60m, such as 30s";
-  return { name, help, default: usual, fault };
+  return { name, help, default: defaultValue, fault };
 }
 
-function token(service: Service, help: string): Parameter {
+function tokenParameter(service: Service, help: string): Parameter {
   const fault = (text: string) =>
     /^[!-~]+$/.test(text.trim()) ? undefined : "expected only the token: ASCII characters without spaces";
   return { name: `${service}-token`, help, secret: true, fault };
@@ -43,8 +43,8 @@ function settingsOf(values: Values): Settings {
       return url === undefined ? [] : { service, url, token: values[`${service}-token`]?.trim() };
     }),
     namespaces: namespacesIn(values),
-    gatherMs: spanMs(values["gather"]),
-    patienceMs: spanMs(values["patience"]),
+    gatherMs: parseDurationMs(values["gather"]),
+    patienceMs: parseDurationMs(values["patience"]),
   };
 }
 
@@ -59,12 +59,12 @@ export const notify: Addon = {
       secret: true,
       fault: (text) => urlFault(name, text),
     })),
-    token("ntfy", "ntfy access token"),
-    token("gotify", "Gotify application token"),
-    token("json", "bearer token for the json URL"),
+    tokenParameter("ntfy", "ntfy access token"),
+    tokenParameter("gotify", "Gotify application token"),
+    tokenParameter("json", "bearer token for the json URL"),
     namespacesParameter,
-    span("gather", "how long to wait for more changes to batch into one message", "10s"),
-    span("patience", "how long a problem or a recovery must last before it is reported", "30s"),
+    durationParameter("gather", "how long to wait for more changes to batch into one message", "10s"),
+    durationParameter("patience", "how long a problem or a recovery must last before it is reported", "30s"),
   ],
   fault({ secrets }) {
     const lone = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));

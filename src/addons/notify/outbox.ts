@@ -18,7 +18,7 @@ export interface Outbox {
 const lettersMaxBytes = 48 * 1024;
 
 /** Returns the outbox with the message added. The oldest messages are dropped if the queue is full. */
-export function posted(outbox: Outbox, message: Message, to: readonly string[]): Outbox {
+export function enqueue(outbox: Outbox, message: Message, to: readonly string[]): Outbox {
   const letters = [...outbox.letters, { message, to }];
   const dropped = { ...Object.fromEntries(to.map((one) => [one, 0])), ...outbox.dropped };
   while (Buffer.byteLength(JSON.stringify(letters)) > lettersMaxBytes)
@@ -26,22 +26,28 @@ export function posted(outbox: Outbox, message: Message, to: readonly string[]):
   return { letters, dropped };
 }
 
-/** Returns the queue with only those deliveries for which `isOwed` returns true. */
-function owed({ letters }: Outbox, isOwed: (receiver: string, message: Message) => boolean) {
-  const left = letters.map(({ message, to }) => ({ message, to: to.filter((one) => isOwed(one, message)) }));
+/** Returns the queue with only those deliveries for which `isPending` returns true. */
+function filterDeliveries({ letters }: Outbox, isPending: (receiver: string, message: Message) => boolean) {
+  const left = letters.map(({ message, to }) => ({
+    message,
+    to: to.filter((one) => isPending(one, message)),
+  }));
   return left.filter(({ to }) => to.length > 0);
 }
 
 /**
  * Returns the outbox without this delivery. `change` is added to the receiver's count of dropped messages.
  */
-export function settled(outbox: Outbox, receiver: string, message: Message, change: number): Outbox {
-  const letters = owed(outbox, (one, other) => one !== receiver || other !== message);
+export function dequeue(outbox: Outbox, receiver: string, message: Message, change: number): Outbox {
+  const letters = filterDeliveries(outbox, (one, other) => one !== receiver || other !== message);
   return { letters, dropped: { ...outbox.dropped, [receiver]: (outbox.dropped[receiver] ?? 0) + change } };
 }
 
 /** Returns the outbox without the receivers that are no longer configured. */
 export function onlyFor(outbox: Outbox, receivers: readonly string[]): Outbox {
   const dropped = Object.entries(outbox.dropped).filter(([one]) => receivers.includes(one));
-  return { letters: owed(outbox, (one) => receivers.includes(one)), dropped: Object.fromEntries(dropped) };
+  return {
+    letters: filterDeliveries(outbox, (one) => receivers.includes(one)),
+    dropped: Object.fromEntries(dropped),
+  };
 }

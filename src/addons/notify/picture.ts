@@ -5,7 +5,7 @@ import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../model/watch.ts";
 
 /** Number of events to keep per deployment, which is enough for a node's death and all its consequences. */
-export const linesKept = 200;
+export const eventsKept = 200;
 
 export class FleetState {
   readonly machines = new Map<NodeId, NodeView>();
@@ -20,7 +20,7 @@ export class FleetState {
     this.#namespaces = namespaces;
   }
 
-  hear(line: WatchLine): void {
+  apply(line: WatchLine): void {
     if ("synced" in line) this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
     else if ("node" in line) {
       if ("is" in line) this.machines.set(line.is.id, line.is);
@@ -33,7 +33,7 @@ export class FleetState {
       if ("gone" in line) this.histories.delete(line.event);
       if (!("is" in line)) return;
       const history = this.histories.get(line.event) ?? [];
-      if (history.push(line.is) > linesKept) history.shift();
+      if (history.push(line.is) > eventsKept) history.shift();
       this.histories.set(line.event, history);
     }
   }

@@ -8,18 +8,18 @@ import { ProblemReporter, type ProgramProblem } from "../../client/problem-repor
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import type { Running } from "../shipped.ts";
-import { onlyFor, posted, settled, type Outbox } from "./outbox.ts";
-import { linesKept, FleetState } from "./picture.ts";
-import { postOf, verdictOf, type Answer, type Post, type Receiver } from "./services.ts";
-import { Teller, type Ledger, type Pace } from "./teller.ts";
+import type { RunContext } from "../shipped.ts";
+import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
+import { eventsKept, FleetState } from "./picture.ts";
+import { postOf, verdictOf, type WebhookResponse, type Post, type Receiver } from "./services.ts";
+import { Notifier, type Ledger, type Timing } from "./teller.ts";
 
-export interface Settings extends Pace {
+export interface Settings extends Timing {
   readonly receivers: readonly Receiver[];
   readonly namespaces: readonly string[] | undefined;
 }
 
-interface Memory {
+interface SavedState {
   /** Absent if the store could not be read. */
   readonly ledger?: Ledger;
   readonly outbox: Outbox;
@@ -27,8 +27,8 @@ interface Memory {
 
 /** The store key of the saved state. An incompatible format must use a new key. */
 const key = "told.1";
-const answerMs = 10_000;
-const lookMs = 100;
+const requestTimeoutMs = 10_000;
+const pollIntervalMs = 100;
 /**
  * Number of consecutive failures after which a receiver is reported as a problem. The attempts take at least
  * 7 s.
@@ -38,21 +38,21 @@ const failuresReported = 4;
  * How far back to report node deaths if the saved state is unreadable. A death may then be repeated, but is
  * not missed.
  */
-const forgottenMs = 600_000;
+const lookBackMs = 600_000;
 
-export async function notify(running: Running, settings: Settings): Promise<void> {
-  const { client, self, say } = running;
+export async function notify(running: RunContext, settings: Settings): Promise<void> {
+  const { client, self, log } = running;
   const failed = new AbortController();
   const signal = AbortSignal.any([running.signal, failed.signal]);
   const pause = (ms: number): Promise<void> => sleep(ms, signal);
   const receivers = new Map(settings.receivers.map((one) => [idOf(one), one]));
   const ids = [...receivers.keys()];
-  const memory = await recall(running);
+  const saved = await loadState(running);
   /** Created at the first heartbeat, because history timestamps use the fleet's clock. */
-  let teller: Teller | undefined;
-  let outbox = onlyFor(memory?.outbox ?? { letters: [], dropped: {} }, ids);
+  let notifier: Notifier | undefined;
+  let outbox = onlyFor(saved?.outbox ?? { letters: [], dropped: {} }, ids);
 
-  const reporter = new ProblemReporter(client, { signal, log: say });
+  const reporter = new ProblemReporter(client, { signal, log });
   const problems = new Map<string, ProgramProblem>();
   /** Reports why a receiver gets no messages. An undefined cause clears the problem. */
   function reportReceiver({ service }: Receiver, cause: string | undefined): void {
@@ -69,21 +69,23 @@ export async function notify(running: Running, settings: Settings): Promise<void
 
   async function watch(): Promise<void> {
     const state = new FleetState(settings.namespaces);
-    const request = { kinds: ["deployment", "node", "event"], tail: linesKept } as const;
+    const request = { kinds: ["deployment", "node", "event"], tail: eventsKept } as const;
     for await (const line of watchFleet(client, request, { signal })) {
-      state.hear(line);
+      state.apply(line);
       if (state.unsure === undefined || !("beat" in line)) continue;
-      const isFirst = teller === undefined && memory === undefined;
-      teller ??= new Teller(
-        memory?.ledger ?? { sinceMs: line.beat - (isFirst ? 0 : forgottenMs), told: {} },
+      const isFirst = notifier === undefined && saved === undefined;
+      notifier ??= new Notifier(
+        saved?.ledger ?? { sinceMs: line.beat - (isFirst ? 0 : lookBackMs), told: {} },
         settings,
       );
-      const strangers = ids.filter((id) => outbox.dropped[id] === undefined);
+      const newReceivers = ids.filter((id) => outbox.dropped[id] === undefined);
       const message =
-        strangers.length > 0 ? teller.greeting(state, line.beat, isFirst) : teller.step(state, line.beat);
+        newReceivers.length > 0
+          ? notifier.greeting(state, line.beat, isFirst)
+          : notifier.step(state, line.beat);
       if (message === undefined) continue;
-      outbox = posted(outbox, message, strangers.length > 0 ? strangers : ids);
-      say(message.title);
+      outbox = enqueue(outbox, message, newReceivers.length > 0 ? newReceivers : ids);
+      log(message.title);
     }
   }
 
@@ -91,22 +93,22 @@ export async function notify(running: Running, settings: Settings): Promise<void
     for (let failures = 0; !signal.aborted;) {
       const { message } = outbox.letters.find(({ to }) => to.includes(id)) ?? {};
       if (message === undefined) {
-        await pause(lookMs);
+        await pause(pollIntervalMs);
         continue;
       }
       const dropped = outbox.dropped[id] ?? 0;
-      const answer = await send(postOf(receiver, message, dropped), signal);
-      const verdict = verdictOf(answer, failures, Date.now());
+      const response = await send(postOf(receiver, message, dropped), signal);
+      const verdict = verdictOf(response, failures, Date.now());
       if (typeof verdict === "number") {
         if (!signal.aborted)
-          say(`${receiver.service} ${answer.words}; retrying in ${Math.ceil(verdict / 1_000)} s`);
+          log(`${receiver.service} ${response.words}; retrying in ${Math.ceil(verdict / 1_000)} s`);
         failures += 1;
-        if (failures >= failuresReported) reportReceiver(receiver, answer.words);
+        if (failures >= failuresReported) reportReceiver(receiver, response.words);
       } else {
-        if (verdict === "refused") say(`${receiver.service} ${answer.words}; the message is dropped`);
-        else if (failures > 0) say(`${receiver.service} accepts messages again`);
-        reportReceiver(receiver, verdict === "refused" ? answer.words : undefined);
-        outbox = settled(outbox, id, message, verdict === "taken" ? -dropped : 1);
+        if (verdict === "refused") log(`${receiver.service} ${response.words}; the message is dropped`);
+        else if (failures > 0) log(`${receiver.service} accepts messages again`);
+        reportReceiver(receiver, verdict === "refused" ? response.words : undefined);
+        outbox = dequeue(outbox, id, message, verdict === "taken" ? -dropped : 1);
         failures = 0;
       }
       // Slack accepts one message per second.
@@ -114,33 +116,33 @@ export async function notify(running: Running, settings: Settings): Promise<void
     }
   }
 
-  let kept = JSON.stringify(memory);
+  let lastSaved = JSON.stringify(saved);
   let isRefused = false;
-  async function keep(): Promise<void> {
-    if (teller === undefined) return;
-    const text = JSON.stringify({ ledger: teller.ledger, outbox } satisfies Memory);
-    if (text === kept) return;
+  async function saveState(): Promise<void> {
+    if (notifier === undefined) return;
+    const text = JSON.stringify({ ledger: notifier.ledger, outbox } satisfies SavedState);
+    if (text === lastSaved) return;
     try {
       await client.stores.put(self, key, text);
-      if (isRefused) say("the store is writable again");
-      [kept, isRefused] = [text, false];
+      if (isRefused) log("the store is writable again");
+      [lastSaved, isRefused] = [text, false];
     } catch (error) {
       if (!isRefused)
-        say(`cannot write to the store, so messages may be repeated after a restart: ${errorMessage(error)}`);
+        log(`cannot write to the store, so messages may be repeated after a restart: ${errorMessage(error)}`);
       isRefused = true;
     }
   }
-  async function keepOn(): Promise<void> {
-    while (!signal.aborted) await keep().then(() => pause(isRefused ? 2_000 : lookMs));
-    await keep();
+  async function saveLoop(): Promise<void> {
+    while (!signal.aborted) await saveState().then(() => pause(isRefused ? 2_000 : pollIntervalMs));
+    await saveState();
   }
 
-  const keeping = keepOn();
+  const saving = saveLoop();
   try {
     await Promise.all([watch(), ...[...receivers].map(([id, one]) => deliver(id, one))]);
   } finally {
     failed.abort();
-    await Promise.race([keeping, delay(2_000, undefined, { ref: false })]);
+    await Promise.race([saving, delay(2_000, undefined, { ref: false })]);
   }
 }
 
@@ -153,15 +155,15 @@ function idOf({ service, url }: Receiver): string {
  * Loads the saved state, or returns undefined on the first start. A stale read is accepted, because the
  * store's leader may have died with the previous replica.
  */
-async function recall({ client, self, say, signal }: Running): Promise<Memory | undefined> {
+async function loadState({ client, self, log, signal }: RunContext): Promise<SavedState | undefined> {
   for (let tries = 1; ; tries += 1) {
     try {
       const value = await client.stores.get(self, key, { stale: true });
-      return value && (JSON.parse(Buffer.from(value.bytes).toString()) as Memory);
+      return value && (JSON.parse(Buffer.from(value.bytes).toString()) as SavedState);
     } catch (error) {
       if (tries < 3 && !signal.aborted) await sleep(1_000);
       else {
-        say(`cannot read the store, so all current problems are reported again: ${errorMessage(error)}`);
+        log(`cannot read the store, so all current problems are reported again: ${errorMessage(error)}`);
         return { outbox: { letters: [], dropped: {} } };
       }
     }
@@ -175,8 +177,8 @@ async function recall({ client, self, say, signal }: Running): Promise<Memory | 
 async function send(
   { url, headers, body }: Post,
   stop: AbortSignal,
-): Promise<Answer & { readonly words: string }> {
-  const late = AbortSignal.timeout(answerMs);
+): Promise<WebhookResponse & { readonly words: string }> {
+  const timeout = AbortSignal.timeout(requestTimeoutMs);
   try {
     // Following a redirect could send the token to another server, or turn the POST into a GET.
     const response = await fetch(url, {
@@ -184,7 +186,7 @@ async function send(
       headers,
       body,
       redirect: "manual",
-      signal: AbortSignal.any([stop, late]),
+      signal: AbortSignal.any([stop, timeout]),
     });
     await response.body?.cancel().catch(() => {});
     const { status } = response;
@@ -194,7 +196,9 @@ async function send(
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
     const why = /^[A-Za-z_]+$/.test(code) ? ` (${code})` : "";
     return {
-      words: late.aborted ? `did not respond within ${answerMs / 1_000} s` : `cannot be reached${why}`,
+      words: timeout.aborted
+        ? `did not respond within ${requestTimeoutMs / 1_000} s`
+        : `cannot be reached${why}`,
     };
   }
 }

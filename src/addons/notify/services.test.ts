@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { messageOf, textOf, type Item } from "./message.ts";
-import { onlyFor, posted, settled, type Outbox } from "./outbox.ts";
+import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
 import { postOf, urlFault, verdictOf } from "./services.ts";
 
 const item = (headline: string, details: readonly string[] = []): Item => ({
@@ -133,7 +133,7 @@ test("a full outbox drops the oldest messages, and counts them per receiver", ()
   let outbox: Outbox = { letters: [], dropped: {} };
   for (let at = 0; at < 1_000; at += 1) {
     const message = messageOf([item("down")], at);
-    outbox = settled(posted(outbox, message, ["dead", "live"]), "live", message, 0);
+    outbox = dequeue(enqueue(outbox, message, ["dead", "live"]), "live", message, 0);
   }
   expect(JSON.stringify(outbox).length).toBeLessThan(50_000);
   expect(outbox.letters.at(-1)?.message.atMs).toBe(999);

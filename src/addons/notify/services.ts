@@ -52,11 +52,14 @@ export function postOf({ service, url: given, token }: Receiver, message: Messag
   switch (formatOf(service, path)) {
     case "slack": {
       // `plain_text` has no markup, mentions or links. `text` is what a notification shows.
-      const block = { type: "section", text: { type: "plain_text", text: entities(text), emoji: false } };
+      const block = {
+        type: "section",
+        text: { type: "plain_text", text: escapeForSlack(text), emoji: false },
+      };
       const plain = { mrkdwn: false, parse: "none", unfurl_links: false, unfurl_media: false };
       // Other servers with Slack's API may ignore the blocks, and show only `text`.
       const isSlack = /(^|\.)slack(-gov)?\.com$/.test(url.hostname);
-      return post({ text: entities(isSlack ? title : text), blocks: [block], ...plain });
+      return post({ text: escapeForSlack(isSlack ? title : text), blocks: [block], ...plain });
     }
     case "discord": {
       url.pathname = discordPath.exec(path)?.[1] ?? path;
@@ -93,7 +96,7 @@ function codeBlock(text: string): string {
 }
 
 /** Escapes Slack's three control characters. */
-function entities(text: string): string {
+function escapeForSlack(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 }
 
@@ -112,14 +115,14 @@ export function urlFault(service: Service, text: string): string | undefined {
   return undefined;
 }
 
-export interface Answer {
+export interface WebhookResponse {
   /** The HTTP status. Undefined if there was no response. */
   readonly status?: number;
   readonly retryAfter?: string | null;
 }
 
-const pauseMaxMs = 300_000;
-const askedPauseMaxMs = 3_600_000;
+const backoffMaxMs = 300_000;
+const retryAfterMaxMs = 3_600_000;
 
 /**
  * Classifies a response:
@@ -128,15 +131,15 @@ const askedPauseMaxMs = 3_600_000;
  * - A number: retry after that many milliseconds.
  */
 export function verdictOf(
-  { status = 0, retryAfter }: Answer,
+  { status = 0, retryAfter }: WebhookResponse,
   failures: number,
   nowMs: number,
 ): "taken" | "refused" | number {
   if (status >= 200 && status < 300) return "taken";
   if ([400, 413, 422].includes(status)) return "refused";
-  const asked = retryAfter?.trim() ?? "";
-  const askedMs = /^\d+$/.test(asked)
-    ? Number(asked) * 1_000
-    : (asked.endsWith("GMT") && Date.parse(asked) - nowMs) || 0;
-  return Math.max(Math.min(pauseMaxMs, 1_000 * 2 ** failures), Math.min(askedPauseMaxMs, askedMs));
+  const header = retryAfter?.trim() ?? "";
+  const retryAfterMs = /^\d+$/.test(header)
+    ? Number(header) * 1_000
+    : (header.endsWith("GMT") && Date.parse(header) - nowMs) || 0;
+  return Math.max(Math.min(backoffMaxMs, 1_000 * 2 ** failures), Math.min(retryAfterMaxMs, retryAfterMs));
 }

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { WatchedFleet } from "../../../test/watched-fleet.ts";
 import { defined } from "../../model/assert.ts";
 import { textOf } from "./message.ts";
-import { linesKept, FleetState } from "./picture.ts";
-import { Teller, type Ledger } from "./teller.ts";
+import { eventsKept, FleetState } from "./picture.ts";
+import { Notifier, type Ledger } from "./teller.ts";
 
 const pace = { gatherMs: 5_000, patienceMs: 10_000 };
 let fleet: WatchedFleet;
@@ -25,16 +25,16 @@ interface Listener {
 }
 
 async function listen(ledger?: Ledger, namespaces?: readonly string[]): Promise<Listener> {
-  const read = fleet.watch({ kinds: ["deployment", "node", "event"], tail: linesKept });
+  const read = fleet.watch({ kinds: ["deployment", "node", "event"], tail: eventsKept });
   const state = new FleetState(namespaces);
   const texts: string[] = [];
-  let teller: Teller | undefined;
+  let teller: Notifier | undefined;
   async function follow(seconds: number): Promise<void> {
     for (const line of await read(seconds)) {
-      state.hear(line);
+      state.apply(line);
       if (!("beat" in line) || state.unsure === undefined) continue;
       const isFirst = teller === undefined && ledger === undefined;
-      teller ??= new Teller(ledger ?? { sinceMs: line.beat, told: {} }, pace);
+      teller ??= new Notifier(ledger ?? { sinceMs: line.beat, told: {} }, pace);
       const message = isFirst ? teller.greeting(state, line.beat, true) : teller.step(state, line.beat);
       if (message !== undefined) texts.push(textOf(message, 0));
     }

@@ -20,11 +20,11 @@ test.each(["stays off", "reboots"])(
       self,
       values: { "max-tasks": "9" },
       signal: stop.signal,
-      say: (line: string) => logged.push(line),
+      log: (line: string) => logged.push(line),
     };
     const api = new TaskApi(running);
     const request = async <T>(init: RequestInit = {}): Promise<T> =>
-      JSON.parse(await (await api.answer(new Request("http://localhost/tasks", init))).text());
+      JSON.parse(await (await api.handle(new Request("http://localhost/tasks", init))).text());
     const reach = (expected: Readonly<Record<string, number>>, isMoved: (task: Task) => boolean) =>
       waitFor("the tasks have their states", async () => {
         const tasks = await request<readonly Task[]>();

@@ -6,13 +6,13 @@
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import { isInterrupted, taskIn } from "./task.ts";
 
 const retryMs = 1_000;
 
 /** Runs until the signal aborts. */
-export async function rescheduleTasks(running: Running): Promise<void> {
+export async function rescheduleTasks(running: RunContext): Promise<void> {
   const { client, self, signal } = running;
   /**
    * The interrupted deployments by `NAMESPACE/NAME`, with the version of the watch event that reported each.
@@ -47,12 +47,12 @@ export async function rescheduleTasks(running: Running): Promise<void> {
  * Restarts an interrupted task. Returns false if the deployment must be checked again, because only its
  * leader knows whether the process has exited in the meantime.
  */
-async function reschedule({ client, self, say }: Running, name: string): Promise<boolean> {
+async function reschedule({ client, self, log }: RunContext, name: string): Promise<boolean> {
   const view = await client.inspect({ namespace: self.namespace, name });
   if (view.freshness.source !== "steward") return false;
   if (taskIn(view) === undefined || view.spec.template.restart !== "never") return true;
   if (!isInterrupted(view)) return false;
   await client.restart(view, view.pins);
-  say(`restarted ${name}: its node was lost`);
+  log(`restarted ${name}: its node was lost`);
   return true;
 }

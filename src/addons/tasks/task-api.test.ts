@@ -17,10 +17,10 @@ function apiOf(namespace: string, values: Values = {}) {
     self: { namespace, name: "tasks" },
     values: { "max-tasks": "10", ...values },
     signal: new AbortController().signal,
-    say: () => {},
+    log: () => {},
   });
   const ask = async (method: string, path: string, body?: string, headers: Record<string, string> = {}) => {
-    const answer = await api.answer(
+    const answer = await api.handle(
       new Request(`http://localhost${path}`, { method, body: body ?? null, headers }),
     );
     return { status: answer.status, text: await answer.text() };

@@ -9,7 +9,7 @@ import { readAtMost } from "../../client/bounded-input.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { Running } from "../shipped.ts";
+import type { RunContext } from "../shipped.ts";
 import { deploymentOf, invalid, manifestOf, readTask, taskIn, type Task } from "./task.ts";
 
 const bodyBytesMax = 64 * 1024;
@@ -27,7 +27,7 @@ const statuses: Partial<Record<ProblemCode, number>> = {
   "too-many-requests": 429,
 };
 
-const line = (status: number, text: string): Response =>
+const textResponse = (status: number, text: string): Response =>
   new Response(`${text}\n`, {
     status,
     headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff" },
@@ -39,28 +39,28 @@ const json = (status: number, value: unknown): Response =>
 const digestOf = (text: string): Buffer => createHash("sha256").update(text).digest();
 
 export class TaskApi {
-  readonly #running: Running;
+  readonly #running: RunContext;
   /** Tasks are created one at a time, so that the task limit cannot be exceeded. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #createQueue: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
-  constructor(running: Running) {
+  constructor(running: RunContext) {
     this.#running = running;
   }
 
-  async answer(request: Request): Promise<Response> {
+  async handle(request: Request): Promise<Response> {
     const { token } = this.#running.values;
     // Reject browser requests. Otherwise any web page opened on the node could create tasks.
-    if (request.headers.has("origin")) return line(403, "web pages may not use this API");
-    const shown = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
-    if (token !== undefined && !timingSafeEqual(digestOf(shown), digestOf(token)))
-      return line(401, "expected Authorization: Bearer TOKEN");
+    if (request.headers.has("origin")) return textResponse(403, "web pages may not use this API");
+    const presentedToken = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
+    if (token !== undefined && !timingSafeEqual(digestOf(presentedToken), digestOf(token)))
+      return textResponse(401, "expected Authorization: Bearer TOKEN");
     try {
       return await this.#route(request);
     } catch (error) {
-      if (!(error instanceof ProblemError)) return line(500, errorMessage(error));
+      if (!(error instanceof ProblemError)) return textResponse(500, errorMessage(error));
       const { code, message, places = [] } = error.problem;
-      return line(statuses[code] ?? 500, places.map((place) => place.message).join("; ") || message);
+      return textResponse(statuses[code] ?? 500, places.map((place) => place.message).join("; ") || message);
     }
   }
 
@@ -79,11 +79,12 @@ export class TaskApi {
       });
     }
     const [isKnown, id] = /^\/tasks(?:\/([^/]+))?$/.exec(path) ?? [];
-    if (isKnown === undefined) return line(404, "404 page not found");
+    if (isKnown === undefined) return textResponse(404, "404 page not found");
     if (id === undefined && method === "POST") return this.#post(request);
     if (id === undefined && method === "GET") return json(200, await this.#tasks());
-    if (id === undefined || (method !== "GET" && method !== "DELETE")) return line(405, "Method not allowed");
-    return this.#one(id.toLowerCase(), method);
+    if (id === undefined || (method !== "GET" && method !== "DELETE"))
+      return textResponse(405, "Method not allowed");
+    return this.#handleTask(id.toLowerCase(), method);
   }
 
   async #nodes(): Promise<readonly object[]> {
@@ -106,41 +107,42 @@ export class TaskApi {
     return tasks.toSorted((a, b) => Date.parse(a.StartTime) - Date.parse(b.StartTime));
   }
 
-  async #one(id: string, method: "GET" | "DELETE"): Promise<Response> {
-    const { client, self, say } = this.#running;
+  async #handleTask(id: string, method: "GET" | "DELETE"): Promise<Response> {
+    const { client, self, log } = this.#running;
     const key = { namespace: self.namespace, name: deploymentOf(id) };
     const task = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(id)
       ? taskIn(await client.inspect(key))
       : undefined;
-    if (task === undefined) return line(404, "no such task");
+    if (task === undefined) return textResponse(404, "no such task");
     if (method === "DELETE") {
       await client.delete(key);
-      say(`deleted ${key.name}`);
+      log(`deleted ${key.name}`);
     }
     return json(200, task);
   }
 
   async #post({ body }: Request): Promise<Response> {
     const bytes = await readAtMost(body ?? new Blob([]).stream(), bodyBytesMax, this.#running.signal);
-    if (bytes === undefined) return line(413, "a task must be at most 64 KiB");
+    if (bytes === undefined) return textResponse(413, "a task must be at most 64 KiB");
     const task = readTask(parsed(bytes), crypto.randomUUID(), new Date().toISOString());
-    if (this.#waiting >= waitingMax) return line(429, `${waitingMax} tasks are being created; try again`);
+    if (this.#waiting >= waitingMax)
+      return textResponse(429, `${waitingMax} tasks are being created; try again`);
     this.#waiting += 1;
-    const created = this.#turn.then(() => this.#create(task)).finally(() => void (this.#waiting -= 1));
-    this.#turn = created.catch(() => undefined);
+    const created = this.#createQueue.then(() => this.#create(task)).finally(() => void (this.#waiting -= 1));
+    this.#createQueue = created.catch(() => undefined);
     return created;
   }
 
   async #create(task: Task): Promise<Response> {
-    const { client, self, values, say } = this.#running;
+    const { client, self, values, log } = this.#running;
     const read = parseManifests([{ text: JSON.stringify(manifestOf(task)) }], self.namespace);
     if (!read.ok) throw new ProblemError(read.error);
-    const most = Number(values["max-tasks"]);
-    if ((await this.#tasks()).length >= most)
-      return line(429, `the limit of ${most} tasks is reached; remove one with DELETE /tasks/ID`);
+    const maxTasks = Number(values["max-tasks"]);
+    if ((await this.#tasks()).length >= maxTasks)
+      return textResponse(429, `the limit of ${maxTasks} tasks is reached; remove one with DELETE /tasks/ID`);
     const [refusal] = (await apply(client, { declarations: read.value })).refusals;
     if (refusal !== undefined) throw refusal;
-    say(`created ${deploymentOf(task.ID)} from the image ${task.Image}`);
+    log(`created ${deploymentOf(task.ID)} from the image ${task.Image}`);
     return json(201, task);
   }
 }

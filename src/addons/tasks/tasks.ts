@@ -56,9 +56,9 @@ export const tasks: Addon = {
       hostname: "::",
       port,
       idleTimeout: 60,
-      fetch: (request) => api.answer(request),
+      fetch: (request) => api.handle(request),
     });
-    running.say(`tasks become deployments in the namespace ${running.self.namespace}`);
+    running.log(`tasks become deployments in the namespace ${running.self.namespace}`);
     await rescheduleTasks(running).finally(() => server.stop());
   },
 };

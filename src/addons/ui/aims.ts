@@ -8,22 +8,24 @@ import { adviceCommands } from "../../model/advice-words.ts";
  * Pairs of a command's start, such as `muster net`, and the replacement for its first word, such as `muster
  * --context prod `.
  */
-export type Aims = readonly (readonly [start: string, program: string])[];
+export type CommandPrefixes = readonly (readonly [start: string, program: string])[];
 
 const program = "muster ";
 
-export const offered = [...new Set([...Object.values(adviceCommands), "run", "stats", "add", "entrance"])];
+export const suggestedCommands = [
+  ...new Set([...Object.values(adviceCommands), "run", "stats", "add", "entrance"]),
+];
 
-export function aimsOf(aimed: (advice: string) => string): Aims {
-  return offered.flatMap((command) => {
+export function commandPrefixesOf(withTarget: (advice: string) => string): CommandPrefixes {
+  return suggestedCommands.flatMap((command) => {
     const start = `${program}${command}`;
-    return aimed(start) === start ? [] : [[start, aimed(start).slice(0, -command.length)] as const];
+    return withTarget(start) === start ? [] : [[start, withTarget(start).slice(0, -command.length)] as const];
   });
 }
 
-export function aimedBy(aims: Aims, text: string): string {
+export function withCommandPrefixes(prefixes: CommandPrefixes, text: string): string {
   return text.replaceAll(
     program,
-    (plain, at: number) => aims.find(([start]) => text.startsWith(start, at))?.[1] ?? plain,
+    (plain, at: number) => prefixes.find(([start]) => text.startsWith(start, at))?.[1] ?? plain,
   );
 }

@@ -2,7 +2,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Problem } from "../../model/problem.ts";
 
-export interface Asking {
+export interface DashboardOptions {
   readonly client: MusterClient;
   /** The namespace to show, or undefined for all that the caller may see. */
   readonly namespace: string | undefined;

@@ -10,35 +10,35 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { IngressLine } from "./picture/picture.ts";
 
-const everyMs = 5_000;
+const pollIntervalMs = 5_000;
 
 export class IngressPoller {
   readonly #client: MusterClient;
   readonly #namespace: string | undefined;
-  readonly #tell: (line: IngressLine) => void;
+  readonly #emit: (line: IngressLine) => void;
   readonly #ingressControllers: IngressControllers;
-  readonly #concerned = new Set<DeploymentName>();
+  readonly #relevant = new Set<DeploymentName>();
   #isSynced = false;
   #wasNeeded = false;
   #dueMs = 0;
 
   constructor(
     { client, namespace }: { readonly client: MusterClient; readonly namespace?: string | undefined },
-    tell: (line: IngressLine) => void,
+    emit: (line: IngressLine) => void,
   ) {
     this.#client = client;
     this.#namespace = namespace;
-    this.#tell = tell;
+    this.#emit = emit;
     this.#ingressControllers = new IngressControllers(client);
   }
 
   /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
-  take(line: WatchLine): void {
+  handle(line: WatchLine): void {
     if ("deployment" in line) {
       const { deployment } = line;
       if ("is" in line && (deployment === ingressName || line.is.programs?.[ingressName] !== undefined))
-        this.#concerned.add(deployment);
-      else this.#concerned.delete(deployment);
+        this.#relevant.add(deployment);
+      else this.#relevant.delete(deployment);
     }
     this.#isSynced ||= "synced" in line;
     const isTick = "beat" in line || "synced" in line;
@@ -50,15 +50,15 @@ export class IngressPoller {
   }
 
   async #read(): Promise<void> {
-    const isNeeded = this.#concerned.size > 0;
-    if (!isNeeded && this.#wasNeeded) this.#tell({ entrance: null });
+    const isNeeded = this.#relevant.size > 0;
+    if (!isNeeded && this.#wasNeeded) this.#emit({ entrance: null });
     this.#wasNeeded = isNeeded;
     if (!isNeeded) return;
     this.#dueMs = Infinity;
     const ingress = await readIngress(this.#client, this.#ingressControllers, this.#namespace).catch(
       () => ({ kind: "failed", message: "the agent did not respond" }) as const,
     );
-    this.#tell({ entrance: ingress });
-    this.#dueMs = performance.now() + everyMs;
+    this.#emit({ entrance: ingress });
+    this.#dueMs = performance.now() + pollIntervalMs;
   }
 }

@@ -7,7 +7,7 @@ import type { PastUsageView } from "../../model/usage/past-usage.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { SelfView } from "../../model/rights/caller.ts";
 import type { WatchLine } from "../../model/watch.ts";
-import type { Aims } from "./aims.ts";
+import type { CommandPrefixes } from "./aims.ts";
 import type { IngressLine, NetworkLine } from "./picture/picture.ts";
 
 export interface Named {
@@ -16,7 +16,7 @@ export interface Named {
 }
 
 /** The requests that the page may send, each as `POST /ask/NAME`. server/questions.ts handles them. */
-export interface Questions {
+export interface PageRequests {
   /** Returns a deployment's whole retained history. The watch has only the latest events. */
   readonly history: { readonly given: Named; readonly answer: readonly HistoryEvent[] };
   /** Returns one hour of usage for the deployment's containers. `pastSeries` sums them. */
@@ -30,10 +30,10 @@ export interface Questions {
 type Notes = readonly string[];
 
 /** The current user, and the node that serves the requests. */
-export interface Onlooker extends SelfView {
+export interface DashboardUser extends SelfView {
   /** Whether scaling, restarts and shells are allowed. False for a viewer and with `--read-only`. */
   readonly mayChange: boolean;
-  readonly aims: Aims;
+  readonly aims: CommandPrefixes;
 }
 
 /** An event that updates a `Picture`. */
@@ -42,13 +42,13 @@ export type FleetLine = WatchLine | NetworkLine | IngressLine;
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =
   /** A full snapshot, ending with `synced`. It replaces the page's state. */
-  | { readonly whole: readonly FleetLine[]; readonly onlooker: Onlooker }
+  | { readonly whole: readonly FleetLine[]; readonly onlooker: DashboardUser }
   | { readonly lines: readonly FleetLine[] }
   /** No agent responds. This is the only message, once per second, until the next `whole`. */
   | { readonly lost: Problem };
 
 /** The first message on the `/logs` WebSocket. */
-export interface LogsWanted extends Named {
+export interface LogsRequest extends Named {
   /** Defaults to all replicas. */
   readonly replica?: number;
   /** Defaults to the first container. */
@@ -75,17 +75,18 @@ export interface ShellSize {
  * The first message on the `/shell` WebSocket. Later messages are terminal sizes, or keyboard input as
  * binary.
  */
-export interface ShellWanted extends Named, ShellSize {
+export interface ShellRequest extends Named, ShellSize {
   /** Defaults to any running replica. */
   readonly replica?: number;
   readonly container?: string;
 }
 
 /** The last message of a log or shell stream. Only a shell has an `exitCode`. */
-export type Ending = { readonly problem: Problem } | { readonly ended: true; readonly exitCode?: number };
+export type StreamEnd = { readonly problem: Problem } | { readonly ended: true; readonly exitCode?: number };
 
 /** The text messages of `/logs` and `/shell`. The output of a shell is binary. */
-export type StreamMessage = { readonly lines: readonly PageLogLine[] } | { readonly started: true } | Ending;
+export type StreamMessage =
+  { readonly lines: readonly PageLogLine[] } | { readonly started: true } | StreamEnd;
 
 /**
  * Browsers cannot set headers on a WebSocket, so the page sends its token as a second subprotocol,

@@ -61,7 +61,7 @@ export const ui: Addon = {
       `next: with a token in $MUSTER_TOKEN, you can run this on any computer: muster --host https://${host} ps`,
     ].join("\n");
   },
-  async run({ client, values, signal, say }) {
+  async run({ client, values, signal, log }) {
     // Imported lazily, because every command loads the add-on table and most need no server.
     const [{ serveTokenProxy }, { tokenHolderFactory: clientsOf }, { pageFiles }] = await Promise.all([
       import("./token-proxy/token-proxy.ts"),
@@ -74,7 +74,7 @@ export const ui: Addon = {
       makeClient: clientsOf((await client.way()).socketPath),
       listen: { hostname: "::", port },
     });
-    say(`serving https://${hostIn(values)} through the ingress`);
+    log(`serving https://${hostIn(values)} through the ingress`);
     if (!signal.aborted) await once(signal, "abort");
     await proxy.stop(graceMs);
   },

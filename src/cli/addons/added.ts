@@ -7,7 +7,7 @@ import type { Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { Declaring, Instance, Addon, Values } from "../../addons/shipped.ts";
+import type { InstallContext, Instance, Addon, Values } from "../../addons/shipped.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { nearest } from "../../manifest/nearest.ts";
@@ -49,7 +49,7 @@ export async function addedIn(
 
 export interface Addition {
   readonly declarations: readonly Declaration[];
-  readonly declaring: Declaring;
+  readonly declaring: InstallContext;
   /** Names of the parameters that keep their previous values. */
   readonly kept: readonly string[];
 }

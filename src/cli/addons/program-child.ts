@@ -13,7 +13,7 @@ import { launchIn, launchWord, secretsFolder } from "./launch.ts";
 export async function programMain(words: readonly string[], context: CliContext): Promise<number> {
   const { console } = context;
   let said = Promise.resolve();
-  const say = (line: string): void => {
+  const log = (line: string): void => {
     said = said.then(() => console.write(withoutUnseen(`${line}\n`))).catch(() => undefined);
   };
   try {
@@ -29,7 +29,7 @@ export async function programMain(words: readonly string[], context: CliContext)
       self: launch.self,
       values: { ...defaultsOf(program), ...launch.given, ...(await secretsOf(program)) },
       signal: console.interrupted,
-      say,
+      log,
     });
     return 0;
   } catch (error) {

@@ -7,7 +7,7 @@ import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { harmless } from "../../model/unseen.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/entrance/certificates/pem.ts";
-import { namesCovering, ownCommand, timeWords } from "../../addons/entrance/certificates/served.ts";
+import { namesCovering, certificateCommand, timeWords } from "../../addons/entrance/certificates/served.ts";
 import { keyOf, type Stored } from "../../addons/entrance/certificates/stored.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -70,7 +70,7 @@ export function registerCertificate(ingress: ReturnType<typeof ingressParent>, c
 }
 
 async function pairOfInput(host: string, { console }: CliContext): Promise<ReadPair> {
-  const usage = `cat privkey.pem fullchain.pem | ${ownCommand(host)}`;
+  const usage = `cat privkey.pem fullchain.pem | ${certificateCommand(host)}`;
   if (console.terminal !== undefined)
     throw usageFailure("pass the key and the certificate chain on standard input", usage);
   const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
@@ -93,7 +93,7 @@ async function remove(client: MusterClient, host: string): Promise<void> {
     code: "not-found",
     message: `no certificate was uploaded for ${host}`,
     next: (await has(wildcard))
-      ? `a wildcard covers it: ${ownCommand(wildcard)} --remove`
+      ? `a wildcard covers it: ${certificateCommand(wildcard)} --remove`
       : "muster ingress lists the host names and their certificates",
   });
 }

@@ -4,7 +4,7 @@
  */
 import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { namesCovering, ownCommand } from "../../addons/entrance/certificates/served.ts";
+import { namesCovering, certificateCommand } from "../../addons/entrance/certificates/served.ts";
 import { keyOf, readStored, type Kind, type Stored } from "../../addons/entrance/certificates/stored.ts";
 import type { StoreClient } from "../../client/store-client.ts";
 
@@ -26,7 +26,7 @@ export async function requestRenewal(stores: StoreClient, host: string, nowMs: n
       throw new ProblemError({
         code: "conflict",
         message: `${host} has an uploaded certificate, which the ingress cannot renew`,
-        next: `upload a new one with ${ownCommand(name)} < FILE, or switch to an automatic certificate with ${ownCommand(name)} --remove`,
+        next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to an automatic certificate with ${certificateCommand(name)} --remove`,
       });
   const ordered = await read(stores, "ordered", host);
   const isKnown =
@@ -55,7 +55,7 @@ async function nothingToRenew(stores: StoreClient, host: string): Promise<Proble
     code: "not-found",
     message: `${host} has no automatic certificate in use, and none is pending`,
     next: isCovered
-      ? `a wildcard covers it: ${ownCommand(wildcard)} --renew`
+      ? `a wildcard covers it: ${certificateCommand(wildcard)} --renew`
       : "muster ingress lists the host names and their certificates",
   });
 }

@@ -12,18 +12,18 @@ import { retryAfterMs } from "./decide.ts";
 import { codeOf } from "./dns.ts";
 import type { Settings } from "./parameters.ts";
 
-const answerMs = 30_000;
-const answerBytesMax = 64 * 1024;
+const requestTimeoutMs = 30_000;
+const responseBytesMax = 64 * 1024;
 
 /** Loads acme-client on the first order, because most processes never need it. */
 export const loadAcme = async () => (await import("acme-client")).default;
 
-const directoryMs = 6 * 3_600_000;
+const directoryCacheMs = 6 * 3_600_000;
 const changeMail =
   "set a valid address with muster add ingress mail=ADDRESS, or remove it with muster add ingress mail=";
 
 /** The hint to show for each ACME error type. */
-const remedies: ReadonlyMap<string, string> = new Map([
+const hints: ReadonlyMap<string, string> = new Map([
   ["invalidContact", changeMail],
   ["invalidEmail", changeMail],
   ["unsupportedContact", changeMail],
@@ -47,7 +47,7 @@ export class AuthorityError extends Error {
   constructor(message: string, status = 0, type = "", waitMs?: number) {
     super(message);
     [this.status, this.type, this.waitMs] = [status, type, waitMs];
-    this.next = remedies.get(type);
+    this.next = hints.get(type);
     this.isOfAll = status === 0 || status === 503 || type === "accountDoesNotExist";
   }
 }
@@ -76,12 +76,12 @@ export class Authority {
   client(): Promise<Client> {
     this.#client ??= this.#register().catch((error: unknown) => {
       this.#client = undefined;
-      const told =
+      const failure =
         error instanceof AuthorityError
           ? error
           : new AuthorityError(`${this.#settings.authority} is not an ACME directory`);
-      told.isOfAll = true;
-      throw told;
+      failure.isOfAll = true;
+      throw failure;
     });
     return this.#client;
   }
@@ -95,7 +95,7 @@ export class Authority {
       const url = typeof renewalInfo === "string" ? URL.parse(renewalInfo) : null;
       this.#directory = {
         renewalInfo: url?.protocol === "https:" ? url.href : undefined,
-        untilMs: Date.now() + directoryMs,
+        untilMs: Date.now() + directoryCacheMs,
       };
     }
     return this.#directory.renewalInfo;
@@ -125,7 +125,7 @@ export class Authority {
 
   async #request(url: string, method: string, { data: sent }: { readonly data?: unknown } = {}) {
     const { authorityCa, authority } = this.#settings;
-    const signal = AbortSignal.any([this.#signal, AbortSignal.timeout(answerMs)]);
+    const signal = AbortSignal.any([this.#signal, AbortSignal.timeout(requestTimeoutMs)]);
     let response: Response;
     let text: string;
     try {
@@ -140,7 +140,7 @@ export class Authority {
       text =
         response.body === null
           ? ""
-          : Buffer.from((await readAtMost(response.body, answerBytesMax, signal)) ?? []).toString();
+          : Buffer.from((await readAtMost(response.body, responseBytesMax, signal)) ?? []).toString();
     } catch (error) {
       const code = codeOf(error);
       const advice = /CERT|SIGNATURE/.test(code)
@@ -158,7 +158,7 @@ export class Authority {
       if (type === "accountDoesNotExist") this.#client = undefined;
       const advice = type === "externalAccountRequired" ? "; set authority-account=KEY-ID:HMAC-KEY" : "";
       const what =
-        remedies.get(type) === changeMail
+        hints.get(type) === changeMail
           ? "rejected the contact address in the mail parameter"
           : `returned ${status}`;
       throw new AuthorityError(

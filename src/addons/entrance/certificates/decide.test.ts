@@ -1,35 +1,35 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import {
-  afterLook,
+  afterSelfCheck,
   coversNames,
-  fateOf,
+  cleanupActionOf,
   nextStep,
   ordersMax,
   ordersWindowMs,
   renewalMs,
   retryAfterMs,
-  type Circumstances,
-  type Look,
+  type OrderContext,
+  type SelfCheck,
   type NameFacts,
 } from "./decide.ts";
 import { dayMs } from "./served.ts";
 
 const host = "shop.muster.dev";
-const all: Circumstances = { nowMs: 0, authority: "a", isPublic: true, hasHook: false, placedMs: [] };
-const good: Look = { hasAddress: true };
-const bad: Look = { hasAddress: true, obstacle: { message: "wrong" } };
-const looked = afterLook(undefined, good, 0);
+const all: OrderContext = { nowMs: 0, authority: "a", isPublic: true, hasHook: false, placedMs: [] };
+const good: SelfCheck = { hasAddress: true };
+const bad: SelfCheck = { hasAddress: true, obstacle: { message: "wrong" } };
+const looked = afterSelfCheck(undefined, good, 0);
 const ordered = { host, pem: "", notBeforeMs: 0, notAfterMs: 90, renewAtMs: 60, authority: "a" };
 
 /** Returns the times, in seconds, at which a host is ordered if every validation fails. */
-function ordersOf(lookAt: (second: number) => Look, seconds: number): number[] {
+function ordersOf(lookAt: (second: number) => SelfCheck, seconds: number): number[] {
   let name: NameFacts = { host };
   const orders: number[] = [];
   for (let second = 0; second < seconds; second += 1) {
     const nowMs = second * 1_000;
     const { action } = nextStep(name, { ...all, nowMs });
-    if (action === "look") name = { ...name, looked: afterLook(name.looked, lookAt(second), nowMs) };
+    if (action === "look") name = { ...name, looked: afterSelfCheck(name.looked, lookAt(second), nowMs) };
     else if (action !== undefined) {
       const failures = orders.push(second);
       name = {
@@ -89,7 +89,10 @@ test("orders queue at the rate limit, and blind orders use at most half of it", 
     nowMs: 70_000,
     placedMs: Array.from({ length: count }, (_, at) => at),
   });
-  const name = (look: Look) => ({ host, looked: { ...afterLook(undefined, look, 0), atMs: 70_000 } });
+  const name = (look: SelfCheck) => ({
+    host,
+    looked: { ...afterSelfCheck(undefined, look, 0), atMs: 70_000 },
+  });
   expect(nextStep(name(good), placed(ordersMax - 1)).action).toBe("order");
   expect(nextStep(name(good), placed(ordersMax))).toEqual({
     obstacle: { message: expect.any(String), retryAtMs: ordersWindowMs },
@@ -135,12 +138,15 @@ test("renewal is at a random time after two thirds of the lifetime, and never im
 
 test("a certificate is kept for a week after its host is removed", () => {
   const marked = { ...ordered, unwantedSinceMs: 0 };
-  expect([fateOf(ordered, true, all), fateOf(ordered, false, all), fateOf(marked, true, all)]).toEqual([
+  expect([
+    cleanupActionOf(ordered, true, all),
+    cleanupActionOf(ordered, false, all),
+    cleanupActionOf(marked, true, all),
+  ]).toEqual([undefined, "mark", "unmark"]);
+  expect([6, 7].map((days) => cleanupActionOf(marked, false, { nowMs: days * dayMs }))).toEqual([
     undefined,
-    "mark",
-    "unmark",
+    "remove",
   ]);
-  expect([6, 7].map((days) => fateOf(marked, false, { nowMs: days * dayMs }))).toEqual([undefined, "remove"]);
 });
 
 test("Retry-After accepts seconds or a date, and is capped at a week", () => {
@@ -155,7 +161,7 @@ test("Retry-After accepts seconds or a date, and is capped at a week", () => {
 });
 
 const hooked = { ...all, hasHook: true, nowMs: 10_000 };
-const seen = (look: Look, atMs = hooked.nowMs) => ({ ...afterLook(undefined, look, 0), atMs });
+const seen = (look: SelfCheck, atMs = hooked.nowMs) => ({ ...afterSelfCheck(undefined, look, 0), atMs });
 const failedBy = (challenge: string, failures = 1) => ({
   host,
   authority: "a",
@@ -163,7 +169,7 @@ const failedBy = (challenge: string, failures = 1) => ({
   failures,
   failed: { atMs: 0, why: "failed", challenge },
 });
-const dead: Look = { hasAddress: true, deadAddress: { message: "n2 is dead", next: "remove it" } };
+const dead: SelfCheck = { hasAddress: true, deadAddress: { message: "n2 is dead", next: "remove it" } };
 
 test.each<[string, Omit<NameFacts, "host">, string]>([
   ["passes the check", { looked: seen(good) }, "order"],

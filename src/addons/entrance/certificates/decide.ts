@@ -5,7 +5,7 @@
  * validations per host per hour.
  */
 import type { CertificateObstacle } from "../../../model/entrance/status.ts";
-import { dayMs, isOverdue, ownCommand } from "./served.ts";
+import { dayMs, isOverdue, certificateCommand } from "./served.ts";
 import type { Stored } from "./stored.ts";
 
 const minuteMs = 60_000;
@@ -14,10 +14,10 @@ export const ordersMax = 250;
 export const ordersWindowMs = 3 * hourMs;
 export const unwantedMs = 7 * dayMs;
 /** Backoff after the first failure, the second, and so on. */
-const pausesMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
+const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
 /** Backoff for a host that fails the self-check. */
-const blindPausesMs = [hourMs, 6 * hourMs, dayMs];
-const lookMaxMs = 30_000;
+const blindBackoffMs = [hourMs, 6 * hourMs, dayMs];
+const checkIntervalMaxMs = 30_000;
 /**
  * Grace period before falling back to DNS-01. A new host fails the self-check until every proxy has its
  * route.
@@ -27,9 +27,9 @@ const settleMs = 5_000;
  * Limits the short backoff to about a day, because Let's Encrypt suspends a host after too many consecutive
  * failures.
  */
-const chanceFailuresMax = 72;
+const randomFailuresMax = 72;
 
-export interface Look {
+export interface SelfCheck {
   /** The reason why the self-check failed. Absent if the host points to this fleet. */
   readonly obstacle?: CertificateObstacle;
   readonly hasAddress: boolean;
@@ -40,22 +40,22 @@ export interface Look {
   readonly deadAddress?: CertificateObstacle;
 }
 
-export interface Looked extends Look {
+export interface SelfCheckState extends SelfCheck {
   readonly atMs: number;
   /** The time since which the self-check has had the same result. */
   readonly sinceMs: number;
   /** Whether the self-check failed before it started to pass. */
-  readonly isMended: boolean;
+  readonly hasRecovered: boolean;
 }
 
 export interface NameFacts {
   readonly host: string;
   readonly ordered?: Stored["ordered"] | undefined;
   readonly attempt?: Stored["attempt"] | undefined;
-  readonly looked?: Looked | undefined;
+  readonly looked?: SelfCheckState | undefined;
 }
 
-export interface Circumstances {
+export interface OrderContext {
   readonly nowMs: number;
   readonly authority: string;
   /** Whether the CA is public, meaning that the system's root certificates verify its HTTPS endpoint. */
@@ -85,11 +85,11 @@ export interface Step {
   readonly isExpected?: true;
 }
 
-export function nextStep(facts: NameFacts, all: Circumstances): Step {
+export function nextStep(facts: NameFacts, all: OrderContext): Step {
   const { host, ordered, looked } = facts;
   const { nowMs } = all;
   if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
-  const never = unsigned(host, all) ?? (ordered === undefined ? all.full : undefined);
+  const never = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
   const attempt = facts.attempt?.authority === all.authority ? facts.attempt : undefined;
   if (never !== undefined && (attempt?.pending === undefined || never !== all.full))
     return { obstacle: never };
@@ -102,15 +102,15 @@ export function nextStep(facts: NameFacts, all: Circumstances): Step {
   // The first checks repeat quickly, because the proxies may not have the account thumbprint yet.
   const everyMs =
     looked.obstacle === undefined
-      ? lookMaxMs
-      : Math.min(lookMaxMs, Math.max(1_000, (nowMs - looked.sinceMs) / 4));
+      ? checkIntervalMaxMs
+      : Math.min(checkIntervalMaxMs, Math.max(1_000, (nowMs - looked.sinceMs) / 4));
   return { ...withCheck(step, name, all), ...(nowMs - looked.atMs >= everyMs ? { action: "look" } : {}) };
 }
 
-function orderStep(name: NameFacts, all: Circumstances): Step {
+function orderStep(name: NameFacts, all: OrderContext): Step {
   const { pending, failed } = name.attempt ?? {};
   const action = methodOf(name, all);
-  const dueMs = Math.max(failed?.retryAtMs ?? 0, pending === undefined ? pauseEndMs(name, all) : 0);
+  const dueMs = Math.max(failed?.retryAtMs ?? 0, pending === undefined ? backoffEndMs(name, all) : 0);
   if (all.nowMs < dueMs) {
     if (failed === undefined) return { isExpected: true };
     const { why, next, dnsFailure = why } = failed;
@@ -126,7 +126,7 @@ function orderStep(name: NameFacts, all: Circumstances): Step {
  * Returns the validation method. With a DNS hook, DNS-01 is used if HTTP-01 is unlikely to work. After one
  * challenge type fails, the other is tried.
  */
-function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: Circumstances): Method {
+function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: OrderContext): Method {
   if (host.startsWith("*.")) return "dns";
   const http = looked?.obstacle === undefined ? "order" : "blind";
   if (!hasHook) return http;
@@ -141,7 +141,7 @@ function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: Ci
  * Returns whether a failed self-check should be ignored: the host can use DNS-01, or it got its last
  * certificate behind a CDN or router.
  */
-function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: Circumstances): boolean {
+function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: OrderContext): boolean {
   return hasHook || (ordered?.isBlind === true && looked?.hasAddress === true);
 }
 
@@ -149,7 +149,7 @@ function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: Circumstanc
  * Adds the self-check result to the step. It is reported before the step's own reason, because the domain's
  * owner can fix it.
  */
-function withCheck(step: Step, name: NameFacts, all: Circumstances): Step {
+function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
   const { obstacle: checked, deadAddress, hasAddress } = name.looked ?? {};
   const hasFailed = name.attempt?.failed?.challenge !== undefined;
   const found = checked ?? (hasFailed ? deadAddress : undefined);
@@ -176,7 +176,7 @@ function withCheck(step: Step, name: NameFacts, all: Circumstances): Step {
  * Returns the time at which the host's backoff ends. A failed self-check only delays an order, because a node
  * behind a router may be unable to reach its own public address.
  */
-function pauseEndMs(name: NameFacts, all: Circumstances): number {
+function backoffEndMs(name: NameFacts, all: OrderContext): number {
   const { ordered, attempt, looked } = name;
   const { failures = 0, failed, isBlind = false } = attempt ?? {};
   const after = (pauses: readonly number[]): number =>
@@ -185,13 +185,13 @@ function pauseEndMs(name: NameFacts, all: Circumstances): number {
       : failed.atMs + (pauses[Math.min(failures, pauses.length) - 1] ?? 0);
   const isIgnored = isCheckIgnored(name, all);
   if (looked?.obstacle !== undefined && !isIgnored)
-    return Math.max(looked.sinceMs + (looked.hasAddress ? minuteMs : hourMs), after(blindPausesMs));
+    return Math.max(looked.sinceMs + (looked.hasAddress ? minuteMs : hourMs), after(blindBackoffMs));
   if (looked?.obstacle !== undefined && failures === 0 && ordered?.challenge === undefined)
     return looked.sinceMs + settleMs;
   if ((isBlind && !isIgnored) || (all.hasHook && failures === 1 && failed?.challenge === "http-01")) return 0;
-  const isMendedSince = looked?.isMended === true && looked.sinceMs > (failed?.atMs ?? 0);
-  const isByChance = looked?.deadAddress !== undefined && failures <= chanceFailuresMax;
-  return Math.min(after(pausesMs), isMendedSince || isByChance ? after([20 * minuteMs]) : Infinity);
+  const hasRecoveredSince = looked?.hasRecovered === true && looked.sinceMs > (failed?.atMs ?? 0);
+  const isByChance = looked?.deadAddress !== undefined && failures <= randomFailuresMax;
+  return Math.min(after(backoffMs), hasRecoveredSince || isByChance ? after([20 * minuteMs]) : Infinity);
 }
 
 /**
@@ -201,10 +201,10 @@ function pauseEndMs(name: NameFacts, all: Circumstances): number {
 export function coversNames(
   { host, ordered, attempt }: NameFacts,
   isProblem: boolean,
-  all: Circumstances,
+  all: OrderContext,
 ): boolean {
   if (ordered !== undefined) return !isOverdue(ordered, all.nowMs);
-  return unsigned(host, all) === undefined && !(isProblem && attempt?.failed !== undefined);
+  return whyUnissuable(host, all) === undefined && !(isProblem && attempt?.failed !== undefined);
 }
 
 /**
@@ -223,11 +223,11 @@ const privatelySigned =
   /(?:^|\.)(internal|arpa|lan|home|corp|localdomain|test|example|invalid|onion|alt|example\.(?:com|net|org))$/;
 
 /** Returns the reason why no order for the host can succeed with these settings, or undefined if one can. */
-export function unsigned(
+export function whyUnissuable(
   host: string,
-  { isPublic, hasHook }: Pick<Circumstances, "isPublic" | "hasHook">,
+  { isPublic, hasHook }: Pick<OrderContext, "isPublic" | "hasHook">,
 ): CertificateObstacle | undefined {
-  const own = `upload a certificate with ${ownCommand(host)} < FILE`;
+  const own = `upload a certificate with ${certificateCommand(host)} < FILE`;
   const never = neverSigned.exec(host)?.[1];
   if (never !== undefined) return { message: `no public authority signs names in .${never}`, next: own };
   const ending = privatelySigned.exec(host)?.[1];
@@ -243,28 +243,32 @@ export function unsigned(
   };
 }
 
-export function afterLook(before: Looked | undefined, look: Look, atMs: number): Looked {
+export function afterSelfCheck(
+  before: SelfCheckState | undefined,
+  look: SelfCheck,
+  atMs: number,
+): SelfCheckState {
   const isGood = look.obstacle === undefined;
   const isSame =
     before !== undefined &&
     (before.obstacle === undefined) === isGood &&
     (before.deadAddress === undefined) === (look.deadAddress === undefined) &&
     before.hasAddress === look.hasAddress;
-  if (isSame) return { ...look, atMs, sinceMs: before.sinceMs, isMended: before.isMended };
-  return { ...look, atMs, sinceMs: atMs, isMended: isGood && before !== undefined };
+  if (isSame) return { ...look, atMs, sinceMs: before.sinceMs, hasRecovered: before.hasRecovered };
+  return { ...look, atMs, sinceMs: atMs, hasRecovered: isGood && before !== undefined };
 }
 
 /**
- * Returns the renewal time. `chance` is a random number from 0 to 1. The result is always in the future, so a
+ * Returns the renewal time. `random` is a random number from 0 to 1. The result is always in the future, so a
  * clock that is far ahead does not cause a renewal loop.
  */
 export function renewalMs(
   { notBeforeMs, notAfterMs }: { readonly notBeforeMs: number; readonly notAfterMs: number },
   nowMs: number,
-  chance: number,
+  random: number,
 ): number {
   if (notAfterMs <= nowMs) return nowMs + 2 * dayMs;
-  const drawnMs = notBeforeMs + (notAfterMs - notBeforeMs) * (2 / 3 + chance / 12);
+  const drawnMs = notBeforeMs + (notAfterMs - notBeforeMs) * (2 / 3 + random / 12);
   return Math.round(Math.max(drawnMs, nowMs + (notAfterMs - nowMs) / 2));
 }
 
@@ -272,10 +276,10 @@ export function renewalMs(
  * Returns whether to mark a certificate as unused, unmark it or remove it. An unused certificate is kept for
  * a week in case its host returns, because a CA limits duplicate certificates.
  */
-export function fateOf(
+export function cleanupActionOf(
   { unwantedSinceMs }: Stored["ordered"],
   isWanted: boolean,
-  { nowMs, full }: Pick<Circumstances, "nowMs" | "full">,
+  { nowMs, full }: Pick<OrderContext, "nowMs" | "full">,
 ): "mark" | "unmark" | "remove" | undefined {
   if (isWanted) return unwantedSinceMs === undefined ? undefined : "unmark";
   if (unwantedSinceMs === undefined) return "mark";

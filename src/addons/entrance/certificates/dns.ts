@@ -8,14 +8,14 @@ import { Resolver } from "node:dns/promises";
  * The result of a lookup. `failure` is the error code if the query failed. NXDOMAIN and an empty response are
  * not failures.
  */
-export interface Found {
+export interface LookupResult {
   readonly records: readonly string[];
   readonly failure?: string;
 }
 
-async function found(question: Promise<readonly string[]>): Promise<Found> {
+async function toLookupResult(lookup: Promise<readonly string[]>): Promise<LookupResult> {
   try {
-    return { records: await question };
+    return { records: await lookup };
   } catch (error) {
     const code = codeOf(error);
     return code === "ENOTFOUND" || code === "ENODATA" ? { records: [] } : { records: [], failure: code };
@@ -41,10 +41,10 @@ export class Dns {
     if (server !== undefined) this.#resolver.setServers([server]);
   }
 
-  async addresses(host: string): Promise<Found> {
+  async addresses(host: string): Promise<LookupResult> {
     const [four, six] = await Promise.all([
-      found(this.#resolver.resolve4(host)),
-      found(this.#resolver.resolve6(host)),
+      toLookupResult(this.#resolver.resolve4(host)),
+      toLookupResult(this.#resolver.resolve6(host)),
     ]);
     const records = [...four.records.toSorted(), ...six.records.toSorted()];
     return records.length > 0 ? { records } : { ...six, ...four };
@@ -54,7 +54,7 @@ export class Dns {
   async canonical(name: string): Promise<string> {
     let last = name;
     for (let hops = 0; hops < 8; hops += 1) {
-      const [next] = (await found(this.#resolver.resolveCname(last))).records;
+      const [next] = (await toLookupResult(this.#resolver.resolveCname(last))).records;
       if (next === undefined) break;
       last = next;
     }
@@ -65,7 +65,7 @@ export class Dns {
   async zoneServers(name: string): Promise<readonly Dns[]> {
     if (this.#isNamed) return [];
     for (let zone = name; zone.includes("."); zone = zone.slice(zone.indexOf(".") + 1)) {
-      const { records, failure } = await found(this.#resolver.resolveNs(zone));
+      const { records, failure } = await toLookupResult(this.#resolver.resolveNs(zone));
       if (failure !== undefined) break;
       if (records.length === 0) continue;
       const servers = await Promise.all(records.slice(0, 6).map((server) => this.addresses(server)));
@@ -78,11 +78,13 @@ export class Dns {
    * Returns whether the TXT record has propagated. The CA may query any authoritative server, so every server
    * that responds must have the value.
    */
-  async hasText(name: string, text: string): Promise<boolean> {
-    const ask = (dns: Dns) =>
-      found(dns.#resolver.resolveTxt(name).then((all) => all.map((one) => one.join(""))));
-    const asked = await Promise.all((await this.zoneServers(name)).map(ask));
-    const answers = asked.filter(({ failure }) => failure === undefined);
-    return (answers.length > 0 ? answers : [await ask(this)]).every(({ records }) => records.includes(text));
+  async hasTxtRecord(name: string, text: string): Promise<boolean> {
+    const query = (dns: Dns) =>
+      toLookupResult(dns.#resolver.resolveTxt(name).then((all) => all.map((one) => one.join(""))));
+    const results = await Promise.all((await this.zoneServers(name)).map(query));
+    const answers = results.filter(({ failure }) => failure === undefined);
+    return (answers.length > 0 ? answers : [await query(this)]).every(({ records }) =>
+      records.includes(text),
+    );
   }
 }

@@ -8,7 +8,7 @@ import type { StoreFault } from "../../../model/entrance/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { storeName, type StoreKey } from "../../../model/store.ts";
-import type { Running } from "../../shipped.ts";
+import type { RunContext } from "../../shipped.ts";
 import { Mirror } from "./mirror.ts";
 import { settingsOf } from "./parameters.ts";
 import { pairsOf, type Served } from "./served.ts";
@@ -16,7 +16,7 @@ import { keyPrefix, thumbprintOf } from "./stored.ts";
 
 /** Polling interval. The watch reports changes, but only a listing shows that quorum was lost or regained. */
 const listMs = 5_000;
-const lookMs = 100;
+const tickMs = 100;
 
 /**
  * Calls `onServed` after the first read and after each change, until the signal aborts. Until the store has
@@ -24,7 +24,7 @@ const lookMs = 100;
  * controller.
  */
 export async function followCertificates(
-  { client, self, values, signal }: Pick<Running, "client" | "self" | "values" | "signal">,
+  { client, self, values, signal }: Pick<RunContext, "client" | "self" | "values" | "signal">,
   onServed: (served: Served) => void,
 ): Promise<void> {
   const mirror = new Mirror(client.stores, self);
@@ -37,11 +37,11 @@ export async function followCertificates(
   }
 
   async function read(): Promise<void> {
-    for (let told = ""; !signal.aborted; await sleep(lookMs)) {
+    for (let reported = ""; !signal.aborted; await sleep(tickMs)) {
       if (performance.now() < dueMs) continue;
       dueMs = performance.now() + listMs;
       const fault = await mirror.refresh(["account", "own", "ordered", "notes"], { stale: true }).then(
-        () => (mirror.isStale ? withoutMajority(self) : undefined),
+        () => (mirror.isStale ? noQuorumFault(self) : undefined),
         (error: unknown) => {
           dueMs = performance.now() + 1_000;
           return unreadable(self, error);
@@ -51,8 +51,8 @@ export async function followCertificates(
         .all("ordered")
         .flatMap((one) => (one.authority === authority && Date.now() < one.renewAtMs ? one.host : []));
       const state = `${mirror.changes} ${current.length} ${fault?.message}`;
-      if (signal.aborted || told === state) continue;
-      told = state;
+      if (signal.aborted || reported === state) continue;
+      reported = state;
       const account = mirror.get("account");
       onServed({
         ...(account === undefined ? {} : { thumbprint: thumbprintOf(account.key) }),
@@ -67,7 +67,7 @@ export async function followCertificates(
   await Promise.all([watch(), read()]);
 }
 
-function withoutMajority(store: StoreKey): StoreFault {
+function noQuorumFault(store: StoreKey): StoreFault {
   const name = storeName(store);
   return {
     code: "no-quorum",
@@ -78,7 +78,7 @@ function withoutMajority(store: StoreKey): StoreFault {
 
 function unreadable(store: StoreKey, error: unknown): StoreFault {
   const code = error instanceof ProblemError ? error.problem.code : "unreachable";
-  if (code === "no-quorum" || code === "no-steward") return withoutMajority(store);
+  if (code === "no-quorum" || code === "no-steward") return noQuorumFault(store);
   const why = errorMessage(error);
   return { code, message: `the store ${storeName(store)} cannot be read: ${why}` };
 }

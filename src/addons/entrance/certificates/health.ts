@@ -3,14 +3,14 @@ import type { Site } from "../../../model/entrance/site.ts";
 import type { ProgramProblem } from "../../../model/reported-problems.ts";
 import type { Gauge } from "../../../model/usage/program-gauge.ts";
 import { hostsNeedingCertificates } from "./challenges.ts";
-import { unsigned } from "./decide.ts";
+import { whyUnissuable } from "./decide.ts";
 import { problemAfterMs } from "./notes.ts";
 import type { Settings } from "./parameters.ts";
 import {
   isOverdue,
   namesCovering,
-  ownCommand,
-  ownWarningMs,
+  certificateCommand,
+  expiryWarningMs,
   timeWords,
   type Pair,
   type Served,
@@ -41,7 +41,7 @@ export class CertificateHealth {
     };
     const ofHosts = [...hostsNeedingCertificates(sites)].toSorted().flatMap((host) => {
       // A name such as nas.local with `redirect: false` is meant for plain HTTP.
-      const isPlain = !httpsOnly.has(host) && unsigned(host, abilities) !== undefined;
+      const isPlain = !httpsOnly.has(host) && whyUnissuable(host, abilities) !== undefined;
       return isPlain && servedFor(served, host) === undefined ? [] : (problemOf(served, host, nowMs) ?? []);
     });
     const ofStore =
@@ -68,7 +68,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
   const pair = servedFor(served, host);
   const noted = served.notes.get(host);
   const note = noted?.isProblem === true && pair?.source !== "own" ? noted : undefined;
-  const retry = `fix the cause, then try again with ${ownCommand(host)} --renew`;
+  const retry = `fix the cause, then try again with ${certificateCommand(host)} --renew`;
   if (pair === undefined)
     return (
       note && {
@@ -87,12 +87,12 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
     };
   const id = `certificate:${name}`;
   if (pair.source === "own")
-    return notAfterMs - nowMs > ownWarningMs
+    return notAfterMs - nowMs > expiryWarningMs
       ? undefined
       : {
           id,
           message: `the uploaded certificate of ${name} ${expiry}`,
-          next: `upload a new one with ${ownCommand(name)} < FILE, or switch to ACME with --remove`,
+          next: `upload a new one with ${certificateCommand(name)} < FILE, or switch to ACME with --remove`,
         };
   // If the wildcard has a note, that note is reported instead, because it has more detail.
   if (!isOverdue(pair, nowMs) || served.notes.get(name)?.isProblem === true) return undefined;

@@ -5,13 +5,13 @@
 import { unescape } from "node:querystring";
 import { codeOf } from "./dns.ts";
 
-const answerMs = 60_000;
+const requestTimeoutMs = 60_000;
 
 /**
  * Calls the hook. Returns undefined on success, or an error message that contains neither the URL nor the
  * response body.
  */
-export async function tellHook(
+export async function callDnsHook(
   hook: string,
   verb: "present" | "cleanup",
   record: { readonly name: string; readonly value: string },
@@ -30,7 +30,7 @@ export async function tellHook(
       body: JSON.stringify({ fqdn: `${record.name}.`, value: record.value }),
       // Following a redirect could send the password to another server.
       redirect: "manual",
-      signal: AbortSignal.any([signal, AbortSignal.timeout(answerMs)]),
+      signal: AbortSignal.any([signal, AbortSignal.timeout(requestTimeoutMs)]),
     });
     await response.body?.cancel().catch(() => {});
     return response.ok ? undefined : `the DNS hook returned ${response.status} for /${verb}`;

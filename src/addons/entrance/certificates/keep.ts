@@ -7,22 +7,22 @@ import { sleep } from "../../../client/sleep.ts";
 import { httpsPort } from "../../../model/entrance/site.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { storeBytesMax, storeKeysMax, storeName } from "../../../model/store.ts";
-import type { Running } from "../../shipped.ts";
+import type { RunContext } from "../../shipped.ts";
 import { Authority, AuthorityError } from "./authority.ts";
-import { afterLook, coversNames, fateOf, nextStep, ordersWindowMs } from "./decide.ts";
-import type { Circumstances, Looked, Method, NameFacts, Step } from "./decide.ts";
+import { afterSelfCheck, coversNames, cleanupActionOf, nextStep, ordersWindowMs } from "./decide.ts";
+import type { OrderContext, SelfCheckState, Method, NameFacts, Step } from "./decide.ts";
 import { Dns } from "./dns.ts";
-import { look, type Machine } from "./look.ts";
+import { selfCheck, type Machine } from "./look.ts";
 import { Mirror } from "./mirror.ts";
 import { Notes } from "./notes.ts";
-import { newKey, order, type Ordering } from "./order.ts";
+import { newKey, order, type OrderDependencies } from "./order.ts";
 import { settingsOf } from "./parameters.ts";
 import { fetchRenewalInfo, isPollDue, withRenewalInfo } from "./renewal-info.ts";
 import { dayMs, namesCovering } from "./served.ts";
 import { kinds, orderLock, thumbprintOf, type Stored } from "./stored.ts";
 import { recordOf, removeRecord } from "./validation.ts";
 
-export interface Keeping {
+export interface ManagerOptions {
   /**
    * Returns the hosts whose TLS the ingress terminates. While it returns undefined (not known yet), nothing
    * is ordered or removed.
@@ -31,7 +31,7 @@ export interface Keeping {
   /** Called when this controller acquires or loses the lock. */
   readonly onOrdering?: (isOrdering: boolean) => void;
   /** The port on which the CA validates HTTP-01 challenges. A test CA uses a port other than 80. */
-  readonly proofPort?: number;
+  readonly challengePort?: number;
 }
 
 const tickMs = 250;
@@ -42,32 +42,36 @@ const pollsPauseMs = 15 * 60_000;
  * Concurrency limit for each kind of job. DNS-01 and blind orders are slow, so they have separate limits and
  * do not block other hosts.
  */
-const places = { look: 64, order: 4, blind: 2, dns: 4, poll: 1 };
-type Job = keyof typeof places;
+const concurrencyLimits = { look: 64, order: 4, blind: 2, dns: 4, poll: 1 };
+type Job = keyof typeof concurrencyLimits;
 
 /**
  * Orders and renews certificates until the signal aborts. Every controller reads the resulting notes through
  * `followCertificates`.
  */
-export async function keepCertificates(running: Running, keeping: Keeping): Promise<void> {
-  const { client, self, signal, say } = running;
-  for (let said = ""; !signal.aborted; await sleep(2_000, signal)) {
+export async function manageCertificates(running: RunContext, options: ManagerOptions): Promise<void> {
+  const { client, self, signal, log } = running;
+  for (let lastLogged = ""; !signal.aborted; await sleep(2_000, signal)) {
     try {
       await withLock(client.stores, { store: self, lock: orderLock }, { signal }, async (held) => {
-        said = "";
-        keeping.onOrdering?.(true);
-        await keepWhileHeld(running, keeping, held).finally(() => keeping.onOrdering?.(false));
+        lastLogged = "";
+        options.onOrdering?.(true);
+        await manageWhileLocked(running, options, held).finally(() => options.onOrdering?.(false));
       });
     } catch (error) {
-      if (!signal.aborted && said !== errorMessage(error))
-        say(`certificate management is paused: ${errorMessage(error)}`);
-      said = errorMessage(error);
+      if (!signal.aborted && lastLogged !== errorMessage(error))
+        log(`certificate management is paused: ${errorMessage(error)}`);
+      lastLogged = errorMessage(error);
     }
   }
 }
 
-async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock): Promise<void> {
-  const { client, self, values, say } = running;
+async function manageWhileLocked(
+  running: RunContext,
+  options: ManagerOptions,
+  lock: HeldLock,
+): Promise<void> {
+  const { client, self, values, log } = running;
   const ended = new AbortController();
   const held = { ...lock, signal: AbortSignal.any([lock.signal, ended.signal]) };
   const settings = settingsOf(values);
@@ -80,14 +84,14 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
     // another fleet.
     await sleep(refreshMs, held.signal);
   }
-  say(`managing certificates, with the CA ${settings.authority}`);
+  log(`managing certificates, with the CA ${settings.authority}`);
   const authority = new Authority(settings, account.key, held.signal);
-  const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, say };
+  const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, log };
   const manager = new CertificateManager(
     ordering,
     running,
     thumbprintOf(account.key),
-    keeping.proofPort ?? 80,
+    options.challengePort ?? 80,
   );
   try {
     for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
@@ -97,7 +101,7 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
         if (mirror.get("account")?.key !== account.key) return;
         freshMs = performance.now();
       }
-      const wanted = keeping.wanted();
+      const wanted = options.wanted();
       if (wanted !== undefined) await manager.tick(wanted);
     }
   } finally {
@@ -107,12 +111,12 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
 }
 
 class CertificateManager {
-  readonly #ordering: Ordering;
-  readonly #running: Running;
+  readonly #ordering: OrderDependencies;
+  readonly #running: RunContext;
   readonly #thumbprint: string;
   readonly #port: number;
   readonly #jobs = new Map<string, { readonly job: Job; readonly done: Promise<void> }>();
-  readonly #looks = new Map<string, Looked>();
+  readonly #selfChecks = new Map<string, SelfCheckState>();
   #machines: readonly Machine[] = [];
   #placedMs: readonly number[];
   readonly #notes: Notes;
@@ -122,7 +126,7 @@ class CertificateManager {
   #notedMs = 0;
   #isRefused = false;
 
-  constructor(ordering: Ordering, running: Running, thumbprint: string, port: number) {
+  constructor(ordering: OrderDependencies, running: RunContext, thumbprint: string, port: number) {
     [this.#ordering, this.#running, this.#thumbprint, this.#port] = [ordering, running, thumbprint, port];
     const pace = ordering.mirror.get("pace");
     const isSame = pace?.authority === ordering.settings.authority;
@@ -144,9 +148,9 @@ class CertificateManager {
   }
 
   async tick(names: Iterable<string>): Promise<void> {
-    let all = this.#circumstances();
+    let all = this.#context();
     const wanted = this.#toOrder(new Set(names), all);
-    for (const host of this.#looks.keys()) if (!wanted.has(host)) this.#looks.delete(host);
+    for (const host of this.#selfChecks.keys()) if (!wanted.has(host)) this.#selfChecks.delete(host);
     // The host that has waited longest goes first.
     const lastMs = ({ looked, attempt }: NameFacts) =>
       Math.max(looked?.atMs ?? 0, attempt?.failed?.atMs ?? 0);
@@ -162,17 +166,17 @@ class CertificateManager {
           this.#start(host, "poll", () => this.#poll(ordered));
         continue;
       }
-      const work = () => (action === "look" ? this.#look(host) : this.#order(host, action));
-      if (this.#start(host, action, work)) all = this.#circumstances();
+      const work = () => (action === "look" ? this.#selfCheck(host) : this.#order(host, action));
+      if (this.#start(host, action, work)) all = this.#context();
     }
     this.#notes.update(steps, all.nowMs);
     try {
-      await this.#tidy(wanted, all);
-      await this.#note();
+      await this.#cleanUp(wanted, all);
+      await this.#saveNotes();
       this.#isRefused = false;
     } catch (error) {
       if (!this.#isRefused && !this.#ordering.held.signal.aborted)
-        this.#ordering.say(`cannot write to the store: ${errorMessage(error)}`);
+        this.#ordering.log(`cannot write to the store: ${errorMessage(error)}`);
       this.#isRefused = true;
     }
   }
@@ -180,11 +184,11 @@ class CertificateManager {
   #factsOf(host: string): NameFacts {
     const { mirror } = this.#ordering;
     const [ordered, attempt] = [mirror.get("ordered", host), mirror.get("attempt", host)];
-    return { host, ordered, attempt, looked: this.#looks.get(host) };
+    return { host, ordered, attempt, looked: this.#selfChecks.get(host) };
   }
 
   /** Returns the hosts that are not covered by an uploaded certificate or an ACME wildcard. */
-  #toOrder(names: ReadonlySet<string>, all: Circumstances): ReadonlySet<string> {
+  #toOrder(names: ReadonlySet<string>, all: OrderContext): ReadonlySet<string> {
     const isUploaded = (name: string) => this.#ordering.mirror.get("own", name) !== undefined;
     const covers = (wildcard: string) =>
       names.has(wildcard) && coversNames(this.#factsOf(wildcard), this.#notes.isProblem(wildcard), all);
@@ -193,7 +197,7 @@ class CertificateManager {
     return new Set([...names].filter((host) => !isCovered(host)));
   }
 
-  #circumstances(): Circumstances {
+  #context(): OrderContext {
     const { settings, mirror } = this.#ordering;
     const nowMs = Date.now();
     this.#placedMs = this.#placedMs.filter((ms) => ms > nowMs - ordersWindowMs);
@@ -220,7 +224,7 @@ class CertificateManager {
     // Orders that share a TXT record run one at a time, because many hooks keep only one value per record or
     // remove all values together.
     const sharesRecord = job === "dns" && alike.some(([other]) => recordOf(other) === recordOf(host));
-    if (this.#jobs.has(host) || alike.length >= places[job] || sharesRecord) return false;
+    if (this.#jobs.has(host) || alike.length >= concurrencyLimits[job] || sharesRecord) return false;
     const done = work()
       .catch((error: unknown) => this.#pauseAll(error))
       .finally(() => this.#jobs.delete(host));
@@ -228,10 +232,10 @@ class CertificateManager {
     return true;
   }
 
-  async #look(host: string): Promise<void> {
-    const { dns, settings, say } = this.#ordering;
+  async #selfCheck(host: string): Promise<void> {
+    const { dns, settings, log } = this.#ordering;
     const isPublic = settings.authorityCa === undefined;
-    const seen = await look(host, {
+    const seen = await selfCheck(host, {
       dns,
       isPublic,
       thumbprint: this.#thumbprint,
@@ -239,10 +243,10 @@ class CertificateManager {
       port: this.#port,
       securePort: httpsPort,
     });
-    const before = this.#looks.get(host);
+    const before = this.#selfChecks.get(host);
     if (seen.obstacle !== undefined && seen.obstacle.message !== before?.obstacle?.message)
-      say(`${host}: ${seen.obstacle.message}`);
-    this.#looks.set(host, afterLook(before, seen, Date.now()));
+      log(`${host}: ${seen.obstacle.message}`);
+    this.#selfChecks.set(host, afterSelfCheck(before, seen, Date.now()));
   }
 
   /**
@@ -250,13 +254,13 @@ class CertificateManager {
    * renewal time.
    */
   async #poll({ host, pem }: Stored["ordered"]): Promise<void> {
-    const { authority, mirror, held, say } = this.#ordering;
+    const { authority, mirror, held, log } = this.#ordering;
     const url = await authority.renewalInfoUrl().catch(() => undefined);
     if (url === undefined) return void (this.#pollsResumeMs = Date.now() + pollsPauseMs);
     const info = await fetchRenewalInfo(authority, url, pem);
     const change = (one: Stored["ordered"]) => withRenewalInfo(one, info, Date.now(), Math.random());
     await mirror.updateOrdered(host, change, held);
-    if ((info.window?.startMs ?? Infinity) <= Date.now()) say(`${host}: the CA requests renewal`);
+    if ((info.window?.startMs ?? Infinity) <= Date.now()) log(`${host}: the CA requests renewal`);
   }
 
   async #order(host: string, method: Method): Promise<void> {
@@ -270,7 +274,7 @@ class CertificateManager {
         this.#placedMs = this.#placedMs.toSpliced(this.#placedMs.indexOf(nowMs), 1);
         throw error;
       });
-      await this.#notePace();
+      await this.#saveRateLimit();
     }
     await order(host, method, this.#ordering);
     this.#pausesInRow = 0;
@@ -281,18 +285,19 @@ class CertificateManager {
    * because the next lock holder may have corrected parameters.
    */
   async #pauseAll(error: unknown): Promise<void> {
-    const { held, say } = this.#ordering;
+    const { held, log } = this.#ordering;
     const refusal = error instanceof AuthorityError ? error : undefined;
-    const askedMs = refusal?.waitMs;
-    if (held.signal.aborted || (askedMs === undefined && Date.now() < (this.#pause?.untilMs ?? 0))) return;
-    const waitMs = Math.max(askedMs ?? 0, Math.min(2_000 * 2 ** this.#pausesInRow, 300_000));
+    const retryAfterMs = refusal?.waitMs;
+    if (held.signal.aborted || (retryAfterMs === undefined && Date.now() < (this.#pause?.untilMs ?? 0)))
+      return;
+    const waitMs = Math.max(retryAfterMs ?? 0, Math.min(2_000 * 2 ** this.#pausesInRow, 300_000));
     this.#pausesInRow += 1;
     this.#pause = { untilMs: Date.now() + waitMs, why: errorMessage(error), next: refusal?.next };
-    say(`${errorMessage(error)}; retrying in ${Math.ceil(waitMs / 1_000)} s`);
-    if (askedMs !== undefined) await this.#notePace().catch(() => {});
+    log(`${errorMessage(error)}; retrying in ${Math.ceil(waitMs / 1_000)} s`);
+    if (retryAfterMs !== undefined) await this.#saveRateLimit().catch(() => {});
   }
 
-  #notePace(): Promise<void> {
+  #saveRateLimit(): Promise<void> {
     const { mirror, settings, held } = this.#ordering;
     return mirror.put(
       "pace",
@@ -305,10 +310,10 @@ class CertificateManager {
    * Cleans up unused certificates and finished attempts. Makes at most one write of each kind per tick,
    * because a store accepts only a few writes per second.
    */
-  async #tidy(wanted: ReadonlySet<string>, all: Circumstances): Promise<void> {
+  async #cleanUp(wanted: ReadonlySet<string>, all: OrderContext): Promise<void> {
     const { mirror, held } = this.#ordering;
-    const fate = (one: Parameters<typeof fateOf>[0]) =>
-      this.#jobs.has(one.host) ? undefined : fateOf(one, wanted.has(one.host), all);
+    const fate = (one: Parameters<typeof cleanupActionOf>[0]) =>
+      this.#jobs.has(one.host) ? undefined : cleanupActionOf(one, wanted.has(one.host), all);
     const ordered = mirror.all("ordered").find((one) => fate(one) !== undefined);
     if (ordered !== undefined && fate(ordered) === "remove")
       await mirror.remove("ordered", ordered.host, held);
@@ -332,7 +337,7 @@ class CertificateManager {
       });
   }
 
-  async #note(): Promise<void> {
+  async #saveNotes(): Promise<void> {
     const { mirror, held } = this.#ordering;
     const byHost = this.#notes.fitted();
     if (Bun.deepEquals(byHost, mirror.get("notes")?.byHost) || Date.now() - this.#notedMs < 1_000) return;

@@ -1,17 +1,20 @@
 import { expect, test } from "bun:test";
-import { isFit, judge, type Answer } from "./look.ts";
+import { isProbeable, evaluateProbes, type ProbeResult } from "./look.ts";
 
 const machines = [
   { name: "n1", addresses: ["192.0.2.1", "10.0.0.1"], isUp: true },
   { name: "n2", addresses: ["192.0.2.2"], isUp: false },
 ];
 
-function words(answers: Record<string, Answer>): string | undefined {
-  const { obstacle } = judge("shop.test", new Map(Object.entries(answers)), { machines, isPublic: true });
+function words(answers: Record<string, ProbeResult>): string | undefined {
+  const { obstacle } = evaluateProbes("shop.test", new Map(Object.entries(answers)), {
+    machines,
+    isPublic: true,
+  });
   return obstacle && `${obstacle.message}; ${obstacle.next}`;
 }
 
-test.each<[Record<string, Answer>, string]>([
+test.each<[Record<string, ProbeResult>, string]>([
   [{}, "shop.test has no address in DNS; add A or AAAA records for 192.0.2.1"],
   [
     { "192.0.2.9": "stranger" },
@@ -42,9 +45,9 @@ test("if one address works, a dead node or an unroutable address family does not
 
 test("an unresponsive address next to a working one is attributed to a dead node", () => {
   const cause = (address: string) =>
-    judge(
+    evaluateProbes(
       "shop.test",
-      new Map<string, Answer>([
+      new Map<string, ProbeResult>([
         ["192.0.2.1", "ours"],
         [address, "silent"],
       ]),
@@ -56,6 +59,6 @@ test("an unresponsive address next to a working one is attributed to a dead node
 
 test("link-local addresses are never probed, and private addresses only for a private CA", () => {
   const addresses = ["169.254.1.1", "::ffff:169.254.1.1", "fe80::1", "0.0.0.0", "10.1.2.3", "192.0.2.1"];
-  expect(addresses.filter((one) => isFit(one, false))).toEqual(["10.1.2.3", "192.0.2.1"]);
-  expect(addresses.filter((one) => isFit(one, true))).toEqual(["192.0.2.1"]);
+  expect(addresses.filter((one) => isProbeable(one, false))).toEqual(["10.1.2.3", "192.0.2.1"]);
+  expect(addresses.filter((one) => isProbeable(one, true))).toEqual(["192.0.2.1"]);
 });

@@ -12,14 +12,14 @@ import { BlockList, connect, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { CertificateObstacle } from "../../../model/entrance/status.ts";
 import { challengePath } from "./challenges.ts";
-import type { Look } from "./decide.ts";
-import { codeOf, type Dns, type Found } from "./dns.ts";
+import type { SelfCheck } from "./decide.ts";
+import { codeOf, type Dns, type LookupResult } from "./dns.ts";
 
 /**
  * The result of probing one address. `unknown` means that this replica has no route to it, for example
  * without IPv6. `unfit` means that the CA cannot reach such an address.
  */
-export type Answer = "ours" | "stranger" | "refused" | "silent" | "unknown" | "unfit";
+export type ProbeResult = "ours" | "stranger" | "refused" | "silent" | "unknown" | "unfit";
 
 export interface Machine {
   readonly name: string;
@@ -27,7 +27,7 @@ export interface Machine {
   readonly isUp: boolean;
 }
 
-export interface Looking {
+export interface SelfCheckOptions {
   readonly dns: Dns;
   readonly thumbprint: string;
   readonly isPublic: boolean;
@@ -36,8 +36,8 @@ export interface Looking {
   readonly securePort: number;
 }
 
-const answerMs = 5_000;
-const answerBytesMax = 16_384;
+const probeTimeoutMs = 5_000;
+const responseBytesMax = 16_384;
 const addressesMax = 32;
 
 function networks(...subnets: readonly string[]): (address: string) => boolean {
@@ -49,7 +49,7 @@ function networks(...subnets: readonly string[]): (address: string) => boolean {
 }
 
 /** Addresses that are never probed. The link-local ranges include cloud metadata services. */
-const isNeverAsked = networks(
+const isNeverProbed = networks(
   "0.0.0.0/8",
   "169.254.0.0/16",
   "224.0.0.0/3",
@@ -61,30 +61,30 @@ const isPrivate = networks(
   ...["10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"],
 );
 
-export function isFit(address: string, isPublic: boolean): boolean {
-  return isIP(address) !== 0 && !isNeverAsked(address) && !(isPublic && isPrivate(address));
+export function isProbeable(address: string, isPublic: boolean): boolean {
+  return isIP(address) !== 0 && !isNeverProbed(address) && !(isPublic && isPrivate(address));
 }
 
-export async function look(host: string, looking: Looking): Promise<Look> {
-  const at = async ({ records, failure }: Found): Promise<Look> => {
-    const asked = records
+export async function selfCheck(host: string, options: SelfCheckOptions): Promise<SelfCheck> {
+  const at = async ({ records, failure }: LookupResult): Promise<SelfCheck> => {
+    const probes = records
       .slice(0, addressesMax)
-      .map(async (one) => [one, await ask(one, host, looking)] as const);
-    return judge(host, new Map(await Promise.all(asked)), { ...looking, failure });
+      .map(async (one) => [one, await probeAddress(one, host, options)] as const);
+    return evaluateProbes(host, new Map(await Promise.all(probes)), { ...options, failure });
   };
-  const remembered = await looking.dns.addresses(host);
-  const first = await at(remembered);
+  const cached = await options.dns.addresses(host);
+  const first = await at(cached);
   if (first.obstacle === undefined) return first;
-  const [server] = await looking.dns.zoneServers(host);
+  const [server] = await options.dns.zoneServers(host);
   const fresh = await server?.addresses(host);
-  const isNews =
-    fresh !== undefined && fresh.records.length > 0 && String(fresh.records) !== String(remembered.records);
-  return isNews ? at(fresh) : first;
+  const hasChanged =
+    fresh !== undefined && fresh.records.length > 0 && String(fresh.records) !== String(cached.records);
+  return hasChanged ? at(fresh) : first;
 }
 
-async function ask(address: string, host: string, looking: Looking): Promise<Answer> {
-  const { thumbprint, isPublic, port, securePort } = looking;
-  if (!isFit(address, isPublic)) return "unfit";
+async function probeAddress(address: string, host: string, options: SelfCheckOptions): Promise<ProbeResult> {
+  const { thumbprint, isPublic, port, securePort } = options;
+  if (!isProbeable(address, isPublic)) return "unfit";
   const plain = await request(connect({ host: address, port }), host, thumbprint);
   if (plain !== "redirected") return plain;
   // The CA does not verify the certificate here either.
@@ -92,7 +92,7 @@ async function ask(address: string, host: string, looking: Looking): Promise<Ans
   return (await request(socket, host, thumbprint)) === "ours" ? "ours" : "stranger";
 }
 
-function request(socket: Socket, host: string, thumbprint: string): Promise<Answer | "redirected"> {
+function request(socket: Socket, host: string, thumbprint: string): Promise<ProbeResult | "redirected"> {
   const token = randomBytes(24).toString("base64url");
   const path = `${challengePath}${token}`;
   const isRedirect = (text: string): boolean =>
@@ -101,18 +101,18 @@ function request(socket: Socket, host: string, thumbprint: string): Promise<Answ
       /^location: *(\S+)\r$/im.exec(text)?.[1] ?? "",
     );
   return new Promise((resolve) => {
-    const timer = setTimeout(() => end("silent"), answerMs);
-    function end(answer: Answer | "redirected"): void {
+    const timer = setTimeout(() => end("silent"), probeTimeoutMs);
+    function end(result: ProbeResult | "redirected"): void {
       clearTimeout(timer);
       socket.destroy();
-      resolve(answer);
+      resolve(result);
     }
     let text = "";
     socket.on("data", (bytes: Buffer) => {
       text += bytes.toString("latin1");
       if (/^HTTP\/1\.[01] 200/.test(text) && text.includes(`${token}.${thumbprint}`)) end("ours");
       else if (isRedirect(text)) end("redirected");
-      else if (text.length > answerBytesMax) end("stranger");
+      else if (text.length > responseBytesMax) end("stranger");
     });
     socket.on("end", () => end(text === "" ? "silent" : "stranger"));
     socket.on("error", (error) => {
@@ -124,20 +124,20 @@ function request(socket: Socket, host: string, thumbprint: string): Promise<Answ
   });
 }
 
-export function judge(
+export function evaluateProbes(
   host: string,
-  answers: ReadonlyMap<string, Answer>,
+  results: ReadonlyMap<string, ProbeResult>,
   {
     machines,
     isPublic,
     failure,
-  }: Pick<Looking, "machines" | "isPublic"> & { readonly failure?: string | undefined },
-): Look {
+  }: Pick<SelfCheckOptions, "machines" | "isPublic"> & { readonly failure?: string | undefined },
+): SelfCheck {
   const fit = machines
     .flatMap(({ addresses, isUp }) => (isUp ? addresses : []))
-    .filter((one) => isFit(one, isPublic));
-  const ours = fit.length > 0 ? few(fit) : "the public addresses of the nodes";
-  if (answers.size === 0) {
+    .filter((one) => isProbeable(one, isPublic));
+  const ours = fit.length > 0 ? formatAddresses(fit) : "the public addresses of the nodes";
+  if (results.size === 0) {
     const obstacle =
       failure === undefined
         ? { message: `${host} has no address in DNS`, next: `add A or AAAA records for ${ours}` }
@@ -148,40 +148,43 @@ export function judge(
     return { hasAddress: failure !== undefined, obstacle };
   }
   // A dead node's address stays in DNS for a while, and certificates must still be renewed during that time.
-  const leadsHere = [...answers.values()].includes("ours");
-  const failing = [...answers]
-    .filter(([, answer]) => answer !== "ours" && !(leadsHere && answer === "unknown"))
-    .map(([address, answer]) => ({
+  const pointsHere = [...results.values()].includes("ours");
+  const failing = [...results]
+    .filter(([, result]) => result !== "ours" && !(pointsHere && result === "unknown"))
+    .map(([address, result]) => ({
       address,
-      answer,
-      dead: deadMachineAt(address, answer, leadsHere, machines),
+      answer: result,
+      dead: deadMachineAt(address, result, pointsHere, machines),
     }));
-  const wrong = failing.find(({ dead }) => !leadsHere || dead === undefined);
+  const wrong = failing.find(({ dead }) => !pointsHere || dead === undefined);
   if (wrong === undefined) {
     const dead = failing[0]?.dead;
     return dead === undefined ? { hasAddress: true } : { hasAddress: true, deadAddress: dead };
   }
   if (wrong.dead !== undefined) return { hasAddress: true, obstacle: wrong.dead };
-  const { address, answer } = wrong;
+  const { address, answer: result } = wrong;
   const isSix = isIP(address) === 6;
   const place = isSix ? `[${address}]:80` : `${address}:80`;
-  const point = `${leadsHere ? "remove that" : "point the"} ${isSix ? "AAAA" : "A"} record${leadsHere ? "" : ` at ${ours}`}`;
+  const point = `${pointsHere ? "remove that" : "point the"} ${isSix ? "AAAA" : "A"} record${pointsHere ? "" : ` at ${ours}`}`;
   const open = `HTTP-01 validation needs port 80 to be reachable from the Internet: open it, or ${point}`;
   const [what, next] = {
     stranger: [
       `${address} responds for ${host}, but is not part of this fleet`,
-      `${point}${leadsHere ? "" : inFront}`,
+      `${point}${pointsHere ? "" : inFront}`,
     ],
     refused: [`${place} refuses connections`, open],
     unfit: [
       `the certificate authority cannot reach the address ${address}`,
       `${point}, or upload a certificate`,
     ],
-  }[answer as string] ?? [`${place} does not respond`, open];
-  const six = isSix && leadsHere ? ", and the certificate authority tries IPv6 first" : "";
+  }[result as string] ?? [`${place} does not respond`, open];
+  const six = isSix && pointsHere ? ", and the certificate authority tries IPv6 first" : "";
   return {
     hasAddress: true,
-    obstacle: { message: `${what}${six} (DNS returns ${few([...answers.keys()])})`, next: String(next) },
+    obstacle: {
+      message: `${what}${six} (DNS returns ${formatAddresses([...results.keys()])})`,
+      next: String(next),
+    },
   };
 }
 
@@ -193,12 +196,12 @@ const inFront = `. A CDN, tunnel or router in front of the fleet must forward ${
  */
 function deadMachineAt(
   address: string,
-  answer: Answer,
-  leadsHere: boolean,
+  result: ProbeResult,
+  pointsHere: boolean,
   machines: readonly Machine[],
 ): CertificateObstacle | undefined {
   const owner = machines.find(({ addresses }) => addresses.includes(address));
-  const mayBeHidden = owner === undefined && leadsHere && answer === "silent";
+  const mayBeHidden = owner === undefined && pointsHere && result === "silent";
   const dead = machines.find((one) => !one.isUp && (one === owner || mayBeHidden));
   if (dead === undefined) return undefined;
   const whose = mayBeHidden ? "does not respond and may belong" : "belongs";
@@ -208,7 +211,7 @@ function deadMachineAt(
   };
 }
 
-function few(addresses: readonly string[]): string {
+function formatAddresses(addresses: readonly string[]): string {
   const more = addresses.length > 4 ? ` and ${addresses.length - 4} more` : "";
   return `${addresses.slice(0, 4).join(", ")}${more}`;
 }

@@ -44,7 +44,7 @@ export class Mirror {
    * Such a read only adds newer values and removes none.
    */
   refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const listing = await this.#stores.values(this.#store, reading).catch((error: unknown) => {
         if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
         throw error;
@@ -72,7 +72,7 @@ export class Mirror {
   put<K extends Kind>(kind: K, value: Stored[K], ifHeld: Holding): Promise<void> {
     const key = keyOf(kind, "host" in value ? String(value.host) : undefined);
     const secret = kind !== "pace" && kind !== "notes";
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const { version } = await this.#stores.put(this.#store, key, JSON.stringify(value), { secret, ifHeld });
       this.#known.set(key, { version, value });
     });
@@ -88,7 +88,7 @@ export class Mirror {
     ifHeld: Holding,
   ): Promise<void> {
     const key = keyOf("ordered", host);
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const [ifVersion, before] = [this.#known.get(key)?.version, this.get("ordered", host)];
       if (ifVersion === undefined || before === undefined) return;
       const value = change(before);
@@ -106,14 +106,14 @@ export class Mirror {
   }
 
   remove(kind: Kind, host: string, ifHeld: Holding): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       await this.#stores.remove(this.#store, keyOf(kind, host), { ifHeld });
       this.#known.delete(keyOf(kind, host));
     });
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(() => patiently(work));
+  #serialized(work: () => Promise<void>): Promise<void> {
+    const done = this.#last.then(() => retryIfRateLimited(work));
     this.#last = done.catch(() => {});
     return done;
   }
@@ -123,7 +123,7 @@ export class Mirror {
  * Retries `work` if the store rate-limits it. Many queued hosts can exceed the store's write rate, and an
  * order that is not saved is lost.
  */
-async function patiently(work: () => Promise<void>): Promise<void> {
+async function retryIfRateLimited(work: () => Promise<void>): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     try {
       return await work();

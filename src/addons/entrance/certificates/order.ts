@@ -21,24 +21,24 @@ import {
   OrderFailure,
   removeRecord,
   startValidation,
-  turnMs,
-  type Validating,
+  timeSliceMs,
+  type Validation,
 } from "./validation.ts";
 
-export interface Ordering {
+export interface OrderDependencies {
   readonly settings: Settings;
   readonly authority: Authority;
   readonly mirror: Mirror;
   readonly dns: Dns;
   readonly held: Holding & { readonly signal: AbortSignal };
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
 }
 
 type Attempt = Stored["attempt"];
 type Pending = NonNullable<Attempt["pending"]>;
 
 /** Delay before an unfinished order is resumed. */
-const againMs = 60_000;
+const resumeDelayMs = 60_000;
 const methodNotes: Readonly<Record<Method, string>> = {
   order: "",
   blind: ", although the name does not seem to point to this fleet",
@@ -55,28 +55,28 @@ export function newKey(): string {
  * Starts or resumes the host's order. A failure that affects only this host is recorded in the store. Rejects
  * if a failure of the CA or the store affects all hosts.
  */
-export async function order(host: string, method: Method, ordering: Ordering): Promise<void> {
-  const { settings, mirror, held, say } = ordering;
+export async function order(host: string, method: Method, ordering: OrderDependencies): Promise<void> {
+  const { settings, mirror, held, log } = ordering;
   const isBlind = method === "blind";
   const type = method === "dns" ? "dns-01" : "http-01";
   const before = mirror.get("attempt", host);
   const isSame = before?.authority === settings.authority;
   if (before !== undefined && !isSame) await removeRecord(before, ordering);
   let attempt: Attempt = isSame ? before : { host, authority: settings.authority, isBlind, failures: 0 };
-  const note = async (changes: Partial<Attempt>): Promise<void> => {
+  const saveAttempt = async (changes: Partial<Attempt>): Promise<void> => {
     await mirror.put("attempt", { ...attempt, ...changes }, held);
     attempt = { ...attempt, ...changes };
   };
   try {
     const client = await ordering.authority.client();
     // Write to the store first, so that no order is wasted if the store is unwritable or the lock is lost.
-    if (attempt.pending === undefined) await note({ isBlind });
-    const pending = attempt.pending ?? (await place(host, client, ordering));
+    if (attempt.pending === undefined) await saveAttempt({ isBlind });
+    const pending = attempt.pending ?? (await createOrder(host, client, ordering));
     if (attempt.pending === undefined) {
-      await note({ pending });
-      say(`${host}: certificate requested${methodNotes[method]}`);
+      await saveAttempt({ pending });
+      log(`${host}: certificate requested${methodNotes[method]}`);
     }
-    const saveRecord = (record: string) => note({ pending: { ...pending, record } });
+    const saveRecord = (record: string) => saveAttempt({ pending: { ...pending, record } });
     const validating = { host, type, placedAtMs: pending.placedAtMs ?? 0, saveRecord } as const;
     const pair = readPair(`${pending.key}\n${await complete(validating, pending, client, ordering)}`, host);
     if ("fault" in pair)
@@ -94,14 +94,14 @@ export async function order(host: string, method: Method, ordering: Ordering): P
       isBlind: isBlind || attempt.isBlind,
     };
     await mirror.put("ordered", ordered, held);
-    say(`${host}: certificate issued`);
+    log(`${host}: certificate issued`);
   } catch (error) {
     held.signal.throwIfAborted();
     if (!(error instanceof Error) || (error instanceof AuthorityError && error.isOfAll)) throw error;
     const after = afterFailure(attempt, error, Date.now());
     if (after.pending === undefined) await removeRecord(attempt, ordering);
-    await note(after);
-    return say(`${host}: ${error.message}`);
+    await saveAttempt(after);
+    return log(`${host}: ${error.message}`);
   }
   await mirror.remove("attempt", host, held);
 }
@@ -126,7 +126,7 @@ export function afterFailure(attempt: Attempt, error: Error, atMs: number): Atte
       atMs,
       why: error.message,
       next: details?.next ?? refusal?.next,
-      retryAtMs: atMs + (refusal?.waitMs ?? (isOver || canUseHttp ? 0 : againMs)),
+      retryAtMs: atMs + (refusal?.waitMs ?? (isOver || canUseHttp ? 0 : resumeDelayMs)),
       challenge: details?.challenge ?? failed?.challenge,
       dnsFailure: details?.challenge === "dns-01" ? error.message : failed?.dnsFailure,
     },
@@ -134,10 +134,10 @@ export function afterFailure(attempt: Attempt, error: Error, atMs: number): Atte
 }
 
 /** Creates an order. A renewal identifies the certificate that it replaces, if the CA supports RFC 9773. */
-async function place(
+async function createOrder(
   host: string,
   client: Client,
-  { mirror, settings, authority }: Ordering,
+  { mirror, settings, authority }: OrderDependencies,
 ): Promise<Pending> {
   const create = async (more: { readonly replaces?: string }): Promise<Pending> => {
     const { url } = await client.createOrder({ identifiers: [{ type: "dns", value: host }], ...more });
@@ -165,13 +165,13 @@ const isLag = (error: unknown): error is AuthorityError =>
 
 /** Completes the order and returns the certificate chain. */
 async function complete(
-  validating: Validating,
+  validating: Validation,
   { url, key }: Pending,
   client: Client,
-  ordering: Ordering,
+  ordering: OrderDependencies,
 ): Promise<string> {
   const { host } = validating;
-  const endMs = performance.now() + turnMs;
+  const endMs = performance.now() + timeSliceMs;
   // Respond to the challenge only once. Some CAs report it as pending while they validate it, and start
   // another validation for each response.
   let hasResponded = false;
@@ -203,7 +203,7 @@ async function complete(
       if (!isLag(error)) throw error;
       [lag, waitMs] = [error, error.waitMs];
     }
-    if ((waitMs ?? 0) > turnMs)
+    if ((waitMs ?? 0) > timeSliceMs)
       throw new AuthorityError("the certificate authority is still processing the order", 429, "", waitMs);
     await delay(Math.max(pauseMs, waitMs ?? 0), undefined, { signal: ordering.held.signal });
   }

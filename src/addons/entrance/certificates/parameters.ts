@@ -1,7 +1,7 @@
 /** The certificate parameters of `muster add ingress`, documented in docs/guides/certificates.md. */
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
-import type { Declaring, Parameter, Values } from "../../shipped.ts";
+import type { InstallContext, Parameter, Values } from "../../shipped.ts";
 
 export interface Settings {
   /** The URL of the CA's ACME directory. */
@@ -89,7 +89,7 @@ export const certificateParameters: readonly Parameter[] = [
 ];
 
 /** Returns a validation error if the parameters conflict. Used as `Addon.fault`. */
-export function certificateFault({ values }: Pick<Declaring, "values">): string | undefined {
+export function certificateFault({ values }: Pick<InstallContext, "values">): string | undefined {
   const isPublic = [...authorities.values()].includes(settingsOf(values).authority);
   return isPublic && values["authority-ca"] !== undefined
     ? "authority-ca applies only to a private CA: set authority to its URL, or unset it with authority-ca="

@@ -23,7 +23,7 @@ export interface PairFault {
  */
 export const pairBytesMax = 15 * 1024;
 const certificatesMax = 200;
-const both = "provide both the key and the chain: cat privkey.pem fullchain.pem";
+const keyAndChainHint = "provide both the key and the chain: cat privkey.pem fullchain.pem";
 
 /**
  * Returns the normalized key and chain, or a validation error. If `nowMs` is given, the certificate must be
@@ -33,21 +33,21 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
   const parts = partsOf(text);
   if ("fault" in parts) return parts;
   const { keys, certificates } = parts;
-  if (keys.length === 0) return { fault: "the input has no private key", next: both };
-  if (certificates.length === 0) return { fault: "the input has no certificate", next: both };
+  if (keys.length === 0) return { fault: "the input has no private key", next: keyAndChainHint };
+  if (certificates.length === 0) return { fault: "the input has no certificate", next: keyAndChainHint };
   const keyOf = (one: X509Certificate) => keys.find((key) => one.checkPrivateKey(key));
-  const fitting = certificates.filter((one) => keyOf(one) !== undefined);
-  const [leaf] = fitting
+  const matching = certificates.filter((one) => keyOf(one) !== undefined);
+  const [leaf] = matching
     .filter((one) => namesCovering(host).some((name) => namesOf(one).includes(name)))
     .toSorted((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
-  if (fitting[0] === undefined)
+  if (matching[0] === undefined)
     return {
       fault: "the key does not match any of the certificates",
       next: "provide the key that was used to request the certificate",
     };
   const key = leaf && keyOf(leaf);
   if (leaf === undefined || key === undefined) {
-    const names = namesOf(fitting[0]);
+    const names = namesOf(matching[0]);
     if (names.length === 0)
       return {
         fault: "the certificate has no subjectAltName, which browsers require",
@@ -121,10 +121,13 @@ function partsOf(
   if (blocks.length === 0)
     return {
       fault: text.trim() === "" ? "the input is empty" : "the input is not PEM",
-      next: `${both}; openssl pkcs12 -nodes -in FILE converts a .pfx or .p12`,
+      next: `${keyAndChainHint}; openssl pkcs12 -nodes -in FILE converts a .pfx or .p12`,
     };
   if (blocks.length > certificatesMax)
-    return { fault: `the input has more than ${certificatesMax} keys and certificates`, next: both };
+    return {
+      fault: `the input has more than ${certificatesMax} keys and certificates`,
+      next: keyAndChainHint,
+    };
   const parts = { keys: [] as KeyObject[], certificates: [] as X509Certificate[] };
   for (const [index, block] of blocks.entries()) {
     const [, label = ""] = /^([A-Z\d ]{1,40})-----/.exec(block) ?? [];

@@ -53,14 +53,14 @@ export async function fetchRenewalInfo(authority: Authority, url: string, pem: s
 
 /**
  * Returns the certificate with its next poll time, and with a new renewal time if the window has changed.
- * `chance` is a random number from 0 to 1. A quarter of the lifetime is always left for retries, regardless
+ * `random` is a random number from 0 to 1. A quarter of the lifetime is always left for retries, regardless
  * of the suggested window.
  */
 export function withRenewalInfo(
   ordered: Ordered,
   { window, waitMs = pollMs.usual }: RenewalInfo,
   nowMs: number,
-  chance: number,
+  random: number,
 ): Ordered {
   const pollAtMs = nowMs + Math.min(Math.max(waitMs, pollMs.min), pollMs.max);
   const known = ordered.renewalInfo?.window;
@@ -68,7 +68,7 @@ export function withRenewalInfo(
   if (isUnchanged || ordered.renewAtMs <= nowMs)
     return { ...ordered, renewalInfo: { pollAtMs, window: known } };
   const { notBeforeMs, notAfterMs, earliestRenewalMs = 0 } = ordered;
-  const drawnMs = window.startMs + chance * (window.endMs - window.startMs);
+  const drawnMs = window.startMs + random * (window.endMs - window.startMs);
   const latestMs = notAfterMs - (notAfterMs - notBeforeMs) / 4;
   const renewAtMs = Math.round(Math.max(Math.min(drawnMs, latestMs), earliestRenewalMs));
   return { ...ordered, renewAtMs, renewalInfo: { pollAtMs, window } };

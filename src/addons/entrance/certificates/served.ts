@@ -38,7 +38,7 @@ export const nothingServed: Served = {
 };
 export const dayMs = 86_400_000;
 /** How long before its expiry an uploaded certificate triggers a warning. */
-export const ownWarningMs = 21 * dayMs;
+export const expiryWarningMs = 21 * dayMs;
 
 /** Returns the host and the wildcard that covers it. */
 export function namesCovering(host: string): readonly string[] {
@@ -86,23 +86,23 @@ export function pairFor({ pairs }: Served, host: string): Pair | undefined {
 /** Returns the host's entry for `IngressControllerStatus.certificates`. */
 export function certificateStatus(served: Served, host: string, nowMs: number): CertificateStatus {
   const pair = pairFor(served, host);
-  const obstacle = pair?.source === "own" ? comingEnd(served, host, pair, nowMs) : served.notes.get(host);
+  const obstacle = pair?.source === "own" ? expiryWarning(served, host, pair, nowMs) : served.notes.get(host);
   const status = { host, ...(obstacle === undefined ? {} : { obstacle }) };
   if (pair === undefined) return status;
   const { source, notBeforeMs, notAfterMs } = pair;
   return { ...status, served: { notBeforeMs, notAfterMs, isOwn: source === "own" } };
 }
 
-function comingEnd({ pairs }: Served, host: string, { notAfterMs }: Pair, nowMs: number) {
-  if (notAfterMs - nowMs > ownWarningMs) return undefined;
-  const command = ownCommand(namesCovering(host).find((name) => pairs.has(name)) ?? host);
+function expiryWarning({ pairs }: Served, host: string, { notAfterMs }: Pair, nowMs: number) {
+  if (notAfterMs - nowMs > expiryWarningMs) return undefined;
+  const command = certificateCommand(namesCovering(host).find((name) => pairs.has(name)) ?? host);
   return {
     message: `the uploaded certificate ${notAfterMs <= nowMs ? "expired" : "expires"} on ${timeWords(notAfterMs)}, and is not renewed automatically`,
     next: `upload a new one with ${command} < FILE, or switch to ACME with ${command} --remove`,
   };
 }
 
-export function ownCommand(host: string): string {
+export function certificateCommand(host: string): string {
   return `muster ingress certificate ${host.startsWith("*") ? `'${host}'` : host}`;
 }
 

@@ -5,12 +5,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
 import { AuthorityError, problemOf } from "./authority.ts";
 import type { Dns } from "./dns.ts";
-import { tellHook } from "./hook.ts";
-import type { Ordering } from "./order.ts";
+import { callDnsHook } from "./hook.ts";
+import type { OrderDependencies } from "./order.ts";
 import type { ChallengeType, Stored } from "./stored.ts";
 
 /** Time slice of an order. A slower order yields to another host and resumes later. */
-export const turnMs = 120_000;
+export const timeSliceMs = 120_000;
 
 interface FailureDetails {
   /** Whether the order has ended, having used up a validation or a certificate. */
@@ -30,7 +30,7 @@ export class OrderFailure extends Error {
   }
 }
 
-export interface Validating {
+export interface Validation {
   readonly host: string;
   readonly type: ChallengeType;
   /** The time at which the order was created. */
@@ -47,12 +47,12 @@ const checkHook = "check dns-hook and the hook's log";
 
 /** Prepares the challenge and requests its validation, unless validation has already begun. */
 export async function startValidation(
-  validating: Validating,
+  validation: Validation,
   { challenges }: Authorization,
   client: Client,
-  ordering: Ordering,
+  ordering: OrderDependencies,
 ): Promise<void> {
-  const { type } = validating;
+  const { type } = validation;
   if (challenges.some(({ status }) => status !== "pending")) return;
   const challenge = challenges.find((one) => one.type === type);
   if (challenge === undefined)
@@ -61,7 +61,7 @@ export async function startValidation(
       challenge: type,
     });
   if (type === "dns-01")
-    await setRecord(validating, await client.getChallengeKeyAuthorization(challenge), ordering);
+    await setRecord(validation, await client.getChallengeKeyAuthorization(challenge), ordering);
   // The previous lock holder may already have responded. Pebble rejects a second response as malformed, and
   // Let's Encrypt as a conflict.
   await client.completeChallenge(challenge).catch((error: unknown) => {
@@ -77,16 +77,16 @@ export const recordOf = (host: string): string => `_acme-challenge.${host.replac
 const recordName = (host: string, dns: Dns): Promise<string> => dns.canonical(recordOf(host));
 
 async function setRecord(
-  { host, placedAtMs, saveRecord }: Validating,
+  { host, placedAtMs, saveRecord }: Validation,
   value: string,
-  { settings, dns, held }: Ordering,
+  { settings, dns, held }: OrderDependencies,
 ): Promise<void> {
   await saveRecord(value);
   const name = await recordName(host, dns);
-  const fault = await tellHook(settings.hook ?? "", "present", { name, value }, held.signal);
+  const fault = await callDnsHook(settings.hook ?? "", "present", { name, value }, held.signal);
   // Check DNS even if the hook failed, because it may reject a record that it already set for the previous
   // lock holder.
-  for (const endMs = performance.now() + turnMs; !(await dns.hasText(name, value));) {
+  for (const endMs = performance.now() + timeSliceMs; !(await dns.hasTxtRecord(name, value));) {
     if (fault !== undefined)
       throw new OrderFailure(fault, { isOver: false, next: checkHook, challenge: "dns-01" });
     if (performance.now() > endMs)
@@ -105,12 +105,12 @@ async function setRecord(
 /** Removes the attempt's TXT record. A leftover record is harmless, so a failure is only logged. */
 export async function removeRecord(
   { host, pending }: Stored["attempt"],
-  { settings, dns, held, say }: Ordering,
+  { settings, dns, held, log }: OrderDependencies,
 ): Promise<void> {
   if (pending?.record === undefined || settings.hook === undefined) return;
   const name = await recordName(host, dns);
-  const fault = await tellHook(settings.hook, "cleanup", { name, value: pending.record }, held.signal);
-  if (fault !== undefined) say(`${host}: cannot remove the TXT record ${name}: ${fault}`);
+  const fault = await callDnsHook(settings.hook, "cleanup", { name, value: pending.record }, held.signal);
+  if (fault !== undefined) log(`${host}: cannot remove the TXT record ${name}: ${fault}`);
 }
 
 /** Returns an error that explains why the CA failed the order. */

@@ -15,7 +15,7 @@ import { guesses, guessesRules, passwordRules } from "./passwords.ts";
 import { closeSilently, keywordSetting, poolRules } from "./pools.ts";
 import { checkSettings, connectingOptions } from "./servers.ts";
 import type { ProxySettings } from "./settings.ts";
-import { aclOf, answer, section, when } from "./syntax.ts";
+import { aclOf, respondWith, section, when } from "./syntax.ts";
 
 /** Files in the directory that the proxy and the controller share. */
 export const fileNames = {
@@ -26,7 +26,7 @@ export const fileNames = {
 } as const;
 
 /** Backends that every configuration has. */
-export const fixed = {
+export const fixedBackends = {
   unknown: "unknown",
   closed: "closed",
   successor: "successor",
@@ -45,7 +45,7 @@ export const spares = Array.from({ length: 32 }, (_, index) => `spare-${index}`)
  * empty. It listens on no port, and so is not ready, until the controller has written all files and reloaded
  * it. The stats socket is there because HAProxy does not start without a socket.
  */
-export function startOf(directory: string): string {
+export function bootstrapConfigOf(directory: string): string {
   return section("global", [
     `stats socket ${directory}/worker.sock mode 600 level user`,
     "fd-hard-limit 200000",
@@ -65,7 +65,7 @@ export const plainRules: readonly string[] = [toHttps];
 /** Overrides the defaults that require HTTP mode. */
 const tcpBackend = ["mode tcp", "retry-on conn-failure", `no ${closeSilently}`];
 
-export interface Framing {
+export interface BaseConfigOptions {
   readonly directory: string;
   readonly listening: Listening;
   readonly settings: ProxySettings;
@@ -74,14 +74,14 @@ export interface Framing {
    */
   readonly passesHttps: boolean;
   /** The longest timeout of any site. HAProxy cannot set the client timeout per backend. */
-  readonly silenceMs: number;
+  readonly clientTimeoutMs: number;
   /** The maximum number of header bytes that any site adds to a message. */
   readonly addedBytes: number;
 }
 
-export function frameOf(framing: Framing): string {
-  const { directory, listening, passesHttps, silenceMs, addedBytes } = framing;
-  const { accessLog, pages } = framing.settings;
+export function baseConfigOf(options: BaseConfigOptions): string {
+  const { directory, listening, passesHttps, clientTimeoutMs, addedBytes } = options;
+  const { accessLog, pages } = options.settings;
   const { http, https, further, balancers } = listening;
   const lookUp = `map_beg(${directory}/${fileNames.map})`;
   // Bind each address family separately. With a dual-stack bind, IPv4 clients would appear as
@@ -96,7 +96,7 @@ export function frameOf(framing: Framing): string {
     balancers.length === 0
       ? []
       : [...aclOf("balancer", balancers), "tcp-request connection expect-proxy layer4 if balancer"];
-  const passing = (port: number, listen: number, otherwise: string) =>
+  const passthroughFrontend = (port: number, listen: number, otherwise: string) =>
     section(`frontend tls-${port}`, [
       "mode tcp",
       ...binds(port),
@@ -108,7 +108,7 @@ export function frameOf(framing: Framing): string {
       `tcp-request content set-var(sess.to) str(:${listen}:),concat(,sess.name,/),${lookUp}`,
       `tcp-request content set-var(sess.name) var(sess.name),regsub(^[^.]+,*)`,
       `tcp-request content set-var(sess.to) str(:${listen}:),concat(,sess.name,/),${lookUp} unless { var(sess.to) -m found }`,
-      ...connectionLogRules(accessLog, fixed.ending),
+      ...connectionLogRules(accessLog, fixedBackends.ending),
       "use_backend %[var(sess.to)] if { var(sess.to) -m found }",
       `default_backend ${otherwise}`,
     ]);
@@ -117,7 +117,7 @@ export function frameOf(framing: Framing): string {
     section("defaults", [
       "mode http",
       "balance leastconn",
-      `timeout client ${silenceMs}`,
+      `timeout client ${clientTimeoutMs}`,
       "timeout server 60s",
       "timeout tunnel 1h",
       "timeout client-fin 30s",
@@ -144,20 +144,23 @@ export function frameOf(framing: Framing): string {
       ...challengeRules(lookUp),
       ...forwardingRules(listening),
       ...poolRules,
-      `use_backend ${fixed.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,
-      ...when(passesHttps, `use_backend ${fixed.passed} if { ssl_fc } ${isFlagged("passed", lookUp)}`),
+      `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,
+      ...when(
+        passesHttps,
+        `use_backend ${fixedBackends.passed} if { ssl_fc } ${isFlagged("passed", lookUp)}`,
+      ),
       "use_backend %[var(txn.to),field(1,+)]",
-      `default_backend ${fixed.unknown}`,
+      `default_backend ${fixedBackends.unknown}`,
     ]),
-    ...(passesHttps ? [passing(https, httpsPort, fixed.ending)] : []),
-    ...further.map((port) => passing(port, port, fixed.refusing)),
-    section(`backend ${fixed.unknown}`, [
+    ...(passesHttps ? [passthroughFrontend(https, httpsPort, fixedBackends.ending)] : []),
+    ...further.map((port) => passthroughFrontend(port, port, fixedBackends.refusing)),
+    section(`backend ${fixedBackends.unknown}`, [
       pageOrText(directory, pages, 404, "no site has this host and path"),
     ]),
-    section(`backend ${fixed.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
+    section(`backend ${fixedBackends.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
     // An old worker accepts no server changes, but gets one more request on each keep-alive connection. It
     // forwards those requests to the new worker.
-    section(`backend ${fixed.successor}`, [
+    section(`backend ${fixedBackends.successor}`, [
       // The new worker logs the request.
       "http-request set-log-level silent",
       "timeout server 24h",
@@ -167,13 +170,16 @@ export function frameOf(framing: Framing): string {
       `server https ${inner} send-proxy-v2 ssl verify none alpn h2,http/1.1`,
     ]),
     // A browser may reuse one connection for all names of a certificate. Status 421 makes it open a new one.
-    section(`backend ${fixed.passed}`, [toHttps, answer(421, "this host requires a separate connection")]),
-    section(`backend ${fixed.ending}`, [
+    section(`backend ${fixedBackends.passed}`, [
+      toHttps,
+      respondWith(421, "this host requires a separate connection"),
+    ]),
+    section(`backend ${fixedBackends.ending}`, [
       ...tcpBackend,
       "timeout tunnel 24h",
       `server web ${inner} send-proxy-v2`,
     ]),
-    section(`backend ${fixed.refusing}`, [...tcpBackend, "tcp-request content reject"]),
+    section(`backend ${fixedBackends.refusing}`, [...tcpBackend, "tcp-request content reject"]),
     section(`backend ${guesses}`, guessesRules),
     ...spares.map((name) => section(`backend ${name}`, plainRules)),
   ].join("");
@@ -198,9 +204,9 @@ const isFlagged = (flag: HostFlag, lookUp: string): string =>
  */
 function challengeRules(lookUp: string): readonly string[] {
   const thumbprint = `str(!thumbprint),${lookUp}`;
-  const isAsked = `{ path_beg /.well-known/acme-challenge/ } { path_reg ^/[^/]+/[^/]+/[A-Za-z0-9_-]+$ } !{ ${thumbprint} -m len 1 } !${isFlagged("forward", lookUp)}`;
+  const isChallenge = `{ path_beg /.well-known/acme-challenge/ } { path_reg ^/[^/]+/[^/]+/[A-Za-z0-9_-]+$ } !{ ${thumbprint} -m len 1 } !${isFlagged("forward", lookUp)}`;
   return [
-    `http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].%[${thumbprint}]" if ${isAsked}`,
+    `http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].%[${thumbprint}]" if ${isChallenge}`,
   ];
 }
 
@@ -223,7 +229,7 @@ function routingRules(lookUp: string): readonly string[] {
   ];
   return [
     // A Host header that contains a slash could select the entry of another path.
-    `${answer(400, "the Host header is not a valid host name")} unless { req.fhdr(host) -m reg '^([\\w.-]+|\\[[\\w:.]+\\])(:\\d*)?$' }`,
+    `${respondWith(400, "the Host header is not a valid host name")} unless { req.fhdr(host) -m reg '^([\\w.-]+|\\[[\\w:.]+\\])(:\\d*)?$' }`,
     "http-request set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)",
     "http-request set-var(txn.path) path",
     find,
@@ -237,7 +243,7 @@ function routingRules(lookUp: string): readonly string[] {
     "acl decoded var(txn.lenient) -m beg /",
     "acl tricky var(txn.lenient) -m reg '/[.][.]?([/?#]|$)'",
     "acl tricky path -m reg %(25)*00",
-    `${answer(400, "the request path is ambiguous")} if marked !clear or marked !decoded or marked tricky`,
+    `${respondWith(400, "the request path is ambiguous")} if marked !clear or marked !decoded or marked tricky`,
   ];
 }
 
@@ -250,9 +256,9 @@ export function backendRules(site: Site, id: string): readonly string[] {
     case "closed":
       return [];
     case "redirect":
-      return [...doorRules(site), `http-request redirect location ${site.to}%[pathq] code 308`];
+      return [...accessRules(site), `http-request redirect location ${site.to}%[pathq] code 308`];
     case "web":
-      return [...doorRules(site), ...leadingRules(site, id)];
+      return [...accessRules(site), ...proxyingRules(site, id)];
     case "tls":
       return [
         ...tcpBackend,
@@ -268,7 +274,7 @@ export function backendRules(site: Site, id: string): readonly string[] {
  * Returns a site's access rules and response headers. The rate limit precedes the password check, which is
  * expensive. The HTTPS redirect also precedes it, so no password is requested over plain HTTP.
  */
-function doorRules({
+function accessRules({
   addresses,
   redirect,
   rateLimit,
@@ -278,7 +284,7 @@ function doorRules({
 }: WebSite | RedirectSite): readonly string[] {
   return [
     ...aclOf("allowed", addresses),
-    ...when(addresses.length > 0, `${answer(403, "your address is not allowed")} unless allowed`),
+    ...when(addresses.length > 0, `${respondWith(403, "your address is not allowed")} unless allowed`),
     ...when(redirect, toHttps),
     ...(rateLimit === undefined
       ? []
@@ -286,7 +292,7 @@ function doorRules({
           `stick-table type ipv6 size 100k expire ${2 * rateLimit.periodMs} store http_req_rate(${rateLimit.periodMs})`,
           // An IPv6 client usually has a whole /64, so it is counted as one address.
           "http-request track-sc0 src,ipmask(32,64)",
-          `${answer(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
+          `${respondWith(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
         ]),
     ...when(users.length > 0, ...passwordRules(host)),
     ...headers.map((header) => headerRule("http-after-response", header)),
@@ -294,11 +300,11 @@ function doorRules({
 }
 
 /** Bytes of a body to buffer before forwarding. HAProxy can hold at most one buffer. */
-const heldBytes = 8192;
+const bufferedBodyBytes = 8192;
 
-function leadingRules(site: WebSite, id: string): readonly string[] {
+function proxyingRules(site: WebSite, id: string): readonly string[] {
   const { path, maxBodyBytes = 0, timeoutMs } = site;
-  const tooLarge = answer(413, `the request body exceeds the limit of ${maxBodyBytes} bytes`);
+  const tooLarge = respondWith(413, `the request body exceeds the limit of ${maxBodyBytes} bytes`);
   const isUnsized = "!{ req.hdr(content-length) -m found } !{ req.hdr(upgrade) -m found }";
   return [
     ...when(timeoutMs !== 60_000, `timeout server ${timeoutMs}`),
@@ -314,9 +320,9 @@ function leadingRules(site: WebSite, id: string): readonly string[] {
     // never declare a length, so h2c is exempt.
     ...when(
       maxBodyBytes > 0 && site.protocol !== "h2c",
-      `http-request wait-for-body time ${timeoutMs} at-least ${heldBytes} if ${isUnsized}`,
+      `http-request wait-for-body time ${timeoutMs} at-least ${bufferedBodyBytes} if ${isUnsized}`,
       `${tooLarge} if { req.body_len gt ${maxBodyBytes} }`,
-      `${answer(411, "a large request body requires Content-Length")} if !{ req.hdr(content-length) -m found } { req.body_len ge ${heldBytes} }`,
+      `${respondWith(411, "a large request body requires Content-Length")} if !{ req.hdr(content-length) -m found } { req.body_len ge ${bufferedBodyBytes} }`,
     ),
     ...when(
       site.stripPath,

@@ -12,7 +12,7 @@ import type { ServerState } from "./master.ts";
  * `tookMs`, which must also cover applying the change.
  */
 export const drainMs = 3_000;
-const lookMs = 25;
+const pollIntervalMs = 25;
 
 export class Draining {
   readonly #readServers: () => Promise<readonly ServerState[]>;
@@ -41,7 +41,7 @@ export class Draining {
 
   async #waitFor(untilMs: ReadonlyMap<string, number>): Promise<void> {
     const isAwaited = (server: string): boolean => performance.now() < (untilMs.get(server) ?? 0);
-    for (; untilMs.keys().some(isAwaited); await sleep(lookMs)) {
+    for (; untilMs.keys().some(isAwaited); await sleep(pollIntervalMs)) {
       const servers = await this.#readServers().catch(() => undefined);
       const isBusy = servers?.some((one) => one.sessions > 0 && isAwaited(`${one.backend}/${one.name}`));
       if (isBusy === false) return;

@@ -1,6 +1,6 @@
 /** Custom pages for the errors that the proxy itself sends. A replica's responses are never replaced. */
 import type { Parameter, Values } from "../../shipped.ts";
-import { answer } from "./syntax.ts";
+import { respondWith } from "./syntax.ts";
 
 /** HTML by status code. */
 export type ErrorPages = ReadonlyMap<number, string>;
@@ -46,5 +46,7 @@ export function errorPageSettings(directory: string, pages: ErrorPages): readonl
 
 /** Returns a rule that responds with the custom page for the status, or with `text` if there is none. */
 export function pageOrText(directory: string, pages: ErrorPages, status: number, text: string): string {
-  return pages.has(status) ? `http-request return ${responseOf(directory, status)}` : answer(status, text);
+  return pages.has(status)
+    ? `http-request return ${responseOf(directory, status)}`
+    : respondWith(status, text);
 }

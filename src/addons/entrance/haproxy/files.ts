@@ -1,8 +1,8 @@
 /** Renders the desired state as the files that HAProxy reads on a start or reload. */
-import type { Backend, Certificate, Entry, Wanted } from "../wanted.ts";
-import { fileNames, fixed } from "./configuration.ts";
+import type { Backend, Certificate, Entry, DesiredState } from "../wanted.ts";
+import { fileNames, fixedBackends } from "./configuration.ts";
 import { pageFile } from "./error-pages.ts";
-import { checkingRule, ownName } from "./passwords.ts";
+import { checkingRule, backendPlaceholder } from "./passwords.ts";
 import { withBackup } from "./servers.ts";
 import { section } from "./syntax.ts";
 
@@ -10,7 +10,8 @@ export function valueOf({ to, mark }: Entry, backendFor: (backend: Backend) => s
   return `${typeof to === "string" ? to : backendFor(to)}${mark === undefined ? "" : `+${mark}`}`;
 }
 
-export const closedFor = ({ site }: Backend): string => (site.kind === "tls" ? fixed.refusing : fixed.closed);
+export const closedFor = ({ site }: Backend): string =>
+  site.kind === "tls" ? fixedBackends.refusing : fixedBackends.closed;
 
 /**
  * Returns a crt-list line. A certificate is served only for its host, even if it lists other names. The first
@@ -25,30 +26,30 @@ export const hostOfFile = (file: string): string => file.split("-")[0] ?? "";
 /**
  * Returns the file contents by name, ordered so that each file follows the files that it references.
  *
- * `leftOut` lists backends and certificate files to omit. An omitted site is closed, and a host whose
+ * `omitted` lists backends and certificate files to omit. An omitted site is closed, and a host whose
  * certificate is omitted keeps the one in `loaded`.
  */
 export function filesOf(
   directory: string,
-  wanted: Wanted,
-  leftOut: ReadonlySet<string>,
+  wanted: DesiredState,
+  omitted: ReadonlySet<string>,
   loaded: readonly Certificate[],
 ): ReadonlyMap<string, string> {
   const certificates = wanted.certificates.flatMap((one) =>
-    leftOut.has(one.file) ? loaded.filter(({ host }) => host === one.host).slice(0, 1) : one,
+    omitted.has(one.file) ? loaded.filter(({ host }) => host === one.host).slice(0, 1) : one,
   );
-  const backendFor = (backend: Backend) => (leftOut.has(backend.name) ? closedFor(backend) : backend.name);
-  const backends = wanted.backends.filter(({ name }) => !leftOut.has(name)).map(backendText);
+  const backendFor = (backend: Backend) => (omitted.has(backend.name) ? closedFor(backend) : backend.name);
+  const backends = wanted.backends.filter(({ name }) => !omitted.has(name)).map(backendText);
   const entries = [...wanted.entries].map(([key, entry]) => `${key} ${valueOf(entry, backendFor)}\n`);
   return new Map([
-    ...[...wanted.frame.pages].map(([status, html]) => [pageFile(status), html] as const),
+    ...[...wanted.base.pages].map(([status, html]) => [pageFile(status), html] as const),
     ...certificates.map(({ file, pem }) => [file, `${pem.trim()}\n`] as const),
     [fileNames.certificates, certificates.map((one) => `${listLine(directory, one)}\n`).join("")],
     [fileNames.map, entries.join("")],
     // The empty backend's name identifies the base configuration that a worker has loaded.
     [
       fileNames.configuration,
-      [wanted.frame.text, section(`backend ${wanted.frame.name}`, []), ...backends].join(""),
+      [wanted.base.text, section(`backend ${wanted.base.name}`, []), ...backends].join(""),
     ],
   ]);
 }
@@ -59,7 +60,7 @@ function backendText({ name, rules, servers, site, deployment, key }: Backend): 
     `# ${key} of ${deployment}\n`,
     users.length > 0 ? section(`userlist ${name}`, users) : "",
     section(`backend ${name}`, [
-      ...rules.map((rule) => (rule.startsWith(checkingRule) ? rule.replace(ownName, name) : rule)),
+      ...rules.map((rule) => (rule.startsWith(checkingRule) ? rule.replace(backendPlaceholder, name) : rule)),
       ...servers.flatMap(withBackup).map((server) => `server ${server.name} ${server.options}`),
     ]),
   ].join("");

@@ -4,7 +4,7 @@
  */
 import { httpsPort } from "../../../model/entrance/site.ts";
 import type { Listening } from "../listening.ts";
-import { aclOf, answer, when } from "./syntax.ts";
+import { aclOf, respondWith, when } from "./syntax.ts";
 
 /**
  * HAProxy condition that is true if the client uses HTTPS, either to this proxy or to a trusted proxy in
@@ -33,7 +33,7 @@ export function clientRules({ trustedProxies = [] }: Listening): readonly string
       `http-request set-var(txn.https) bool(true) if proxied { ${proto} -m str -i https wss }`,
       `http-request set-var(txn.https) bool(false) if proxied { ${proto} -m str -i http ws }`,
       // HAProxy does not split at a comma between quotes, so a client's quote would hide the address that the proxy appends.
-      `${answer(400, "X-Forwarded-For must not contain quotes")} if proxied { req.fhdr(x-forwarded-for) -m sub '"' }`,
+      `${respondWith(400, "X-Forwarded-For must not contain quotes")} if proxied { req.fhdr(x-forwarded-for) -m sub '"' }`,
       // Convert IPv4-mapped addresses. As IPv6 addresses they would all share one /64, and so one rate limit.
       "http-request replace-value X-Forwarded-For '^::[fF]{4}:([0-9.]+)$' '\\1' if proxied",
       ...Array.from({ length: hopsMax }, (_, index) => hopRules(index + 1)).flat(),

@@ -5,7 +5,7 @@
 import { connect } from "node:net";
 import type { BackendStatus } from "../../../model/entrance/status.ts";
 
-export type Ask = (command: string) => Promise<string>;
+export type SendCommand = (command: string) => Promise<string>;
 
 export interface Processes {
   readonly reloads: number;
@@ -35,29 +35,32 @@ export interface Worker {
   readonly entries: ReadonlyMap<string, string>;
 }
 
-const answerMs = 5_000;
+const responseTimeoutMs = 5_000;
 
-export function askAt(socket: string): Ask {
+export function senderAt(socket: string): SendCommand {
   return (command) =>
     new Promise((resolve, reject) => {
-      let answer = "";
+      let response = "";
       const connection = connect(socket).setEncoding("utf8");
       connection
-        .setTimeout(answerMs, () => connection.destroy(new Error(`no response within ${answerMs / 1000} s`)))
+        .setTimeout(responseTimeoutMs, () =>
+          connection.destroy(new Error(`no response within ${responseTimeoutMs / 1000} s`)),
+        )
         .on("data", (text: string) => {
-          answer += text;
+          response += text;
           // The worker has just exited or has not started. HAProxy 3.4 leaves the connection open in that
           // case.
-          if (answer.startsWith("Can't find the target PID")) connection.destroy(new Error(answer.trim()));
+          if (response.startsWith("Can't find the target PID"))
+            connection.destroy(new Error(response.trim()));
         })
         .on("error", reject)
-        .on("close", () => resolve(answer.trim()))
+        .on("close", () => resolve(response.trim()))
         .end(`${command}\n`);
     });
 }
 
-export async function readProcesses(ask: Ask): Promise<Processes> {
-  const text = await ask("show proc");
+export async function readProcesses(send: SendCommand): Promise<Processes> {
+  const text = await send("show proc");
   const [, reloads, failed] = /^\d+\s+master\s+(\d+) \[failed: (\d+)\]/m.exec(text) ?? [];
   if (reloads === undefined) throw new Error("the master process does not list its workers");
   const [fresh = [], former = []] = text
@@ -74,9 +77,9 @@ export async function readProcesses(ask: Ask): Promise<Processes> {
   return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
 }
 
-export async function readServers(ask: Ask): Promise<readonly ServerState[]> {
+export async function readServers(send: SendCommand): Promise<readonly ServerState[]> {
   // `-1 4 -1` selects the server rows of all proxies.
-  const [head = "", ...rows] = (await ask("show stat -1 4 -1")).split("\n");
+  const [head = "", ...rows] = (await send("show stat -1 4 -1")).split("\n");
   if (!head.startsWith("# pxname,svname,")) throw new Error(`show stat: ${head}`);
   const [sessions = 0, status = 0, age = 0, check = 0] = ["scur", "status", "lastchg", "check_status"].map(
     (one) => head.split(",").indexOf(one),
@@ -109,19 +112,19 @@ function checkOf(status: string, checkStatus: string): Pick<ServerState, "check"
   return status.startsWith("UP") && /^L\dOK$/.test(result) ? { check: { state: "up" } } : {};
 }
 
-export async function readWorker(ask: Ask, map: string): Promise<Worker> {
-  const entries = (await ask(`show map ${map}`)).matchAll(/^0x\w+ (\S+) (\S+)$/gm);
+export async function readWorker(send: SendCommand, map: string): Promise<Worker> {
+  const entries = (await send(`show map ${map}`)).matchAll(/^0x\w+ (\S+) (\S+)$/gm);
   return {
     entries: new Map([...entries].map(([, key = "", value = ""]) => [key, value])),
-    version: await ask("show version"),
-    backends: new Set((await ask("show backend")).split("\n").slice(1)),
-    servers: await readServers(ask),
+    version: await send("show version"),
+    backends: new Set((await send("show backend")).split("\n").slice(1)),
+    servers: await readServers(send),
   };
 }
 
 /** Returns the file names in a crt-list. */
-export async function readCertificates(ask: Ask, list: string): Promise<ReadonlySet<string>> {
-  const listed = await ask(`show ssl crt-list ${list}`);
+export async function readCertificates(send: SendCommand, list: string): Promise<ReadonlySet<string>> {
+  const listed = await send(`show ssl crt-list ${list}`);
   return new Set([...listed.matchAll(/\/(\w+-\w+\.pem)\b/g)].map(([, file = ""]) => file));
 }
 
@@ -129,23 +132,30 @@ export async function readCertificates(ask: Ask, list: string): Promise<Readonly
  * Sends a command, and throws unless the response matches `expected`. Most commands return nothing on
  * success.
  */
-export async function must(ask: Ask, command: string, expected = /^$/): Promise<string> {
-  const answer = await ask(command);
+export async function sendChecked(send: SendCommand, command: string, expected = /^$/): Promise<string> {
+  const response = await send(command);
   // Report only the command's first line, because its payload may be a private key.
-  if (!expected.test(answer))
-    throw new Error(`${command.split("\n")[0] ?? ""}: ${answer.replaceAll("\n", " ")}`);
-  return answer;
+  if (!expected.test(response))
+    throw new Error(`${command.split("\n")[0] ?? ""}: ${response.replaceAll("\n", " ")}`);
+  return response;
 }
 
 /** Replaces the map atomically, so that no request sees a new host's `/` without its protected `/admin`. */
-export async function replaceMap(ask: Ask, map: string, entries: ReadonlyMap<string, string>): Promise<void> {
-  const version = (await must(ask, `prepare map ${map}`, /^New version created: \d+$/)).replace(/\D/g, "");
+export async function replaceMap(
+  send: SendCommand,
+  map: string,
+  entries: ReadonlyMap<string, string>,
+): Promise<void> {
+  const version = (await sendChecked(send, `prepare map ${map}`, /^New version created: \d+$/)).replace(
+    /\D/g,
+    "",
+  );
   // A command has to fit into a buffer of 16 KiB.
   const payloads = [""];
   for (const [key, value] of entries) {
     const last = payloads.pop() ?? "";
     payloads.push(...(last.length > 8_000 ? [last, `${key} ${value}\n`] : [`${last}${key} ${value}\n`]));
   }
-  for (const payload of payloads) await must(ask, `add map @${version} ${map} <<\n${payload}`);
-  await must(ask, `commit map @${version} ${map}`);
+  for (const payload of payloads) await sendChecked(send, `add map @${version} ${map} <<\n${payload}`);
+  await sendChecked(send, `commit map @${version} ${map}`);
 }

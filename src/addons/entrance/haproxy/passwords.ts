@@ -6,7 +6,7 @@
  */
 
 /** Placeholder for the backend's name, which is also the name of its userlist. */
-export const ownName = "@backend";
+export const backendPlaceholder = "@backend";
 
 export const guessesMax = 20;
 const periodS = 10;
@@ -20,7 +20,7 @@ export const guessesRules: readonly string[] = [
   `stick-table type string len 96 size 100k expire ${2 * periodS}s store gpc0,gpc0_rate(${periodS}s)`,
 ];
 
-/** Prefix of the only rule that contains `ownName`. */
+/** Prefix of the only rule that contains `backendPlaceholder`. */
 export const checkingRule = "http-request set-var(txn.known) ";
 
 export function passwordRules(realm: string): readonly string[] {
@@ -30,7 +30,7 @@ export function passwordRules(realm: string): readonly string[] {
     // A browser's first request has no password. That costs nothing to check, so it is not counted.
     `http-request track-sc1 src,ipmask(32,64),concat(/,txn.to,) table ${guesses} if { req.fhdr(authorization) -m found }`,
     `http-request return ${refusal} hdr Retry-After ${periodS} if { sc_gpc0_rate(1) ge ${guessesMax} }`,
-    `${checkingRule}http_auth(${ownName})`,
+    `${checkingRule}http_auth(${backendPlaceholder})`,
     `http-request sc-inc-gpc0(1) unless ${isKnown}`,
     `http-request auth realm ${realm} unless ${isKnown}`,
   ];

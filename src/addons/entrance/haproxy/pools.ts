@@ -12,15 +12,15 @@
  * which `Connection: close` keeps empty. HTTP/2 replicas do not get that header and do not need it, because
  * each request has its own stream.
  */
-const repeatable = "{ method GET HEAD OPTIONS PUT DELETE }";
+const isIdempotent = "{ method GET HEAD OPTIONS PUT DELETE }";
 
 /** An HTTP/2 body with neither header is sent in chunks, and HAProxy reuses a connection only after the last chunk. */
 const hasBody = "{ req.hdr(content-length) -m reg [1-9] } or { req.hdr(transfer-encoding) -m found }";
 
 /** Frontend rules. `add-header` preserves a request's `Connection: upgrade`. */
 export const poolRules: readonly string[] = [
-  `http-request disable-l7-retry unless ${repeatable}`,
-  `http-request set-var(txn.pool) str(once) if !${repeatable} or ${hasBody}`,
+  `http-request disable-l7-retry unless ${isIdempotent}`,
+  `http-request set-var(txn.pool) str(once) if !${isIdempotent} or ${hasBody}`,
   "http-request add-header Connection close if { var(txn.pool) -m found }",
 ];
 
@@ -35,7 +35,7 @@ export const closeSilently = "option http-pretend-keepalive";
  * The pool defaults of a server in the configuration file. Without them, a server that HAProxy 2.6 adds at
  * run time keeps no idle connections.
  */
-export const keepingOptions = "pool-max-conn -1 pool-purge-delay 5s";
+export const idlePoolOptions = "pool-max-conn -1 pool-purge-delay 5s";
 
 /** The keyword that names a pool depends on the version. Before 3.0 it is `sni`, even without TLS. */
 const keyword = '"$POOL_KEYWORD"';

@@ -8,7 +8,7 @@
 import { parseHost } from "../../../model/entrance/site-values.ts";
 import type { TlsSite, WebSite } from "../../../model/entrance/site.ts";
 import type { BackendStatus } from "../../../model/entrance/status.ts";
-import { keepingOptions, poolOptions } from "./pools.ts";
+import { idlePoolOptions, poolOptions } from "./pools.ts";
 import { when } from "./syntax.ts";
 
 export interface Server {
@@ -67,7 +67,7 @@ export function withBackup({
  */
 export function serverOptions(site: WebSite | TlsSite): string {
   return [
-    ...(site.kind === "web" ? [keepingOptions, protocolOptions(site)] : []),
+    ...(site.kind === "web" ? [idlePoolOptions, protocolOptions(site)] : []),
     ...when(
       site.proxyProtocol !== undefined,
       site.proxyProtocol === "v1" ? "send-proxy" : "send-proxy-v2",

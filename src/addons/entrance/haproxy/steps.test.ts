@@ -4,7 +4,7 @@ import type { Json } from "../../../model/programs.ts";
 import type { Route } from "../../../model/route.ts";
 import { listeningFault, listeningOf } from "../listening.ts";
 import { settle } from "../../../model/entrance/owners.ts";
-import { claimsOf, wantedOf, type Wanted } from "../wanted.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "../wanted.ts";
 import { valueOf } from "./files.ts";
 import type { Worker } from "./master.ts";
 import { withBackup } from "./servers.ts";
@@ -13,11 +13,11 @@ import { lingerMs, stepsFor } from "./steps.ts";
 const listening = listeningOf({});
 const guarded = { addresses: ["192.0.2.1"] };
 
-function wantedFor(route: Route | undefined): Wanted {
+function wantedFor(route: Route | undefined): DesiredState {
   const claims = route === undefined ? [] : claimsOf("shop/web", route, listening).claims;
   const owners = settle({ stored: new Map(), before: new Map(), claims, unheard: new Set(), nowMs: 0 });
   const routes = new Map(route === undefined ? [] : [["shop/web", route]]);
-  return wantedOf({
+  return desiredStateOf({
     directory: "/d",
     listening,
     routes,
@@ -32,7 +32,7 @@ const web = (sites: Json, ready = [1], draining: number[] = []) =>
   wantedFor(routeOf(sites, 80, ready, draining));
 
 /** Returns the state of a worker right after a reload. */
-function workerOf({ backends, entries }: Wanted, sessions = 1, retiredMs?: number): Worker {
+function workerOf({ backends, entries }: DesiredState, sessions = 1, retiredMs?: number): Worker {
   return {
     version: "2.6.12",
     backends: new Set(backends.map(({ name }) => name)),
@@ -44,7 +44,7 @@ function workerOf({ backends, entries }: Wanted, sessions = 1, retiredMs?: numbe
 }
 
 /** Returns the commands for the checked servers, without those for their backups. */
-function commands(wanted: Wanted, worker: Worker): readonly string[] {
+function commands(wanted: DesiredState, worker: Worker): readonly string[] {
   const { adding, retiring } = stepsFor(wanted, worker, () => true);
   return [...adding, ...retiring]
     .filter(({ text }) => !text.includes("_backup"))
@@ -93,12 +93,12 @@ test("a changed address creates a new server", () => {
 
 test("a protected path is closed until its backend exists", () => {
   const both = web(["x.test", { host: "x.test", path: "/admin", ...guarded }]);
-  const { entries, lacking } = stepsFor(both, workerOf(web([])), () => true);
+  const { entries, missing } = stepsFor(both, workerOf(web([])), () => true);
   expect([entries?.get("x.test/"), entries?.get("x.test/admin/")].map((to) => to?.split("+")[0])).toEqual([
     "spare-0",
     "closed",
   ]);
-  expect(lacking.map(({ key }) => key)).toEqual(["x.test/admin/"]);
+  expect(missing.map(({ key }) => key)).toEqual(["x.test/admin/"]);
 });
 
 test("a site whose new options are rejected keeps serving, unless they restrict access", () => {
@@ -114,7 +114,7 @@ test("a site whose new options are rejected keeps serving, unless they restrict 
 });
 
 test("an extra hop is added only if a host uses TLS passthrough on port 443", () => {
-  const hasHop = (site: Json) => web([site]).frame.text.includes("frontend tls-443");
+  const hasHop = (site: Json) => web([site]).base.text.includes("frontend tls-443");
   const passed = { host: "x.test", protocol: "tls" };
   expect(["x.test", { ...passed, listen: 993 }, passed].map(hasHop)).toEqual([false, false, true]);
   expect(

@@ -2,8 +2,8 @@
  * Computes the runtime API commands that bring a worker to the desired state. The functions are pure, and the
  * worker's state is read again each time.
  */
-import { guardsOf, type Backend, type Wanted } from "../wanted.ts";
-import { fixed, spares } from "./configuration.ts";
+import { accessRestrictionsOf, type Backend, type DesiredState } from "../wanted.ts";
+import { fixedBackends, spares } from "./configuration.ts";
 import { closedFor, valueOf } from "./files.ts";
 import type { ServerState, Worker } from "./master.ts";
 import { optionsFor } from "./pools.ts";
@@ -24,9 +24,9 @@ export interface Steps {
   /** The servers that `retiring` takes out of service while their replicas still run, as `backend/server`. */
   readonly draining: readonly string[];
   /** Backends that require a reload. */
-  readonly lacking: readonly Backend[];
+  readonly missing: readonly Backend[];
   /** Maps each desired backend to the worker's backend that serves it. */
-  readonly homes: ReadonlyMap<Backend, string>;
+  readonly workerBackends: ReadonlyMap<Backend, string>;
 }
 
 /**
@@ -37,64 +37,80 @@ export interface Steps {
 export const lingerMs = 5_000;
 
 /** Returns the steps for a worker. `isComing` returns whether an upcoming reload will add the backend. */
-export function stepsFor(wanted: Wanted, worker: Worker, isComing: (backend: Backend) => boolean): Steps {
+export function stepsFor(
+  wanted: DesiredState,
+  worker: Worker,
+  isComing: (backend: Backend) => boolean,
+): Steps {
   const routed = (key: string): string | undefined => worker.entries.get(key)?.split("+")[0];
-  const homes = homesOf(wanted, worker, routed);
-  const lacking = wanted.backends.filter((one) => {
-    const home = homes.get(one);
-    return home !== one.name && !(one.isPlain && home !== undefined && spares.includes(home));
+  const workerBackends = assignBackends(wanted, worker, routed);
+  const missing = wanted.backends.filter((one) => {
+    const workerBackend = workerBackends.get(one);
+    return (
+      workerBackend !== one.name &&
+      !(one.isPlain && workerBackend !== undefined && spares.includes(workerBackend))
+    );
   });
   // Until the reload, a changed site keeps its old backend. For example, the old password stays valid for
   // that moment.
-  const taken = new Set(homes.values());
+  const taken = new Set(workerBackends.values());
   const waiting = new Map(
-    lacking.flatMap((one) => {
-      const home = routed(one.key);
-      return homes.has(one) || !isComing(one) || home === undefined || taken.has(home) ? [] : [[one, home]];
+    missing.flatMap((one) => {
+      const workerBackend = routed(one.key);
+      return workerBackends.has(one) ||
+        !isComing(one) ||
+        workerBackend === undefined ||
+        taken.has(workerBackend)
+        ? []
+        : [[one, workerBackend]];
     }),
   );
-  const backendFor = (one: Backend): string => homes.get(one) ?? waiting.get(one) ?? closedFor(one);
+  const backendFor = (one: Backend): string => workerBackends.get(one) ?? waiting.get(one) ?? closedFor(one);
   const entries = new Map([...wanted.entries].map(([key, entry]) => [key, valueOf(entry, backendFor)]));
   const isSame =
     entries.size === worker.entries.size && [...entries].every(([key, to]) => worker.entries.get(key) === to);
 
   const unwanted = new Map(worker.servers.map((server) => [`${server.backend}/${server.name}`, server]));
-  const adding = [...homes].flatMap(([{ servers, site }, home]): Command[] => {
-    const coming = servers.flatMap(withBackup).flatMap((server) => {
-      const path = `${home}/${server.name}`;
-      const there = unwanted.get(path);
+  const adding = [...workerBackends].flatMap(([{ servers, site }, workerBackend]): Command[] => {
+    const enabling = servers.flatMap(withBackup).flatMap((server) => {
+      const path = `${workerBackend}/${server.name}`;
+      const existing = unwanted.get(path);
       unwanted.delete(path);
-      return there !== undefined && there.retiredMs === undefined ? [] : { ...server, path, isNew: !there };
+      return existing !== undefined && existing.retiredMs === undefined
+        ? []
+        : { ...server, path, isNew: !existing };
     });
     const isSticky = site.kind === "web" && site.sticky;
     return [
-      ...coming
+      ...enabling
         .filter(({ isNew }) => isNew)
         .map(({ path, options }) => ({
           text: `add server ${path} ${optionsFor(worker.version, options)}`,
           expected: /registered/,
         })),
       // Without this command, a new server's cookie is empty.
-      ...(isSticky && coming.length > 0 ? [{ text: `enable dynamic-cookie backend ${home}` }] : []),
-      ...coming.flatMap(({ path, isChecked }) => [
+      ...(isSticky && enabling.length > 0
+        ? [{ text: `enable dynamic-cookie backend ${workerBackend}` }]
+        : []),
+      ...enabling.flatMap(({ path, isChecked }) => [
         ...(isChecked ? [{ text: `enable health ${path}` }] : []),
         { text: `enable server ${path}` },
       ]),
     ];
   });
-  const untouched = new Set([fixed.ending, fixed.successor, ...waiting.values()]);
-  const going = [...unwanted].filter(([, { backend }]) => !untouched.has(backend));
-  const retiring = going.flatMap(([path, server]) =>
+  const untouched = new Set([fixedBackends.ending, fixedBackends.successor, ...waiting.values()]);
+  const obsolete = [...unwanted].filter(([, { backend }]) => !untouched.has(backend));
+  const retiring = obsolete.flatMap(([path, server]) =>
     retire(path, server, wanted).map((text) => ({ text, expected: /^/ })),
   );
-  const draining = going.flatMap(([path, { name, retiredMs }]) =>
+  const draining = obsolete.flatMap(([path, { name, retiredMs }]) =>
     retiredMs === undefined && !hasEnded(name, wanted) ? path : [],
   );
-  return { adding, ...(isSame ? {} : { entries }), retiring, draining, lacking, homes };
+  return { adding, ...(isSame ? {} : { entries }), retiring, draining, missing, workerBackends };
 }
 
-function homesOf(
-  wanted: Wanted,
+function assignBackends(
+  wanted: DesiredState,
   worker: Worker,
   routed: (key: string) => string | undefined,
 ): Map<Backend, string> {
@@ -103,27 +119,31 @@ function homesOf(
     ...worker.servers.map(({ backend }) => backend),
   ]);
   const free = spares.filter((name) => !used.has(name));
-  const homes = new Map<Backend, string>();
+  const workerBackends = new Map<Backend, string>();
   const taken = new Set<string>();
   for (const backend of wanted.backends) {
-    const { name, kin, key, site, isPlain } = backend;
+    const { name, poolGroup, key, site, isPlain } = backend;
     const now = routed(key) ?? "";
-    const isOpen = site.kind === "web" && guardsOf(site).length === 0;
+    const isOpen = site.kind === "web" && accessRestrictionsOf(site).length === 0;
     const isSpare = spares.includes(now) && !taken.has(now);
-    const standIn = now.startsWith(`${kin}-`) || (isSpare && isOpen) ? now : undefined;
-    const home = worker.backends.has(name) ? name : isPlain && !isSpare ? (free.shift() ?? standIn) : standIn;
-    if (home === undefined) continue;
-    homes.set(backend, home);
-    taken.add(home);
+    const standIn = now.startsWith(`${poolGroup}-`) || (isSpare && isOpen) ? now : undefined;
+    const workerBackend = worker.backends.has(name)
+      ? name
+      : isPlain && !isSpare
+        ? (free.shift() ?? standIn)
+        : standIn;
+    if (workerBackend === undefined) continue;
+    workerBackends.set(backend, workerBackend);
+    taken.add(workerBackend);
   }
-  return homes;
+  return workerBackends;
 }
 
 /**
  * Returns whether the server's replica has exited. False if the whole route is gone, because its replicas
  * then stop on their own or keep running.
  */
-export function hasEnded(server: string, { running }: Wanted): boolean {
+export function hasEnded(server: string, { running }: DesiredState): boolean {
   const [deployment = "", instance = ""] = server.split("_");
   return running.get(deployment)?.has(instance) === false;
 }
@@ -132,10 +152,14 @@ export function hasEnded(server: string, { running }: Wanted): boolean {
  * Returns the next commands for removing a server. Uses `maint` because `drain` still accepts clients with a
  * sticky cookie. Neither state closes sessions.
  */
-function retire(path: string, { name, sessions, retiredMs }: ServerState, wanted: Wanted): readonly string[] {
-  const cut = hasEnded(name, wanted) ? [`shutdown sessions server ${path}`] : [];
+function retire(
+  path: string,
+  { name, sessions, retiredMs }: ServerState,
+  wanted: DesiredState,
+): readonly string[] {
+  const closeSessions = hasEnded(name, wanted) ? [`shutdown sessions server ${path}`] : [];
   if (retiredMs === undefined) return [`set server ${path} state maint`];
   if (retiredMs < lingerMs) return [];
   // `del server` fails while a connection is still closing, and is retried in the next reconcile.
-  return sessions > 0 ? cut : [`del server ${path}`];
+  return sessions > 0 ? closeSessions : [`del server ${path}`];
 }

@@ -8,7 +8,7 @@ export const when = (isWanted: boolean, ...lines: readonly string[]): readonly s
   isWanted ? lines : [];
 
 /** Returns a rule that makes the proxy respond with a status and plain text. */
-export const answer = (status: number, text: string): string =>
+export const respondWith = (status: number, text: string): string =>
   `http-request return status ${status} content-type text/plain string "${text}\\n"`;
 
 /** Returns one ACL line per network, because HAProxy allows at most 64 words per line. */

@@ -26,13 +26,13 @@ import type { DashboardState } from "./picture.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 
 /** Resource usage. Undefined means unknown. */
-export interface Use {
+export interface ResourceUsage {
   /** Thousandths of a core. */
   readonly cpuMillis: number | undefined;
   readonly memoryBytes: number | undefined;
 }
 
-export interface DeploymentRow extends Use {
+export interface DeploymentRow extends ResourceUsage {
   readonly name: DeploymentName;
   readonly key: { readonly namespace: string; readonly name: string };
   /** The display name, such as `web` or `shop/mailer`. */
@@ -42,7 +42,7 @@ export interface DeploymentRow extends Use {
   /** Whether no leader has confirmed the state, so the row shows the last known values. */
   readonly isUnsure: boolean;
   /** Whether the deployment has a problem, as opposed to a change in progress. */
-  readonly needsYou: boolean;
+  readonly needsAttention: boolean;
   /** The action that its most severe problem needs. */
   readonly needs: Need | undefined;
   /** Running and desired replicas, such as `2/3`, or `job` between the runs of a job. */
@@ -87,7 +87,7 @@ export interface ProblemRow {
 }
 
 /** One replica, which corresponds to one node's promise. */
-export interface ReplicaRow extends Use {
+export interface ReplicaRow extends ResourceUsage {
   readonly deployment: DeploymentName;
   readonly label: string;
   readonly replica: number;
@@ -121,15 +121,15 @@ export interface Cell {
   readonly words: string;
 }
 
-export interface Surroundings extends Circumstances {
+export interface RowContext extends Circumstances {
   readonly state: DashboardState;
   readonly machines: readonly NodeView[];
   /** The usage rates of this deployment's containers. */
   readonly rates: readonly ContainerRate[];
 }
 
-export function deploymentRow(name: DeploymentName, around: Surroundings): DeploymentRow {
-  const { state } = around;
+export function deploymentRow(name: DeploymentName, context: RowContext): DeploymentRow {
+  const { state } = context;
   const is = state.deployments.get(name);
   const [namespace = "", own = ""] = name.split("/");
   const key = { namespace, name: own };
@@ -138,16 +138,18 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
   const problems: readonly DeploymentProblem[] =
     is === undefined
       ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
-      : problemsOfWatched(is, isUnsure ? "member" : "steward", around);
+      : problemsOfWatched(is, isUnsure ? "member" : "steward", context);
   const need = needs.findLast((one) => problems.some((problem) => problem.needs === one));
   const replicas = (is?.replicas ?? []).map((one) =>
-    replicaRow(one, { deployment: name, label }, problems, around),
+    replicaRow(one, { deployment: name, label }, problems, context),
   );
   const steward = isUnsure ? undefined : is?.steward;
   const nameOf = (node: NodeId): string => harmless(state.nodeName(node));
   const leader = steward === undefined ? undefined : nameOf(steward);
   const voters = (is?.voters ?? []).map(nameOf).toSorted(byName);
-  const away = around.machines.filter(({ id, status }) => status === "dead" && is?.voters?.includes(id));
+  const deadVoters = context.machines.filter(
+    ({ id, status }) => status === "dead" && is?.voters?.includes(id),
+  );
   const held = Map.groupBy(replicas, ({ node }) => node);
   return {
     name,
@@ -155,12 +157,12 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
     label,
     is,
     isUnsure,
-    needsYou: need !== undefined && need !== "time",
+    needsAttention: need !== undefined && need !== "time",
     needs: need,
     runs: formatRuns(is),
-    job: is?.job === undefined ? undefined : jobRow(is.job, around.nowMs),
+    job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
     status: harmless(
-      statusWords(is ?? { ...key, desired: 0, running: 0 }, problems, around.nowMs, plainSymptomWords),
+      statusWords(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, plainSymptomWords),
     ),
     troubles: details(problems, plainSymptomWords).map(({ trouble: problem, what }) => ({
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
@@ -183,12 +185,12 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
       leader,
       voters,
       is?.tolerates,
-      away.map(({ id }) => nameOf(id)),
+      deadVoters.map(({ id }) => nameOf(id)),
     ),
     dataWords: is === undefined ? undefined : formatData(is),
     replicas,
-    cells: around.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
-    ...useOf(around.rates, state),
+    cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
+    ...usageOf(context.rates, state),
   };
 }
 
@@ -207,12 +209,13 @@ function leadWords(
   leader: string | undefined,
   voters: readonly string[],
   tolerates: number | undefined,
-  away: readonly string[],
+  deadVoters: readonly string[],
 ): string {
   const leads = `${leader === undefined ? "no leader" : `leader ${leader}`}`;
   if (voters.length === 0) return leads;
   const who = `${leads}, ${voters.length === 1 ? "voter" : "voters"} ${voters.join(" ")}`;
-  const dead = away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} dead`;
+  const dead =
+    deadVoters.length === 0 ? "" : `${joined(deadVoters)} ${deadVoters.length === 1 ? "is" : "are"} dead`;
   if (leader === undefined || tolerates === undefined) return dead === "" ? who : `${who}; ${dead}`;
   const count = ["one", "two"][tolerates - 1] ?? tolerates;
   if (dead === "")
@@ -242,7 +245,7 @@ function replicaRow(
   view: ReplicaView,
   of: Pick<ReplicaRow, "deployment" | "label">,
   problems: readonly DeploymentProblem[],
-  { state, rates, nowMs }: Surroundings,
+  { state, rates, nowMs }: RowContext,
 ): ReplicaRow {
   const { replica, promise, node, nodeName, ready, restarts } = view;
   // Also check the node's status, because a deployment without a leader cannot mark its replicas as lost.
@@ -265,7 +268,7 @@ function replicaRow(
     restarts,
     message: harmless(formatReason(view.message ?? "")),
     containers: view.containers.map(({ name }) => harmless(name)),
-    ...useOf(
+    ...usageOf(
       rates.filter((one) => one.replica === replica && one.node === nodeName),
       state,
     ),
@@ -301,7 +304,7 @@ function cellOf(
   return { ...cell, words: words.join(", ") };
 }
 
-function useOf(rates: readonly ContainerRate[], { measured }: DashboardState): Use {
+function usageOf(rates: readonly ContainerRate[], { measured }: DashboardState): ResourceUsage {
   if (rates.length === 0) return { cpuMillis: undefined, memoryBytes: undefined };
   const isMeasured = rates.every(({ node }) => measured.has(node));
   return {

@@ -22,7 +22,7 @@ export interface IngressViewModel {
 }
 
 /** Caches the parsed hosts of each deployment state across redraws. */
-const read = new WeakMap<WatchedDeployment, Declarer | undefined>();
+const declarerCache = new WeakMap<WatchedDeployment, Declarer | undefined>();
 
 /**
  * Returns the ingress view model, or undefined if neither the ingress nor a deployment with hosts is visible.
@@ -34,8 +34,8 @@ export function ingressViewModel(
   const declarers: Declarer[] = [];
   for (const is of deployments.values()) {
     if (is.programs === undefined) continue;
-    if (!read.has(is)) read.set(is, declarerOf(is));
-    const declarer = read.get(is);
+    if (!declarerCache.has(is)) declarerCache.set(is, declarerOf(is));
+    const declarer = declarerCache.get(is);
     if (declarer !== undefined) declarers.push(declarer);
   }
   if (declarers.length === 0 && deployments.get(ingressName)?.status !== "active") return undefined;
@@ -44,7 +44,7 @@ export function ingressViewModel(
 }
 
 /** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
-const toldAnyway: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
+const reportedByRow: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
 
 export function withIngress(
   rows: readonly DeploymentRow[],
@@ -53,7 +53,7 @@ export function withIngress(
   if (ingress === undefined) return rows;
   const names = Map.groupBy(ingress.names, ({ deployment }) => deployment);
   const problems = Map.groupBy(
-    ingress.troubles.filter(({ kind }) => !toldAnyway.has(kind)),
+    ingress.troubles.filter(({ kind }) => !reportedByRow.has(kind)),
     ({ deployment }) => deployment,
   );
   return rows.map((row) => {
@@ -61,10 +61,10 @@ export function withIngress(
     const more = problemRows(problems.get(row.name) ?? []);
     if (more.length === 0) return named;
     const words = more.map(({ what }) => what);
-    if (row.needsYou)
+    if (row.needsAttention)
       return { ...named, troubles: [...row.troubles, ...more], status: [row.status, ...words].join("; ") };
     const all = [...more, ...row.troubles];
-    return { ...named, needsYou: true, needs: "attention", troubles: all, status: words.join("; ") };
+    return { ...named, needsAttention: true, needs: "attention", troubles: all, status: words.join("; ") };
   });
 }
 

@@ -50,7 +50,7 @@ export class DashboardState {
   readonly #histories = new Map<DeploymentName, History>();
   #unsure: ReadonlySet<DeploymentName> = new Set();
   #isSynced = false;
-  #answering: string | undefined;
+  #connectedNode: string | undefined;
   #beatMs: number | undefined;
   #usage: UsageView | undefined;
   #rates: Rates | undefined;
@@ -62,11 +62,11 @@ export class DashboardState {
    * Applies an event, ignoring unknown kinds. Events may come from successive streams if the watch was
    * resumed with `have`.
    */
-  take(line: WatchLine | NetworkLine | IngressLine): void {
-    if ("deployment" in line) this.#takeDeployment(line);
-    else if ("node" in line) this.#takeNode(line);
-    else if ("event" in line) this.#takeEvent(line);
-    else if ("usage" in line) this.#takeUsage(line.usage);
+  apply(line: WatchLine | NetworkLine | IngressLine): void {
+    if ("deployment" in line) this.#applyDeployment(line);
+    else if ("node" in line) this.#applyNode(line);
+    else if ("event" in line) this.#applyEvent(line);
+    else if ("usage" in line) this.#applyUsage(line.usage);
     else if ("beat" in line) this.#beatMs = line.beat;
     else if ("network" in line) this.#network = line.network;
     else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
@@ -93,8 +93,8 @@ export class DashboardState {
   }
 
   /** The name of the node that sent the latest events. */
-  get answering(): string | undefined {
-    return this.#answering;
+  get connectedNode(): string | undefined {
+    return this.#connectedNode;
   }
 
   /** That node's clock at its last heartbeat. */
@@ -146,23 +146,23 @@ export class DashboardState {
     return this.#histories.get(deployment)?.hasGap === true;
   }
 
-  #takeDeployment(line: DeploymentLine): void {
+  #applyDeployment(line: DeploymentLine): void {
     if ("is" in line) this.#deployments.set(line.deployment, line.is);
     else if ("gone" in line) this.#deployments.delete(line.deployment);
   }
 
-  #takeNode(line: NodeLine): void {
+  #applyNode(line: NodeLine): void {
     if ("gone" in line) this.#nodes.delete(line.node);
     if (!("is" in line)) return;
     const { id, name, self } = line.is;
     this.#nodes.set(line.node, line.is);
-    if (self) this.#answering = name;
+    if (self) this.#connectedNode = name;
     if (this.#names.get(id) === name) return;
     this.#names.set(id, name);
     for (const history of this.#histories.values()) history.story = undefined;
   }
 
-  #takeEvent(line: EventLine): void {
+  #applyEvent(line: EventLine): void {
     if ("gone" in line) return void this.#histories.delete(line.event);
     const history = this.#histories.get(line.event) ?? { events: [], hasGap: false, story: undefined };
     this.#histories.set(line.event, history);
@@ -172,7 +172,7 @@ export class DashboardState {
     history.story = undefined;
   }
 
-  #takeUsage(usage: UsageView): void {
+  #applyUsage(usage: UsageView): void {
     const before = this.#usage ?? { nodes: [], unreachable: [] };
     const readAt = new Map(before.nodes.map(({ node, atMs }) => [node, atMs]));
     const measured = usage.nodes.filter(({ node, atMs }) => atMs > (readAt.get(node) ?? Infinity));

@@ -13,9 +13,9 @@ import { viewModelOf, type FleetViewModel } from "./sight.ts";
 test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
   const state = new DashboardState();
   expect(viewModelOf(state, 0).headline).toBe("Connecting to the fleet…");
-  state.take({ synced: true, unsure: [] });
+  state.apply({ synced: true, unsure: [] });
   expect(viewModelOf(state, 0).headline).toBe("Nothing is deployed yet.");
-  state.take({ synced: true, unsure: ["shop/db"] });
+  state.apply({ synced: true, unsure: ["shop/db"] });
   expect(viewModelOf(state, 0)).toMatchObject({
     headline: "One deployment needs attention.",
     rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort responds" }],
@@ -44,7 +44,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       { kinds: ["deployment", "node", "event"] },
       { signal: end.signal },
     ))
-      state.take(line);
+      state.apply(line);
   })().catch((error: unknown) => {
     if (!end.signal.aborted) throw error;
   });
@@ -92,7 +92,7 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       () => state.timeline("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
     );
 
-    state.take({ synced: true, unsure: ["default/web"] });
+    state.apply({ synced: true, unsure: ["default/web"] });
     expect(viewModelOf(state, 0).rows[1]).toMatchObject({
       needsYou: true,
       leader: undefined,
@@ -118,13 +118,13 @@ test("a history is bounded, and is removed with its deployment", () => {
       actor: "user",
       cause: `${index}`,
     };
-    state.take({ event, version: "", is });
+    state.apply({ event, version: "", is });
   }
-  state.take({ event, missed: true });
+  state.apply({ event, missed: true });
   expect([state.timeline(event).length, state.timeline(event).at(-1)?.headline, state.hasGap(event)]).toEqual(
     [eventsKeptMax, "scaled: 9", true],
   );
-  state.take({ event, gone: true });
+  state.apply({ event, gone: true });
   expect(state.timeline(event)).toEqual([]);
 });
 
@@ -132,7 +132,7 @@ test("CPU usage is unknown until a node has two readings, and again after it reb
   const state = new DashboardState();
   const measured = [1_000, 3_000, 500].map((atMs) => {
     const machine = { cpuMicros: atMs * 250, cpuCount: 1, memoryBytes: 1, memoryTotalBytes: 2 };
-    state.take({
+    state.apply({
       usage: { nodes: [{ node: "a", nodeName: "n1", atMs, machine, containers: [] }], unreachable: [] },
     });
     return state.measured.has("n1") ? state.rates?.nodes[0]?.cpuMillis : undefined;

@@ -8,14 +8,20 @@ import type { NodeId } from "../../../model/ids.ts";
 import { deploymentName, type Resources } from "../../../model/spec.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { NodeView } from "../../../model/views.ts";
-import { byName, deploymentRow, type DeploymentRow, type ReplicaRow, type Use } from "./deployment-row.ts";
+import {
+  byName,
+  deploymentRow,
+  type DeploymentRow,
+  type ReplicaRow,
+  type ResourceUsage,
+} from "./deployment-row.ts";
 import { ingressViewModel, withIngress, type IngressViewModel } from "./entrance-sight.ts";
 import type { DashboardState } from "./picture.ts";
 
 export interface FleetViewModel {
   readonly isSynced: boolean;
   /** The name of the node that the dashboard is connected to. */
-  readonly answering: string | undefined;
+  readonly connectedNode: string | undefined;
   /** The current time on that node's clock. */
   readonly nowMs: number;
   /** A summary such as `Three of seven deployments need attention.` */
@@ -27,9 +33,9 @@ export interface FleetViewModel {
   /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
-  readonly needing: number;
+  readonly attentionCount: number;
   /** The nodes sorted by name, without those that have left. */
-  readonly machines: readonly MachineRow[];
+  readonly machines: readonly NodeRow[];
   /** The replicas of all deployments, with broken and late promises first. */
   readonly promises: readonly ReplicaRow[];
   /** Undefined if neither the ingress nor a deployment with hosts is visible. */
@@ -37,11 +43,11 @@ export interface FleetViewModel {
 }
 
 /** The view model of a node. `cpuMillis` and `memoryBytes` are the usage of the whole machine. */
-export interface MachineRow extends Use {
+export interface NodeRow extends ResourceUsage {
   readonly id: NodeId;
   readonly name: string;
   readonly is: NodeView;
-  readonly isAway: boolean;
+  readonly isUnresponsive: boolean;
   /** One of `alive`, `suspect`, `dead`, `leaving`, `stalled` and `lost`. */
   readonly status: string;
   /** A note such as `last seen 3m ago`, or empty. */
@@ -69,13 +75,13 @@ export interface Share {
 }
 
 /**
- * Returns the view model. `ownNowMs` is the local clock, which is used only until the first heartbeat because
+ * Returns the view model. `localNowMs` is the local clock, which is used only until the first heartbeat because
  * it may be wrong.
  */
-export function viewModelOf(state: DashboardState, ownNowMs: number): FleetViewModel {
-  const { isSynced, answering } = state;
+export function viewModelOf(state: DashboardState, localNowMs: number): FleetViewModel {
+  const { isSynced, connectedNode } = state;
   const network = state.needsNetwork ? state.network : undefined;
-  const nowMs = state.beatMs ?? ownNowMs;
+  const nowMs = state.beatMs ?? localNowMs;
   const nodes = [...state.nodes.values()]
     .filter(({ status }) => status !== "left")
     .toSorted((a, b) => byName(a.name, b.name));
@@ -88,18 +94,18 @@ export function viewModelOf(state: DashboardState, ownNowMs: number): FleetViewM
     );
   const ingress = ingressViewModel(state, nowMs);
   const rows = withIngress(plain, ingress).toSorted(
-    (a, b) => Number(b.needsYou) - Number(a.needsYou) || byName(a.label, b.label),
+    (a, b) => Number(b.needsAttention) - Number(a.needsAttention) || byName(a.label, b.label),
   );
-  const machines = nodes.map((node, at) => machineRow(node, at, rows, state, nowMs));
+  const machines = nodes.map((node, at) => nodeRow(node, at, rows, state, nowMs));
   const promises = rows.flatMap(({ replicas }) => replicas);
   const running = promises.filter(({ mark }) => mark === "runs");
   const hosts = new Set(running.map(({ node }) => node)).size;
-  const away = machines.filter(({ isAway }) => isAway).map(({ name }) => name);
+  const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
   const awayWords =
     away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
   return {
     isSynced,
-    answering: answering === undefined ? undefined : harmless(answering),
+    connectedNode: connectedNode === undefined ? undefined : harmless(connectedNode),
     nowMs,
     headline: isSynced ? headlineOf(rows, awayWords) : "Connecting to the fleet…",
     runWords:
@@ -108,7 +114,7 @@ export function viewModelOf(state: DashboardState, ownNowMs: number): FleetViewM
         : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}`,
     awayWords,
     rows,
-    needing: rows.filter(({ needsYou }) => needsYou).length,
+    attentionCount: rows.filter(({ needsAttention }) => needsAttention).length,
     machines,
     promises: ["broken", "late", "kept"].flatMap((word) => promises.filter((one) => one.assessment === word)),
     entrance: ingress,
@@ -118,7 +124,7 @@ export function viewModelOf(state: DashboardState, ownNowMs: number): FleetViewM
 const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
 
 function headlineOf(rows: readonly DeploymentRow[], awayWords: string): string {
-  const needing = rows.filter(({ needsYou }) => needsYou).length;
+  const needing = rows.filter(({ needsAttention }) => needsAttention).length;
   const busy = rows.filter(({ needs }) => needs === "time").length;
   if (needing > 0) {
     const numeral = (count: number): string =>
@@ -136,15 +142,15 @@ function headlineOf(rows: readonly DeploymentRow[], awayWords: string): string {
   return busy > 0 ? `All is well; ${changing}.` : "All is well.";
 }
 
-function machineRow(
+function nodeRow(
   is: NodeView,
   at: number,
   rows: readonly DeploymentRow[],
   state: DashboardState,
   nowMs: number,
-): MachineRow {
+): NodeRow {
   const { id, name, status, capacity, free, heardMs } = is;
-  const isAway = status !== "alive";
+  const isUnresponsive = status !== "alive";
   const rate = status === "dead" ? undefined : state.rates?.nodes.find(({ node }) => node === name);
   const cpuMillis = state.measured.has(name) ? rate?.cpuMillis : undefined;
   const promised = {
@@ -156,7 +162,7 @@ function machineRow(
     id,
     name: harmless(name),
     is,
-    isAway,
+    isUnresponsive,
     status: harmless(is.condition ?? status),
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     zone: harmless(is.zone ?? ""),
@@ -167,12 +173,13 @@ function machineRow(
     cpuMillis,
     memoryBytes: rate?.memoryBytes,
     cpuShare: {
-      used: rate === undefined || cpuMillis === undefined ? undefined : part(cpuMillis, rate.cpuCount * 1000),
-      promised: part(promised.cpuMillis, capacity.cpuMillis),
+      used:
+        rate === undefined || cpuMillis === undefined ? undefined : fraction(cpuMillis, rate.cpuCount * 1000),
+      promised: fraction(promised.cpuMillis, capacity.cpuMillis),
     },
     memoryShare: {
-      used: rate === undefined ? undefined : part(rate.memoryBytes, rate.memoryTotalBytes),
-      promised: part(promised.memoryBytes, capacity.memoryBytes),
+      used: rate === undefined ? undefined : fraction(rate.memoryBytes, rate.memoryTotalBytes),
+      promised: fraction(promised.memoryBytes, capacity.memoryBytes),
     },
     replicas: cells.flatMap(({ replicas }) => replicas).filter((one) => one.assessment !== "broken").length,
     votes: cells.filter(({ votes }) => votes).length,
@@ -180,6 +187,6 @@ function machineRow(
   };
 }
 
-function part(amount: number, whole: number): number {
+function fraction(amount: number, whole: number): number {
   return whole > 0 ? Math.min(1, amount / whole) : 0;
 }

@@ -4,9 +4,9 @@
  */
 import { ProblemError } from "../../../model/problem.ts";
 
-export const admissionLimits = { links: 16, linkMs: 15 * 60_000, sessions: 32 };
+export const sessionLimits = { links: 16, linkMs: 15 * 60_000, sessions: 32 };
 
-const anotherLink = "press Enter in the terminal that runs muster ui --web, and open the new link";
+const newLinkHint = "press Enter in the terminal that runs muster ui --web, and open the new link";
 
 const newSecret = (): string =>
   crypto.getRandomValues(new Uint8Array(32)).toBase64({ alphabet: "base64url", omitPadding: true });
@@ -22,19 +22,19 @@ export class Sessions {
 
   newKey(): string {
     const key = newSecret();
-    this.#keys.set(digestOf(key), Date.now() + admissionLimits.linkMs);
-    for (const old of [...this.#keys.keys()].slice(0, -admissionLimits.links)) this.#keys.delete(old);
+    this.#keys.set(digestOf(key), Date.now() + sessionLimits.linkMs);
+    for (const old of [...this.#keys.keys()].slice(0, -sessionLimits.links)) this.#keys.delete(old);
     return key;
   }
 
   /** Exchanges a link key for the token of a new session. */
-  trade(key: string): string {
+  exchangeKey(key: string): string {
     const untilMs = this.#keys.get(digestOf(key)) ?? 0;
     this.#keys.delete(digestOf(key));
     if (Date.now() > untilMs) throw unauthorized("this link has already been used, or has expired");
     const token = newSecret();
     this.#sessions.set(digestOf(token), new AbortController());
-    for (const [old, session] of [...this.#sessions].slice(0, -admissionLimits.sessions)) {
+    for (const [old, session] of [...this.#sessions].slice(0, -sessionLimits.sessions)) {
       this.#sessions.delete(old);
       session.abort();
     }
@@ -42,7 +42,7 @@ export class Sessions {
   }
 
   /** Authenticates a request. Returns a signal that aborts when its session ends. */
-  admit(request: Request): AbortSignal {
+  authenticate(request: Request): AbortSignal {
     const digest = digestOf(bearerOf(request) ?? "");
     const session = this.#sessions.get(digest);
     if (session === undefined) throw unauthorized("this browser has no session");
@@ -62,7 +62,7 @@ export function bearerOf({ headers }: Request): string | undefined {
 }
 
 function unauthorized(message: string): ProblemError {
-  return new ProblemError({ code: "unauthorized", message, next: anotherLink });
+  return new ProblemError({ code: "unauthorized", message, next: newLinkHint });
 }
 
 /**
@@ -77,13 +77,13 @@ export function isLoopbackHost({ headers }: Request): boolean {
  * Returns whether the request is cross-origin. Another port on this machine counts as another origin, because
  * replicas publish such ports.
  */
-export function isOfAnotherPage({ headers }: Request, scheme: "http" | "https"): boolean {
+export function isCrossOrigin({ headers }: Request, scheme: "http" | "https"): boolean {
   const origin = headers.get("origin");
   return origin !== null && origin !== `${scheme}://${headers.get("host")}`;
 }
 
 /** Security headers for every response. Only xterm.js needs the inline styles. */
-export const guardHeaders: Readonly<Record<string, string>> = {
+export const securityHeaders: Readonly<Record<string, string>> = {
   "content-security-policy":
     "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
   "cross-origin-opener-policy": "same-origin",

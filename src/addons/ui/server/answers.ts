@@ -1,15 +1,15 @@
 /** The HTTP responses of both dashboard servers. Every response has the security headers. */
 import type { Problem, ProblemCode } from "../../../model/problem.ts";
-import { guardHeaders } from "./admission.ts";
+import { securityHeaders } from "./admission.ts";
 import type { PageFiles } from "./page-files.ts";
 
-export type FileAnswers = (request: Request) => Response | undefined;
+export type FileHandler = (request: Request) => Response | undefined;
 
 /**
  * Returns a handler for the static files, which returns undefined for any other request. Each file is
  * decompressed only once, because requests for them are unauthenticated.
  */
-export function fileAnswers(files: PageFiles): FileAnswers {
+export function fileHandler(files: PageFiles): FileHandler {
   const byPath = new Map(
     Object.entries(files).map(([path, { type, gzip }]) => {
       const packed = Uint8Array.fromBase64(gzip);
@@ -20,7 +20,7 @@ export function fileAnswers(files: PageFiles): FileAnswers {
     const path = new URL(request.url).pathname;
     const file = byPath.get(path === "/" ? "/index.html" : path);
     if (file === undefined || !["GET", "HEAD"].includes(request.method)) return undefined;
-    const headers = { ...guardHeaders, "content-type": file.type };
+    const headers = { ...securityHeaders, "content-type": file.type };
     return /\bgzip\b/.test(request.headers.get("accept-encoding") ?? "")
       ? new Response(file.packed, { headers: { ...headers, "content-encoding": "gzip" } })
       : new Response(file.plain, { headers });
@@ -28,7 +28,7 @@ export function fileAnswers(files: PageFiles): FileAnswers {
 }
 
 export function json(value: unknown, status = 200): Response {
-  return Response.json(value, { status, headers: guardHeaders });
+  return Response.json(value, { status, headers: securityHeaders });
 }
 
 /** HTTP statuses by problem code; any other problem is a 502. The page uses the code and not the status. */
@@ -40,9 +40,9 @@ const statuses: Partial<Record<ProblemCode, number>> = {
   "too-many-requests": 429,
 };
 
-export function refusal(problem: Problem, status = statuses[problem.code] ?? 502): Response {
-  const answer = json({ problem }, status);
+export function errorResponse(problem: Problem, status = statuses[problem.code] ?? 502): Response {
+  const response = json({ problem }, status);
   // A 401 response requires this header (RFC 9110, section 11.6.1).
-  if (status === 401) answer.headers.set("www-authenticate", "Bearer");
-  return answer;
+  if (status === 401) response.headers.set("www-authenticate", "Bearer");
+  return response;
 }

@@ -6,12 +6,12 @@ import type { FleetLine } from "../page-messages.ts";
 /** Number of history events to keep per deployment. */
 export const eventsKept = 100;
 
-export class KeptLines {
+export class WatchCache {
   /** The events as JSON, by subject. */
   readonly #lines = new Map<string, readonly string[]>();
 
   /** Records an event and returns it as JSON. */
-  note(line: FleetLine): string {
+  record(line: FleetLine): string {
     const text = JSON.stringify(line);
     const [subject, count] = subjectOf(line);
     if ("gone" in line) this.#lines.delete(subject);

@@ -10,32 +10,32 @@ import { networkEveryMs, DashboardState, type NetworkLine } from "../picture/pic
 /** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
 const unknown: NetworkView = { nodes: [], unreachable: [] };
 
-export class NetworkReadings {
+export class NetworkPoller {
   readonly #client: MusterClient;
-  readonly #tell: (line: NetworkLine) => void;
+  readonly #emit: (line: NetworkLine) => void;
   readonly #state = new DashboardState();
   #dueMs = 0;
   #wasNeeded = false;
 
-  constructor(client: MusterClient, tell: (line: NetworkLine) => void) {
+  constructor(client: MusterClient, emit: (line: NetworkLine) => void) {
     this.#client = client;
-    this.#tell = tell;
+    this.#emit = emit;
   }
 
   /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
-  take(line: WatchLine): void {
-    if ("deployment" in line || "node" in line || "synced" in line) this.#state.take(line);
+  handle(line: WatchLine): void {
+    if ("deployment" in line || "node" in line || "synced" in line) this.#state.apply(line);
     const isTick = "beat" in line || "synced" in line;
     if (isTick && this.#state.isSynced && performance.now() >= this.#dueMs) void this.#read();
   }
 
   async #read(): Promise<void> {
     const { needsNetwork } = this.#state;
-    if (!needsNetwork && this.#wasNeeded) this.#tell({ network: unknown });
+    if (!needsNetwork && this.#wasNeeded) this.#emit({ network: unknown });
     this.#wasNeeded = needsNetwork;
     if (!needsNetwork) return;
     this.#dueMs = Infinity;
-    this.#tell({ network: await this.#client.network("fleet").catch(() => unknown) });
+    this.#emit({ network: await this.#client.network("fleet").catch(() => unknown) });
     this.#dueMs = performance.now() + networkEveryMs;
   }
 }

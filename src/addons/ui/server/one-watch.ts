@@ -9,43 +9,43 @@ import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
-import { aimsOf } from "../aims.ts";
+import { commandPrefixesOf } from "../aims.ts";
 import { IngressPoller } from "../entrance-readings.ts";
-import type { FleetLine, Onlooker } from "../page-messages.ts";
-import { eventsKept, KeptLines } from "./kept-lines.ts";
-import { NetworkReadings } from "./network-readings.ts";
+import type { FleetLine, DashboardUser } from "../page-messages.ts";
+import { eventsKept, WatchCache } from "./kept-lines.ts";
+import { NetworkPoller } from "./network-readings.ts";
 import type { PageSocket } from "./page-socket.ts";
-import { problemFor, type Reach } from "./reach.ts";
+import { problemFor, type PageAccess } from "./reach.ts";
 
 /** Retry delay after a failure. Each attempt may need an ssh login. */
 const retryMs = 2_000;
 
-export class OneWatch {
-  readonly #reach: Reach;
-  #current: Watching | undefined;
+export class SharedWatch {
+  readonly #access: PageAccess;
+  #current: WatchSession | undefined;
 
-  constructor(reach: Reach) {
-    this.#reach = reach;
+  constructor(access: PageAccess) {
+    this.#access = access;
   }
 
   /** Streams the watch to a page until its socket closes. */
   serve(page: PageSocket): void {
-    const watching = (this.#current ??= new Watching(this.#reach));
-    watching.add(page);
+    const session = (this.#current ??= new WatchSession(this.#access));
+    session.add(page);
     page.closed.addEventListener("abort", () => {
-      if (watching.remove(page) === "ended") this.#current = undefined;
+      if (session.remove(page) === "ended") this.#current = undefined;
     });
   }
 }
 
-class Watching {
-  readonly #reach: Reach;
-  readonly #over = new AbortController();
+class WatchSession {
+  readonly #access: PageAccess;
+  readonly #stopped = new AbortController();
   /** The connected pages, and whether each has received all events so far. */
   readonly #pages = new Map<PageSocket, boolean>();
-  #kept = new KeptLines();
+  #cache = new WatchCache();
   /** Defined while an agent responds and the initial sync is complete. */
-  #onlooker: Onlooker | undefined;
+  #user: DashboardUser | undefined;
   #unsent: string[] = [];
   #lost: Problem | undefined;
   /**
@@ -54,35 +54,35 @@ class Watching {
    */
   #beat: Timer | undefined;
 
-  constructor(reach: Reach) {
-    this.#reach = reach;
-    this.#lose(undefined);
+  constructor(access: PageAccess) {
+    this.#access = access;
+    this.#markDisconnected(undefined);
     void this.#run();
   }
 
   add(page: PageSocket): void {
     this.#pages.set(page, false);
-    this.#tell();
+    this.#flush();
   }
 
   remove(page: PageSocket): "ended" | "goes on" {
     this.#pages.delete(page);
     if (this.#pages.size > 0) return "goes on";
-    this.#over.abort();
+    this.#stopped.abort();
     clearInterval(this.#beat);
     return "ended";
   }
 
   async #run(): Promise<void> {
-    const { signal } = this.#over;
+    const { signal } = this.#stopped;
     while (!signal.aborted) {
-      this.#kept = new KeptLines();
+      this.#cache = new WatchCache();
       try {
         await this.#read();
       } catch (error) {
-        this.#lose(problemFor(this.#reach, error));
+        this.#markDisconnected(problemFor(this.#access, error));
         // Try another node next, which may accept the caller.
-        const { client } = this.#reach;
+        const { client } = this.#access;
         await client.way().then(
           (way) => client.passOver(way),
           () => {},
@@ -97,60 +97,64 @@ class Watching {
    * the caller must not see.
    */
   async #read(): Promise<void> {
-    const { client, namespace, isReadOnly, aimed } = this.#reach;
+    const { client, namespace, isReadOnly, aimed: withTarget } = this.#access;
     const request: WatchRequest = {
       kinds: ["deployment", "node", "event", "usage"],
       tail: eventsKept,
       ...(namespace === undefined ? {} : { namespace }),
     };
-    const onBreak = (failure: Error): void => this.#lose(problemFor(this.#reach, failure));
-    const kept = this.#kept;
-    const tell = (line: FleetLine): void => void (kept === this.#kept && this.#note(line));
-    const network = new NetworkReadings(client, tell);
-    using ingress = new IngressPoller(this.#reach, tell);
+    const onBreak = (failure: Error): void => this.#markDisconnected(problemFor(this.#access, failure));
+    const cache = this.#cache;
+    const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
+    const network = new NetworkPoller(client, flush);
+    using ingress = new IngressPoller(this.#access, flush);
     let permissions: string | undefined;
-    for await (const line of watchFleet(client, request, { signal: this.#over.signal, onBreak })) {
-      this.#note(line);
-      network.take(line);
-      ingress.take(line);
-      if (this.#onlooker === undefined && "synced" in line) {
+    for await (const line of watchFleet(client, request, { signal: this.#stopped.signal, onBreak })) {
+      this.#record(line);
+      network.handle(line);
+      ingress.handle(line);
+      if (this.#user === undefined && "synced" in line) {
         const self = await client.self();
         if (permissionsOf(self) !== (permissions ??= permissionsOf(self))) return;
-        this.#onlooker = { ...self, mayChange: !isReadOnly && self.role !== "viewer", aims: aimsOf(aimed) };
+        this.#user = {
+          ...self,
+          mayChange: !isReadOnly && self.role !== "viewer",
+          aims: commandPrefixesOf(withTarget),
+        };
         clearInterval(this.#beat);
-        this.#tell();
+        this.#flush();
       }
     }
   }
 
-  #note(line: FleetLine): void {
-    const text = this.#kept.note(line);
+  #record(line: FleetLine): void {
+    const text = this.#cache.record(line);
     // Events that arrive together are sent in one message.
-    if (this.#onlooker !== undefined && this.#unsent.push(text) === 1) setImmediate(() => this.#tell());
+    if (this.#user !== undefined && this.#unsent.push(text) === 1) setImmediate(() => this.#flush());
   }
 
-  #lose(problem: Problem | undefined): void {
-    if (this.#over.signal.aborted) return;
-    [this.#onlooker, this.#lost, this.#unsent] = [undefined, problem, []];
-    this.#kept.forgetReadings();
+  #markDisconnected(problem: Problem | undefined): void {
+    if (this.#stopped.signal.aborted) return;
+    [this.#user, this.#lost, this.#unsent] = [undefined, problem, []];
+    this.#cache.forgetReadings();
     clearInterval(this.#beat);
-    this.#beat = setInterval(() => this.#tell(), watchBeatMs);
-    this.#tell();
+    this.#beat = setInterval(() => this.#flush(), watchBeatMs);
+    this.#flush();
   }
 
-  #tell(): void {
-    const onlooker = this.#onlooker;
+  #flush(): void {
+    const user = this.#user;
     const lines = this.#unsent.splice(0);
     const changes = `{"lines":[${lines.join(",")}]}`;
     let whole: string | undefined;
     for (const [page, hasAll] of this.#pages) {
       const { isBehind } = page;
-      this.#pages.set(page, onlooker !== undefined && !isBehind);
+      this.#pages.set(page, user !== undefined && !isBehind);
       if (isBehind) continue;
-      if (onlooker === undefined) page.tell(this.#lost === undefined ? { lines: [] } : { lost: this.#lost });
+      if (user === undefined) page.sendJson(this.#lost === undefined ? { lines: [] } : { lost: this.#lost });
       else if (!hasAll)
         page.send(
-          (whole ??= `{"whole":[${this.#kept.all().join(",")}],"onlooker":${JSON.stringify(onlooker)}}`),
+          (whole ??= `{"whole":[${this.#cache.all().join(",")}],"onlooker":${JSON.stringify(user)}}`),
         );
       else if (lines.length > 0) page.send(changes);
     }

@@ -7,14 +7,14 @@ import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
-import { aimedBy } from "../aims.ts";
-import { pageBytesMax, subprotocol, type Onlooker } from "../page-messages.ts";
-import { admissionLimits, guardHeaders } from "./admission.ts";
+import { withCommandPrefixes } from "../aims.ts";
+import { pageBytesMax, subprotocol, type DashboardUser } from "../page-messages.ts";
+import { sessionLimits, securityHeaders } from "./admission.ts";
 import { eventsKept } from "./kept-lines.ts";
-import { OneWatch } from "./one-watch.ts";
+import { SharedWatch } from "./one-watch.ts";
 import { servePage, serverLimits } from "./page-server.ts";
 import { PageSocket } from "./page-socket.ts";
-import type { Reach } from "./reach.ts";
+import type { PageAccess } from "./reach.ts";
 
 const web = { namespace: "shop", name: "web" };
 const synced = { synced: true, unsure: [] };
@@ -99,7 +99,7 @@ function asLines(values: readonly object[]): string {
   return values.map((value) => `${JSON.stringify(value)}\n`).join("");
 }
 
-async function start(reach: Partial<Reach> = {}) {
+async function start(reach: Partial<PageAccess> = {}) {
   const agent = new Agent();
   const client = new MusterClient(agent.socketPath);
   const server = servePage({ client, ...plainReach, ...reach }, files, 0);
@@ -151,9 +151,9 @@ describe("authentication", () => {
   test("a link expires after its lifetime, or when too many newer links exist", async () => {
     const { server, trade } = await start();
     const crowded = server.newLink();
-    const [late = ""] = Array.from({ length: admissionLimits.links }, () => server.newLink());
+    const [late = ""] = Array.from({ length: sessionLimits.links }, () => server.newLink());
     expect((await trade(crowded)).status).toBe(401);
-    setSystemTime(Date.now() + admissionLimits.linkMs + 1_000);
+    setSystemTime(Date.now() + sessionLimits.linkMs + 1_000);
     expect((await trade(late)).status).toBe(401);
   });
 
@@ -172,7 +172,7 @@ describe("authentication", () => {
     const { server, bearer, request, trade, open } = await start();
     const page = open("/watch");
     await page.next();
-    for (let count = 0; count < admissionLimits.sessions; count++) await trade(server.newLink());
+    for (let count = 0; count < sessionLimits.sessions; count++) await trade(server.newLink());
     expect(await page.next()).toBe("closed");
     expect((await request("/session", { headers: bearer })).status).toBe(401);
   });
@@ -199,7 +199,7 @@ describe("authentication", () => {
     const plain = await request("/", { headers: { "accept-encoding": "identity" } });
     const packed = await request("/");
     for (const answer of [plain, packed, await request("/none"), await ask("restart", web)]) {
-      expect(answer.headers.toJSON()).toMatchObject(guardHeaders);
+      expect(answer.headers.toJSON()).toMatchObject(securityHeaders);
       expect(answer.headers.has("access-control-allow-origin")).toBe(false);
     }
     expect([await plain.text(), await packed.text()]).toEqual(["<p>page", "<p>page"]);
@@ -238,10 +238,12 @@ describe("page requests", () => {
   });
 
   test("a suggested command targets the fleet that the page shows", async () => {
-    const aimed = (text: string) => text.replace(/muster (?!image)/g, "muster --context prod ");
-    const { onlooker }: { onlooker: Onlooker } = Object(await (await start({ aimed })).open("/watch").next());
+    const withTarget = (text: string) => text.replace(/muster (?!image)/g, "muster --context prod ");
+    const { onlooker }: { onlooker: DashboardUser } = Object(
+      await (await start({ aimed: withTarget })).open("/watch").next(),
+    );
     for (const text of ["muster volume forget shop/db n2", "see muster stats web", "a | muster image load -"])
-      expect(aimedBy(onlooker.aims, text)).toBe(aimed(text));
+      expect(withCommandPrefixes(onlooker.aims, text)).toBe(withTarget(text));
   });
 
   test("an error has the same explanation as in the CLI", async () => {
@@ -330,7 +332,7 @@ describe("the watch", () => {
   test("a slow page is skipped, and gets a snapshot when it has caught up", async () => {
     const agent = new Agent();
     const client = new MusterClient(agent.socketPath);
-    const watch = new OneWatch({ client, ...plainReach });
+    const watch = new SharedWatch({ client, ...plainReach });
     function reader() {
       const own = { unsent: 0, got: "" };
       const send = (data: unknown): number => (own.got += String(data)).length;

@@ -3,12 +3,12 @@ import type { Server } from "bun";
 import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
 import { pageBytesMax } from "../page-messages.ts";
-import { isLoopbackHost, isOfAnotherPage, Sessions } from "./admission.ts";
-import { fileAnswers, json, refusal } from "./answers.ts";
-import { OneWatch } from "./one-watch.ts";
+import { isLoopbackHost, isCrossOrigin, Sessions } from "./admission.ts";
+import { fileHandler, json, errorResponse } from "./answers.ts";
+import { SharedWatch } from "./one-watch.ts";
 import type { PageFiles } from "./page-files.ts";
-import { parsed, problemFor, type Reach } from "./reach.ts";
-import { answerPage, socketHandler, type SocketEnd, type Visit } from "./visit.ts";
+import { parsed, problemFor, type PageAccess } from "./reach.ts";
+import { handlePageRequest, socketHandler, type SocketHandlers, type PageSession } from "./visit.ts";
 
 export const serverLimits = { streams: 128, questions: 64 };
 
@@ -20,29 +20,29 @@ export interface PageServer {
 }
 
 /** Starts the server. If `port` is 0, a free port is chosen. */
-export function servePage(reach: Reach, files: PageFiles, port: number): PageServer {
+export function servePage(access: PageAccess, files: PageFiles, port: number): PageServer {
   const sessions = new Sessions();
-  const fileAnswer = fileAnswers(files);
-  const shared = { reach, watch: new OneWatch(reach), takePlace: places() };
+  const serveFile = fileHandler(files);
+  const shared = { reach: access, watch: new SharedWatch(access), acquireSlot: concurrencyLimiter() };
 
-  async function answer(request: Request, server: Server<SocketEnd>): Promise<Response | undefined> {
+  async function handle(request: Request, server: Server<SocketHandlers>): Promise<Response | undefined> {
     if (!isLoopbackHost(request))
-      return refusal(
+      return errorResponse(
         { code: "forbidden", message: "the dashboard is only served at 127.0.0.1 and localhost" },
         421,
       );
-    if (isOfAnotherPage(request, "http"))
-      return refusal({ code: "forbidden", message: "cross-origin requests are not allowed" });
-    const file = fileAnswer(request);
+    if (isCrossOrigin(request, "http"))
+      return errorResponse({ code: "forbidden", message: "cross-origin requests are not allowed" });
+    const file = serveFile(request);
     if (file !== undefined) return file;
     const path = new URL(request.url).pathname;
     if (path === "/session" && request.method === "POST")
-      return json(sessions.trade(parsed(v.object({ key: v.string() }), await request.text()).key));
-    const ended = sessions.admit(request);
-    return path === "/session" ? json(null) : answerPage({ ...shared, ended }, request, server);
+      return json(sessions.exchangeKey(parsed(v.object({ key: v.string() }), await request.text()).key));
+    const ended = sessions.authenticate(request);
+    return path === "/session" ? json(null) : handlePageRequest({ ...shared, ended }, request, server);
   }
 
-  const server = Bun.serve<SocketEnd>({
+  const server = Bun.serve<SocketHandlers>({
     hostname: "127.0.0.1",
     port,
     development: false,
@@ -50,7 +50,7 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
     reusePort: false,
     maxRequestBodySize: pageBytesMax,
     fetch: (request, self) =>
-      answer(request, self).catch((error: unknown) => refusal(problemFor(reach, error))),
+      handle(request, self).catch((error: unknown) => errorResponse(problemFor(access, error))),
     websocket: socketHandler,
   });
   return {
@@ -61,7 +61,7 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
   };
 }
 
-function places(): Visit["takePlace"] {
+function concurrencyLimiter(): PageSession["acquireSlot"] {
   const kinds = {
     stream: { free: serverLimits.streams, words: "pages, logs and shells are open" },
     question: { free: serverLimits.questions, words: "requests are in progress" },

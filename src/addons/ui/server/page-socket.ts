@@ -35,7 +35,7 @@ export class PageSocket {
     if (!this.closed.aborted) this.#socket.send(data);
   }
 
-  tell(message: StreamMessage | WatchMessage): void {
+  sendJson(message: StreamMessage | WatchMessage): void {
     this.send(JSON.stringify(message));
   }
 
@@ -43,7 +43,7 @@ export class PageSocket {
     while (!this.closed.aborted && this.isBehind) await this.#drain.promise;
   }
 
-  noteDrain(): void {
+  onDrain(): void {
     this.#drain.resolve();
     this.#drain = Promise.withResolvers<void>();
   }
@@ -53,6 +53,6 @@ export class PageSocket {
     if (this.closed.aborted) return;
     this.#closed.abort();
     this.#socket.close();
-    this.noteDrain();
+    this.onDrain();
   }
 }

@@ -6,33 +6,33 @@ import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { ProblemError } from "../../../model/problem.ts";
-import { pageBytesMax, type Named, type Questions } from "../page-messages.ts";
-import { countSchema, namedEntries, parsed, permitted, type Reach } from "./reach.ts";
+import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
+import { countSchema, namedEntries, parsed, authorize, type PageAccess } from "./reach.ts";
 
-type Answering<Answer> = (reach: Reach, body: string, signal: AbortSignal) => Promise<Answer>;
+type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
 
-function question<Given extends Named, Answer>(
+function handlerOf<Given extends Named, Result>(
   need: "look" | "change",
   schema: v.GenericSchema<unknown, Given>,
-  answer: (client: Reach["client"], key: Named, given: Given, signal: AbortSignal) => Promise<Answer>,
-): Answering<Answer> {
-  return (reach, body, signal) => {
+  handle: (client: PageAccess["client"], key: Named, given: Given, signal: AbortSignal) => Promise<Result>,
+): Handler<Result> {
+  return (access, body, signal) => {
     const given = parsed(schema, body);
-    return answer(reach.client, permitted(reach, need, given), given, signal);
+    return handle(access.client, authorize(access, need, given), given, signal);
   };
 }
 
-const questions: { readonly [Name in keyof Questions]: Answering<Questions[Name]["answer"]> } = {
-  history: question("look", v.object(namedEntries), (client, key, _given, signal) =>
+const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Name]["answer"]> } = {
+  history: handlerOf("look", v.object(namedEntries), (client, key, _given, signal) =>
     Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal })),
   ),
-  past: question("look", v.object(namedEntries), (client, key) => client.pastUsage(key)),
-  scale: question(
+  past: handlerOf("look", v.object(namedEntries), (client, key) => client.pastUsage(key)),
+  scale: handlerOf(
     "change",
     v.object({ ...namedEntries, replicas: countSchema }),
     async (client, key, { replicas }) => (await client.scale(key, replicas)).notes,
   ),
-  restart: question(
+  restart: handlerOf(
     "change",
     v.object({ ...namedEntries, replica: v.exactOptional(countSchema) }),
     async (client, key, { replica }) => {
@@ -43,16 +43,16 @@ const questions: { readonly [Name in keyof Questions]: Answering<Questions[Name]
   ),
 };
 
-const byPath = new Map<string, Answering<unknown>>(
-  Object.entries(questions).map(([name, answering]) => [`/ask/${name}`, answering]),
+const byPath = new Map<string, Handler<unknown>>(
+  Object.entries(handlers).map(([name, handler]) => [`/ask/${name}`, handler]),
 );
 
-export async function answerTo(reach: Reach, path: string, request: Request): Promise<unknown> {
-  const answering = request.method === "POST" ? byPath.get(path) : undefined;
-  if (answering === undefined)
+export async function handleRequest(access: PageAccess, path: string, request: Request): Promise<unknown> {
+  const handler = request.method === "POST" ? byPath.get(path) : undefined;
+  if (handler === undefined)
     throw new ProblemError({ code: "not-found", message: "no such dashboard endpoint" });
   const body = await readAtMost(request.body ?? new Blob().stream(), pageBytesMax, request.signal);
   if (body === undefined)
     throw new ProblemError({ code: "invalid-request", message: "the request is too long" });
-  return answering(reach, body.toString(), request.signal);
+  return handler(access, body.toString(), request.signal);
 }

@@ -5,10 +5,10 @@ import * as v from "valibot";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
-import type { Asking } from "../asking.ts";
+import type { DashboardOptions } from "../asking.ts";
 import type { Named } from "../page-messages.ts";
 
-export interface Reach extends Asking {
+export interface PageAccess extends DashboardOptions {
   readonly isReadOnly: boolean;
 }
 
@@ -28,28 +28,28 @@ export function parsed<Value>(schema: v.GenericSchema<unknown, Value>, text: str
 /**
  * Throws if the access is not allowed. Returns only the deployment's key, without the request's other fields.
  */
-export function permitted(reach: Reach, need: "look" | "change", { namespace, name }: Named): Named {
-  if (need === "change" && reach.isReadOnly)
+export function authorize(access: PageAccess, need: "look" | "change", { namespace, name }: Named): Named {
+  if (need === "change" && access.isReadOnly)
     throw new ProblemError({
       code: "forbidden",
       message: "this dashboard is read-only",
       next: "start muster ui --web without --read-only",
     });
-  if (reach.namespace !== undefined && namespace !== reach.namespace)
+  if (access.namespace !== undefined && namespace !== access.namespace)
     throw new ProblemError({
       code: "forbidden",
-      message: `this dashboard is limited to the namespace ${reach.namespace}`,
+      message: `this dashboard is limited to the namespace ${access.namespace}`,
       next: "start muster ui --web without -n",
     });
   return { namespace, name };
 }
 
 export function problemFor(
-  { aimed, explained }: Pick<Reach, "aimed" | "explained">,
+  { aimed: withTarget, explained: withCause }: Pick<PageAccess, "aimed" | "explained">,
   error: unknown,
 ): Problem {
   if (!(error instanceof ProblemError || error instanceof AgentUnreachable))
     return { code: "internal", message: errorMessage(error) };
-  const problem = explained(error.problem);
-  return problem.next === undefined ? problem : { ...problem, next: aimed(problem.next) };
+  const problem = withCause(error.problem);
+  return problem.next === undefined ? problem : { ...problem, next: withTarget(problem.next) };
 }

@@ -1,12 +1,12 @@
 /** Relays log and shell streams between a page's WebSocket and the API client. */
 import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
-import type { Ending, PageLogLine } from "../page-messages.ts";
+import type { StreamEnd, PageLogLine } from "../page-messages.ts";
 import type { PageSocket } from "./page-socket.ts";
-import { countSchema, namedEntries, nameSchema, parsed, permitted, type Reach } from "./reach.ts";
+import { countSchema, namedEntries, nameSchema, parsed, authorize, type PageAccess } from "./reach.ts";
 
 /** Runs one stream. `first` is the page's first message. */
-export type ReplicaStream = (reach: Reach, page: PageSocket, first: string) => Promise<Ending>;
+export type ReplicaStream = (access: PageAccess, page: PageSocket, first: string) => Promise<StreamEnd>;
 
 const choiceEntries = { replica: v.exactOptional(countSchema), container: v.exactOptional(nameSchema) };
 const logsSchema = v.object({
@@ -17,28 +17,28 @@ const logsSchema = v.object({
 });
 
 /** Log lines are batched over this interval, so that the page redraws once per batch. */
-const gatherMs = 50;
-const gatherCharacters = 64 * 1024;
+const batchMs = 50;
+const batchCharacters = 64 * 1024;
 
-export const streamLogs: ReplicaStream = async (reach, page, first) => {
+export const streamLogs: ReplicaStream = async (access, page, first) => {
   const { namespace, name, ...query } = parsed(logsSchema, first);
-  const key = permitted(reach, "look", { namespace, name });
+  const key = authorize(access, "look", { namespace, name });
   const lines: PageLogLine[] = [];
   let characters = 0;
   let timer: Timer | undefined;
   function flush(): void {
     clearTimeout(timer);
     [timer, characters] = [undefined, 0];
-    if (lines.length > 0) page.tell({ lines: lines.splice(0) });
+    if (lines.length > 0) page.sendJson({ lines: lines.splice(0) });
   }
   const follow = query.previous !== true;
   try {
-    for await (const line of reach.client.logs(key, { ...query, follow, signal: page.closed })) {
+    for await (const line of access.client.logs(key, { ...query, follow, signal: page.closed })) {
       lines.push(line);
       // Count 64 extra characters for the fields that even an empty line has.
       characters += line.text.length + 64;
-      if (characters > gatherCharacters) flush();
-      else timer ??= setTimeout(flush, gatherMs);
+      if (characters > batchCharacters) flush();
+      else timer ??= setTimeout(flush, batchMs);
       await page.untilCaughtUp();
     }
   } finally {
@@ -57,21 +57,21 @@ const shellSchema = v.object({ ...namedEntries, ...choiceEntries, ...sizeSchema.
  */
 const shellLagBytes = 8 * 1024 * 1024;
 
-export const streamShell: ReplicaStream = async (reach, page, first) => {
+export const streamShell: ReplicaStream = async (access, page, first) => {
   const { namespace, name, columns, rows, ...choice } = parsed(shellSchema, first);
-  const key = permitted(reach, "change", { namespace, name });
+  const key = authorize(access, "change", { namespace, name });
   const request = { args: ["sh"], env: ["TERM=xterm-256color"], terminal: { columns, rows } };
-  const opening = reach.client.exec(key, choice, request);
+  const opening = access.client.exec(key, choice, request);
 
   // Input is chained on this promise, which keeps it in order and queues it until the shell has started.
-  let taken: Promise<unknown> = opening;
+  let inputQueue: Promise<unknown> = opening;
   let waitingBytes = 0;
   page.onMessage = (data) => {
     const input = typeof data === "string" ? parsed(sizeSchema, data) : data.slice();
     const bytes = data.length + 64;
     waitingBytes += bytes;
     if (waitingBytes > shellLagBytes) throw lagging("the shell is not reading its input");
-    taken = taken
+    inputQueue = inputQueue
       .then(async () => {
         const session = await opening;
         if (input instanceof Uint8Array) await session.write(input);
@@ -85,7 +85,7 @@ export const streamShell: ReplicaStream = async (reach, page, first) => {
   const session = await opening;
   if (page.closed.aborted) session.kill();
   page.closed.addEventListener("abort", () => session.kill());
-  page.tell({ started: true });
+  page.sendJson({ started: true });
   for await (const { data } of session.output) {
     if (page.unsentBytes > shellLagBytes) throw lagging("the shell's output is too fast for the browser");
     page.send(data);

@@ -6,9 +6,9 @@ import { CommandFailure } from "../../../client/failures.ts";
 import { textLines } from "../../../client/text-lines.ts";
 import { pageFiles } from "./page-files.ts";
 import { servePage, type PageServer } from "./page-server.ts";
-import type { Reach } from "./reach.ts";
+import type { PageAccess } from "./reach.ts";
 
-export interface PageOptions extends Reach {
+export interface PageOptions extends PageAccess {
   /** The port to listen on, or 0 for any free port. */
   readonly port: number;
   readonly signal: AbortSignal;
@@ -19,11 +19,18 @@ export interface PageOptions extends Reach {
   readonly note: (text: string) => Promise<void>;
 }
 
-export async function showPage({ port, signal, input, write, note, ...reach }: PageOptions): Promise<void> {
+export async function runWebDashboard({
+  port,
+  signal,
+  input,
+  write,
+  note,
+  ...access
+}: PageOptions): Promise<void> {
   const files = await pageFiles();
   let server: PageServer;
   try {
-    server = servePage(reach, files, port);
+    server = servePage(access, files, port);
   } catch (error) {
     const isTaken = error instanceof Error && "code" in error && error.code === "EADDRINUSE";
     throw new CommandFailure({

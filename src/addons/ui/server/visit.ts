@@ -6,35 +6,35 @@ import type { Server, ServerWebSocket, WebSocketHandler } from "bun";
 import { ProblemError } from "../../../model/problem.ts";
 import { pageBytesMax, subprotocol } from "../page-messages.ts";
 import { json } from "./answers.ts";
-import type { OneWatch } from "./one-watch.ts";
+import type { SharedWatch } from "./one-watch.ts";
 import { PageSocket } from "./page-socket.ts";
-import { answerTo } from "./questions.ts";
-import { problemFor, type Reach } from "./reach.ts";
+import { handleRequest } from "./questions.ts";
+import { problemFor, type PageAccess } from "./reach.ts";
 import { streamLogs, streamShell, type ReplicaStream } from "./replica-streams.ts";
 
 export const firstMessageMs = 10_000;
 
-export interface Visit {
-  readonly reach: Reach;
+export interface PageSession {
+  readonly reach: PageAccess;
   /** The watch for this `reach` only. */
-  readonly watch: OneWatch;
+  readonly watch: SharedWatch;
   /** Aborts when the session ends, which closes its streams. */
   readonly ended: AbortSignal;
   /**
    * Acquires a concurrency slot and returns a function that releases it. Throws ProblemError if none is free.
    */
-  takePlace(kind: "stream" | "question"): () => void;
+  acquireSlot(kind: "stream" | "question"): () => void;
 }
 
 /** The handlers of one WebSocket. */
-export interface SocketEnd {
-  open(socket: ServerWebSocket<SocketEnd>): void;
+export interface SocketHandlers {
+  open(socket: ServerWebSocket<SocketHandlers>): void;
   message(data: string | Uint8Array<ArrayBuffer>): void;
   drain(): void;
   close(): void;
 }
 
-export const socketHandler: WebSocketHandler<SocketEnd> = {
+export const socketHandler: WebSocketHandler<SocketHandlers> = {
   maxPayloadLength: pageBytesMax,
   // A last resort, because the streams limit their own buffers. Above this limit Bun would drop messages
   // silently, so the socket is closed instead.
@@ -52,64 +52,64 @@ const replicaStreams = new Map<string, ReplicaStream>([
 ]);
 
 /** Returns the response, or undefined if the request was upgraded to a WebSocket. */
-export async function answerPage(
-  visit: Visit,
+export async function handlePageRequest(
+  session: PageSession,
   request: Request,
-  server: Server<SocketEnd>,
+  server: Server<SocketHandlers>,
 ): Promise<Response | undefined> {
   const path = new URL(request.url).pathname;
   if (path === "/watch" || replicaStreams.has(path)) {
-    const data = pageEnd(visit, replicaStreams.get(path));
+    const data = socketHandlersOf(session, replicaStreams.get(path));
     if (server.upgrade(request, { data, headers: { "sec-websocket-protocol": subprotocol } }))
       return undefined;
     throw new ProblemError({ code: "invalid-request", message: `${path} requires a WebSocket connection` });
   }
-  const leave = visit.takePlace("question");
+  const release = session.acquireSlot("question");
   // Disable the server's timeout, because the API client has its own.
   server.timeout(request, 0);
-  return json(await answerTo(visit.reach, path, request).finally(leave));
+  return json(await handleRequest(session.reach, path, request).finally(release));
 }
 
 /** Returns the handlers for `stream`, or for the watch if `stream` is undefined. */
-function pageEnd(visit: Visit, stream: ReplicaStream | undefined): SocketEnd {
-  const { reach, watch, ended } = visit;
+function socketHandlersOf(session: PageSession, stream: ReplicaStream | undefined): SocketHandlers {
+  const { reach: access, watch, ended } = session;
   let page: PageSocket | undefined;
   return {
     open(socket) {
       const own = (page = new PageSocket(socket));
       if (ended.aborted) return own.close();
       try {
-        own.closed.addEventListener("abort", visit.takePlace("stream"));
+        own.closed.addEventListener("abort", session.acquireSlot("stream"));
       } catch (error) {
-        const problem = problemFor(reach, error);
-        own.tell(stream === undefined ? { lost: problem } : { problem });
+        const problem = problemFor(access, error);
+        own.sendJson(stream === undefined ? { lost: problem } : { problem });
         return own.close();
       }
       ended.addEventListener("abort", () => own.close(), { signal: own.closed });
       if (stream === undefined) watch.serve(own);
-      else beginAtFirstMessage(reach, own, stream);
+      else beginAtFirstMessage(access, own, stream);
     },
     message(data) {
       try {
         page?.onMessage(data);
       } catch (error) {
-        page?.tell({ problem: problemFor(reach, error) });
+        page?.sendJson({ problem: problemFor(access, error) });
         page?.close();
       }
     },
-    drain: () => page?.noteDrain(),
+    drain: () => page?.onDrain(),
     close: () => page?.close(),
   };
 }
 
-function beginAtFirstMessage(reach: Reach, page: PageSocket, stream: ReplicaStream): void {
+function beginAtFirstMessage(access: PageAccess, page: PageSocket, stream: ReplicaStream): void {
   const timer = setTimeout(() => page.close(), firstMessageMs).unref();
   page.onMessage = async (first) => {
     clearTimeout(timer);
     page.onMessage = () => {};
-    page.tell(
-      await stream(reach, page, String(first)).catch((error: unknown) => ({
-        problem: problemFor(reach, error),
+    page.sendJson(
+      await stream(access, page, String(first)).catch((error: unknown) => ({
+        problem: problemFor(access, error),
       })),
     );
     page.close();

@@ -47,23 +47,23 @@ function headOf(text: string, columns: number): string {
 
 /** Splits a line into the part that fits and the rest. */
 function split(line: Line, columns: number): readonly [Line, Line] {
-  let room = columns;
+  let available = columns;
   for (const [at, { text, style }] of line.entries()) {
     const width = Bun.stringWidth(text);
-    if (width > room) {
-      const head = headOf(text, room);
+    if (width > available) {
+      const head = headOf(text, available);
       return [
         [...line.slice(0, at), { text: head, style }],
         [{ text: text.slice(head.length), style }, ...line.slice(at + 1)],
       ];
     }
-    room -= width;
+    available -= width;
   }
   return [line, []];
 }
 
 /** Truncates a line, ending it with `…` if it was too long. */
-export function cut(line: Line, columns: number): Line {
+export function truncate(line: Line, columns: number): Line {
   if (widthOf(line) <= columns) return line;
   if (columns < 1) return [];
   const [head] = split(line, columns - 1);
@@ -72,17 +72,17 @@ export function cut(line: Line, columns: number): Line {
 
 /** Pads or truncates a line to exactly `columns`. */
 export function fit(line: Line, columns: number): Line {
-  const shown = cut(line, columns);
+  const shown = truncate(line, columns);
   return [...shown, gap(columns - widthOf(shown))];
 }
 
 /** Aligns `right` to the right edge, and truncates `left` if necessary. */
-export function apart(left: Line, right: Line, columns: number): Line {
+export function justify(left: Line, right: Line, columns: number): Line {
   return [...fit(left, columns - widthOf(right) - 2), gap(2), ...right];
 }
 
 /** Hard-wraps a line at the last column, as a terminal does. */
-export function folded(line: Line, columns: number): readonly Line[] {
+export function hardWrap(line: Line, columns: number): readonly Line[] {
   const lines: Line[] = [];
   let rest = line;
   do {
@@ -96,27 +96,27 @@ export function folded(line: Line, columns: number): readonly Line[] {
 }
 
 /**
- * Word-wraps a line. `lead` is the prefix of the first line, and the other lines are indented by its width.
+ * Word-wraps a line. `prefix` is the prefix of the first line, and the other lines are indented by its width.
  */
-export function paragraph(lead: Line, line: Line, columns: number): readonly Line[] {
-  const indent = widthOf(lead);
-  const room = Math.max(8, columns - indent);
+export function paragraph(prefix: Line, line: Line, columns: number): readonly Line[] {
+  const indent = widthOf(prefix);
+  const available = Math.max(8, columns - indent);
   const lines: Line[] = [];
   let current: Line = [];
   for (const { text, style } of line)
     for (const word of text.split(/(?<= )/)) {
-      if (current.length > 0 && widthOf(current) + Bun.stringWidth(word.trimEnd()) > room) {
+      if (current.length > 0 && widthOf(current) + Bun.stringWidth(word.trimEnd()) > available) {
         lines.push(trimmed(current));
         current = [];
       }
       const pieces =
-        Bun.stringWidth(word.trimEnd()) > room
-          ? folded([{ text: word, style }], room)
+        Bun.stringWidth(word.trimEnd()) > available
+          ? hardWrap([{ text: word, style }], available)
           : [[{ text: word, style }]];
       lines.push(...pieces.slice(0, -1));
       current = [...current, ...(pieces.at(-1) ?? [])];
     }
-  return [...lines, trimmed(current)].map((one, at) => [...(at === 0 ? lead : [gap(indent)]), ...one]);
+  return [...lines, trimmed(current)].map((one, at) => [...(at === 0 ? prefix : [gap(indent)]), ...one]);
 }
 
 function trimmed(line: Line): Line {

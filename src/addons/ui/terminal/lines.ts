@@ -12,9 +12,9 @@ import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
 import { clockWords } from "./clock-words.ts";
 import type { Fleet } from "./state.ts";
-import { Watching, type Subject } from "./watching.ts";
+import { FleetWatcher, type WatchOptions } from "./watching.ts";
 
-export interface LinesOptions extends Subject {
+export interface LinesOptions extends WatchOptions {
   readonly signal: AbortSignal;
   readonly write: (text: string) => Promise<void>;
 }
@@ -23,13 +23,13 @@ export interface LinesOptions extends Subject {
  * Prints changes until the signal aborts. A slow reader gets the newest state and skips intermediate ones.
  */
 export async function showLines(options: LinesOptions): Promise<void> {
-  const watching = new Watching(options);
-  const teller = new Teller();
+  const watching = new FleetWatcher(options);
+  const reporter = new ChangeReporter();
   const failed = Promise.withResolvers<never>();
   const over = new AbortController();
   let isWriting = false;
-  const look = (): void => {
-    const lines = isWriting ? [] : teller.news(watching.fleet());
+  const printChanges = (): void => {
+    const lines = isWriting ? [] : reporter.changes(watching.fleet());
     if (lines.length === 0) return;
     isWriting = true;
     const time = clockWords(Date.now());
@@ -39,77 +39,79 @@ export async function showLines(options: LinesOptions): Promise<void> {
   };
   try {
     const signal = AbortSignal.any([options.signal, over.signal]);
-    await Promise.race([watching.run(["deployment", "node", "event"], signal, look), failed.promise]);
+    await Promise.race([watching.run(["deployment", "node", "event"], signal, printChanges), failed.promise]);
   } finally {
     over.abort();
   }
 }
 
 /**
- * One statement about a subject. `words` is printed again only if `gist` changes, which excludes ages and
+ * One statement about a subject. `words` is printed again only if `key` changes, which excludes ages and
  * restart counts.
  */
 interface Fact {
-  readonly gist: string;
+  readonly key: string;
   readonly words: string;
   /** Printed when the subject disappears. */
-  readonly goodbye?: string;
+  readonly removalText?: string;
 }
 
 /** Compares each view model with the previous one, and returns the changes as lines. No I/O. */
-export class Teller {
-  #told: ReadonlyMap<string, Fact> | undefined;
-  #isSilent = false;
+export class ChangeReporter {
+  #previous: ReadonlyMap<string, Fact> | undefined;
+  #isDisconnected = false;
 
-  news(fleet: Fleet): readonly string[] {
-    const wasSilent = this.#isSilent;
-    this.#isSilent = fleet.silence !== undefined;
+  changes(fleet: Fleet): readonly string[] {
+    const wasDisconnected = this.#isDisconnected;
+    this.#isDisconnected = fleet.silence !== undefined;
     if (fleet.silence !== undefined)
-      return wasSilent ? [] : [harmless(`No node responds: ${fleet.silence.reason}. Retrying.`)];
+      return wasDisconnected ? [] : [harmless(`No node responds: ${fleet.silence.reason}. Retrying.`)];
     if (!fleet.viewModel.isSynced) return [];
-    const told = this.#told;
+    const previous = this.#previous;
     const facts = factsOf(fleet);
-    this.#told = facts;
-    const isNews = (subject: string, { gist }: Fact): boolean =>
-      told === undefined
+    this.#previous = facts;
+    const hasChanged = (subject: string, { key }: Fact): boolean =>
+      previous === undefined
         ? !subject.startsWith("episode ")
-        : told.get(subject)?.gist !== gist || (wasSilent && subject === "answering");
+        : previous.get(subject)?.key !== key || (wasDisconnected && subject === "answering");
     return [
-      ...[...facts].flatMap(([subject, fact]) => (isNews(subject, fact) ? [fact.words] : [])),
-      ...[...(told ?? [])].flatMap(([subject, { goodbye }]) => (facts.has(subject) ? [] : (goodbye ?? []))),
+      ...[...facts].flatMap(([subject, fact]) => (hasChanged(subject, fact) ? [fact.words] : [])),
+      ...[...(previous ?? [])].flatMap(([subject, { removalText }]) =>
+        facts.has(subject) ? [] : (removalText ?? []),
+      ),
     ];
   }
 }
 
-function factsOf({ viewModel, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
-  const plain = (words: string): Fact => ({ gist: words, words });
+function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<string, Fact> {
+  const plain = (words: string): Fact => ({ key: words, words });
   const facts = new Map([
     ["headline", plain(viewModel.headline)],
-    ["answering", plain(`Connected to ${viewModel.answering}.`)],
+    ["answering", plain(`Connected to ${viewModel.connectedNode}.`)],
   ]);
   for (const { id, name, status } of viewModel.machines)
     facts.set(`machine ${id}`, {
       ...plain(`Node ${name} is ${status}.`),
-      goodbye: `Node ${name} has left.`,
+      removalText: `Node ${name} has left.`,
     });
   for (const row of viewModel.rows) {
-    facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
+    facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
     const [incident] = stories.timeline(row.name);
     if (incident === undefined) continue;
     const took = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
-    const gist = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${took}`}`;
-    facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${incident.headline}${took}.` });
+    const key = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${took}`}`;
+    facts.set(`episode ${row.name}`, { key, words: `${row.label}: ${incident.headline}${took}.` });
   }
   for (const row of viewModel.entrance?.names ?? [])
     facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));
-  const untold = viewModel.entrance?.troubles.filter(
+  const withoutRow = viewModel.entrance?.troubles.filter(
     (one) => !viewModel.rows.some(({ name }) => name === one.deployment),
   );
-  for (const { kind, what, next } of untold ?? [])
+  for (const { kind, what, next } of withoutRow ?? [])
     facts.set(`entrance ${kind}`, {
-      gist: kind,
-      words: `The ingress needs attention: ${what}. Next: ${aimed(next)}.`,
-      goodbye: "An ingress problem is resolved.",
+      key: kind,
+      words: `The ingress needs attention: ${what}. Next: ${withTarget(next)}.`,
+      removalText: "An ingress problem is resolved.",
     });
   return facts;
 }
@@ -122,13 +124,13 @@ function nameFact(row: NameRow): Fact {
     endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${dayWords(endMs)}`;
   const where = leadsToWords(row);
   const words = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
-  return { gist: words, words, goodbye: `${name} is no longer a host of ${deployment}.` };
+  return { key: words, words, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
-  const { label, is, job, on, needsYou, troubles: problems, dataWords } = row;
+  const { label, is, job, on, needsAttention, troubles: problems, dataWords } = row;
   const leadWords = dataWords === undefined ? row.leadWords : `${dataWords}; ${row.leadWords}`;
-  const goodbye = `${label} was deleted.`;
+  const removalText = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
     is === undefined
@@ -136,9 +138,9 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
       : is.job === undefined
         ? [`${is.running} of ${is.desired} running${where}`]
         : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
-  if (!needsYou) {
+  if (!needsAttention) {
     const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
-    return { gist: words, words, goodbye };
+    return { key: words, words, removalText };
   }
   const wrong = problems.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
@@ -148,11 +150,11 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );
-  const gist = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
+  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
   return {
-    gist,
+    key,
     words: `${label} needs attention: ${[...reasons, ...runs, leadWords].join(". ")}.`,
-    goodbye,
+    removalText,
   };
 }
 

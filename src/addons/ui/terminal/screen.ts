@@ -1,5 +1,5 @@
 /** Turns frames into the escape sequences that update a terminal, sending only the lines that changed. */
-import { cut, type Line, type Style } from "./line.ts";
+import { truncate, type Line, type Style } from "./line.ts";
 
 export interface Size {
   readonly columns: number;
@@ -33,7 +33,7 @@ export class Screen {
 
   /** Returns the bytes that update the screen, or an empty string if nothing changed. */
   paint({ lines, cursor }: Frame, { columns, rows }: Size): string {
-    const next = Array.from({ length: rows }, (_, row) => this.#bytesOf(cut(lines[row] ?? [], columns)));
+    const next = Array.from({ length: rows }, (_, row) => this.#bytesOf(truncate(lines[row] ?? [], columns)));
     const shown = this.#shown;
     // Erase before writing, because `K` after the last column would erase that column's character.
     const changed = next.map((line, row) =>

@@ -23,22 +23,22 @@ export async function runShell(
   { client, tty, device, signal }: ShellPorts,
   { key, replica, title }: Extract<Effect, { kind: "shell" }>,
 ): Promise<number | undefined> {
-  const givenUp = Promise.withResolvers<undefined>();
+  const cancelled = Promise.withResolvers<undefined>();
   const opened = Promise.withResolvers<Session>();
   let session: Session | undefined;
   let typed = opened.promise;
-  const giveUp = (): void => {
-    givenUp.resolve(undefined);
+  const cancel = (): void => {
+    cancelled.resolve(undefined);
     void opened.promise.then((one) => one.kill());
   };
   const guest: Guest = {
     type(bytes) {
-      if (session === undefined && bytes.includes(interruptByte)) giveUp();
+      if (session === undefined && bytes.includes(interruptByte)) cancel();
       typed = typed.then((one) => one.write(bytes).then(() => one));
     },
     resize: ({ columns, rows }) => session?.resize(columns, rows),
   };
-  const visit = async (): Promise<number> => {
+  const runSession = async (): Promise<number> => {
     await device.write(`\r\n${span(title).text}. Type "exit" to return to the dashboard.\r\n`);
     // Any image that has terminfo at all has the entry for xterm.
     session = await client.exec(
@@ -50,10 +50,10 @@ export async function runShell(
     for await (const { data } of session.output) await device.write(data);
     return session.exitCode;
   };
-  signal.addEventListener("abort", giveUp);
+  signal.addEventListener("abort", cancel);
   try {
-    return await tty.lend(guest, () => Promise.race([visit(), givenUp.promise]));
+    return await tty.lend(guest, () => Promise.race([runSession(), cancelled.promise]));
   } finally {
-    signal.removeEventListener("abort", giveUp);
+    signal.removeEventListener("abort", cancel);
   }
 }

@@ -5,15 +5,15 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { counted } from "../../../format/counting.ts";
 import { failureWords } from "./failure-words.ts";
 import { followLog } from "./logs/follow.ts";
-import { withNews } from "./logs/log-keys.ts";
+import { withBatch } from "./logs/log-keys.ts";
 import { frameOf } from "./screens/frame.ts";
 import { runShell } from "./shell.ts";
 import { firstState, withFleet, type Change, type Effect, type State } from "./state.ts";
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
-import { Watching, type Subject } from "./watching.ts";
+import { FleetWatcher, type WatchOptions } from "./watching.ts";
 
-export interface ScreenOptions extends Subject {
+export interface ScreenOptions extends WatchOptions {
   readonly device: Device;
   readonly hasColour: boolean;
   readonly signal: AbortSignal;
@@ -23,32 +23,32 @@ export interface ScreenOptions extends Subject {
 const noticeMs = 5_000;
 
 /** Runs the dashboard until it quits. The terminal is always restored, even after an error. */
-export async function showScreen(options: ScreenOptions): Promise<void> {
+export async function runTerminalDashboard(options: ScreenOptions): Promise<void> {
   await new View(options).run();
 }
 
 class View {
   readonly #options: ScreenOptions;
-  readonly #watching: Watching;
+  readonly #watching: FleetWatcher;
   readonly #tty: Tty;
-  readonly #over = new AbortController();
+  readonly #stopped = new AbortController();
   readonly #ended = Promise.withResolvers<void>();
   #state: State;
-  #reading: AbortController | undefined;
+  #logStream: AbortController | undefined;
 
   constructor(options: ScreenOptions) {
     const { device } = options;
     this.#options = options;
-    this.#watching = new Watching(options);
+    this.#watching = new FleetWatcher(options);
     this.#state = firstState(this.#watching.fleet());
     this.#tty = new Tty(
       device,
       {
         frame: (size) => frameOf(this.#state, size),
-        take: (input) => {
+        onInput: (input) => {
           const { state, effect } = step(this.#state, input, device.size());
-          this.#become(state);
-          if (effect !== undefined) this.#carryOut(effect).catch(this.#end);
+          this.#setState(state);
+          if (effect !== undefined) this.#runEffect(effect).catch(this.#end);
         },
         end: this.#end,
       },
@@ -57,7 +57,7 @@ class View {
   }
 
   readonly #end = (error?: unknown): void => {
-    this.#over.abort();
+    this.#stopped.abort();
     if (error === undefined || error instanceof Interrupted) this.#ended.resolve();
     else this.#ended.reject(error);
   };
@@ -80,7 +80,7 @@ class View {
     signal.addEventListener("abort", quit);
     const close = this.#tty.open();
     this.#watching
-      .run(["deployment", "node", "event", "usage"], this.#over.signal, () =>
+      .run(["deployment", "node", "event", "usage"], this.#stopped.signal, () =>
         this.#show(withFleet(this.#state, this.#watching.fleet())),
       )
       .catch(this.#end);
@@ -104,12 +104,12 @@ class View {
   };
 
   #show(state: State): void {
-    this.#become(state);
+    this.#setState(state);
     this.#tty.draw();
   }
 
   /** Sets the state, and starts or stops the log stream to match it. */
-  #become(state: State): void {
+  #setState(state: State): void {
     const before = this.#state;
     this.#state = state;
     const { notice } = state;
@@ -120,19 +120,19 @@ class View {
       ).unref();
     const source = state.logs?.source;
     if (source === before.logs?.source) return;
-    this.#reading?.abort();
+    this.#logStream?.abort();
     if (source === undefined) return;
-    this.#reading = new AbortController();
+    this.#logStream = new AbortController();
     followLog(this.#options.client, source, {
-      signal: AbortSignal.any([this.#over.signal, this.#reading.signal]),
-      tell: (news) =>
-        this.#show({ ...this.#state, logs: this.#state.logs && withNews(this.#state.logs, news) }),
+      signal: AbortSignal.any([this.#stopped.signal, this.#logStream.signal]),
+      onBatch: (news) =>
+        this.#show({ ...this.#state, logs: this.#state.logs && withBatch(this.#state.logs, news) }),
     }).catch(this.#end);
   }
 
-  async #carryOut(effect: Effect): Promise<void> {
-    const { client, device, aimed } = this.#options;
-    const tell = (text: string, isBad = false): void =>
+  async #runEffect(effect: Effect): Promise<void> {
+    const { client, device, aimed: withTarget } = this.#options;
+    const showNotice = (text: string, isBad = false): void =>
       this.#show({ ...this.#state, notice: { text, isBad } });
     try {
       switch (effect.kind) {
@@ -143,17 +143,20 @@ class View {
         case "redraw":
           return this.#tty.redraw();
         case "shell": {
-          const code = await runShell({ client, device, tty: this.#tty, signal: this.#over.signal }, effect);
-          return tell(
+          const code = await runShell(
+            { client, device, tty: this.#tty, signal: this.#stopped.signal },
+            effect,
+          );
+          return showNotice(
             code === undefined || code === 0 ? "The shell exited." : `The shell exited with code ${code}.`,
           );
         }
         case "scale":
         case "restart":
-          return tell(aimed(await change(client, effect)));
+          return showNotice(withTarget(await change(client, effect)));
       }
     } catch (error) {
-      tell(aimed(failureWords(error)), true);
+      showNotice(withTarget(failureWords(error)), true);
     }
   }
 }

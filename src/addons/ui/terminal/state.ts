@@ -5,7 +5,7 @@ import type { Incident } from "../../../format/story/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../picture/deployment-row.ts";
 import type { FleetViewModel } from "../picture/sight.ts";
 import { patternOf } from "./logs/log.ts";
-import type { Reading } from "./logs/pager.ts";
+import type { PagerState } from "./logs/pager.ts";
 
 type Key = DeploymentRow["key"];
 
@@ -31,7 +31,7 @@ export interface State {
   readonly fleet: Fleet;
   readonly page: Page;
   /** The selected deployment. It is stored by name, because rows get reordered. */
-  readonly chosen: DeploymentName | undefined;
+  readonly selected: DeploymentName | undefined;
   readonly replica: number | undefined;
   /** The filter text for the deployment list. */
   readonly find: string;
@@ -57,7 +57,7 @@ export interface LogSource {
   readonly isEnded: boolean;
 }
 
-export interface Logs extends Reading {
+export interface Logs extends PagerState {
   readonly source: LogSource;
   readonly containers: readonly string[];
   readonly isLoading: boolean;
@@ -90,7 +90,7 @@ export function firstState(fleet: Fleet): State {
     {
       fleet,
       page: "fleet",
-      chosen: undefined,
+      selected: undefined,
       replica: undefined,
       find: "",
       firstLine: 0,
@@ -110,9 +110,9 @@ export function firstState(fleet: Fleet): State {
 export function withFleet(state: State, fleet: Fleet): State {
   const next = { ...state, fleet };
   if (!fleet.viewModel.isSynced) return next;
-  const chosen = chosenRow(next)?.name ?? state.chosen;
-  if (chosen === state.chosen) return next;
-  return { ...next, chosen, replica: undefined, page: state.page === "deployment" ? "fleet" : state.page };
+  const selected = selectedRow(next)?.name ?? state.selected;
+  if (selected === state.selected) return next;
+  return { ...next, selected, replica: undefined, page: state.page === "deployment" ? "fleet" : state.page };
 }
 
 /** Returns the deployments that match `find` by name, image, label, node or host. */
@@ -130,9 +130,9 @@ export function listedRows({ fleet, find }: State): readonly DeploymentRow[] {
   return [...named, ...others];
 }
 
-export function chosenRow(state: State): DeploymentRow | undefined {
+export function selectedRow(state: State): DeploymentRow | undefined {
   const rows = listedRows(state);
-  return rows.find(({ name }) => name === state.chosen) ?? rows[0];
+  return rows.find(({ name }) => name === state.selected) ?? rows[0];
 }
 
 /** Returns the replicas in which a shell can be opened. */
@@ -140,7 +140,7 @@ export function enterable({ replicas }: DeploymentRow): readonly ReplicaRow[] {
   return replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
 }
 
-export function chosenReplica(state: State, row: DeploymentRow): ReplicaRow | undefined {
+export function selectedReplica(state: State, row: DeploymentRow): ReplicaRow | undefined {
   const all = enterable(row);
   return all.find(({ replica }) => replica === state.replica) ?? all[0];
 }

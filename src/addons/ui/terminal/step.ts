@@ -7,10 +7,10 @@ import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
 import { rowsMovedBy } from "./moves.ts";
 import type { Size } from "./screen.ts";
 import { bodySize, sheetOf } from "./screens/frame.ts";
-import { lastFirstMachine, tableRoom } from "./screens/fleet-table.ts";
+import { lastFirstMachine, tableCapacity } from "./screens/fleet-table.ts";
 import {
-  chosenReplica,
-  chosenRow,
+  selectedReplica,
+  selectedRow,
   enterable,
   listedRows,
   type Change,
@@ -49,14 +49,14 @@ export function step(before: State, input: Exclude<Input, { kind: "receipt" }>, 
   if (key === "interrupt") return { state, effect: { kind: "quit" } };
   if (key === "suspend" || key === "redraw") return { state, effect: { kind: key } };
   if (isTyping) return { state: whileTyping(state, key, body) };
-  if (prompt?.kind === "scale" || prompt?.kind === "restart") return answered(state, prompt, key);
+  if (prompt?.kind === "scale" || prompt?.kind === "restart") return handleConfirmation(state, prompt, key);
   if (key === "q") return { state, effect: { kind: "quit" } };
-  if (state.page === "keys" && (key === "escape" || key === "?")) return { state: turnedTo(state, "fleet") };
+  if (state.page === "keys" && (key === "escape" || key === "?")) return { state: withPage(state, "fleet") };
   if (logs !== undefined && state.page !== "keys") {
     const next = stepInLogs({ ...state, logs }, key, body);
     if (next !== undefined) return { state: next };
-    if (key === "?") return { state: turnedTo(state, "keys") };
-    return acted(
+    if (key === "?") return { state: withPage(state, "keys") };
+    return handleAction(
       state,
       key,
       state.fleet.viewModel.rows.find(({ label }) => label === logs.source.label),
@@ -70,62 +70,64 @@ function onPage(state: State, key: string, body: Size): Stepped {
   const wanted = pages[key];
   if (wanted !== undefined)
     return {
-      state: turnedTo(
+      state: withPage(
         { ...state, logs: wanted === "keys" ? state.logs : undefined },
         wanted === page ? "fleet" : wanted,
       ),
     };
   if (key === "escape")
-    return { state: page === "fleet" ? { ...state, find: "" } : turnedTo(state, "fleet") };
+    return { state: page === "fleet" ? { ...state, find: "" } : withPage(state, "fleet") };
   const isList = page === "fleet" || page === "matrix";
-  const rows = rowsMovedBy(key, isList ? tableRoom(state, body) : body.rows - 1);
+  const rows = rowsMovedBy(key, isList ? tableCapacity(state, body) : body.rows - 1);
   if (rows !== undefined) return { state: isList ? moved(state, rows) : scrolled(state, rows, body) };
   if (key === "/" && page !== "keys")
     return {
       state: {
-        ...(isList || page === "promises" ? state : turnedTo(state, "fleet")),
+        ...(isList || page === "promises" ? state : withPage(state, "fleet")),
         find: "",
         prompt: { kind: "find" },
       },
     };
   if (!isList && page !== "deployment") return { state };
-  const row = chosenRow(state);
+  const row = selectedRow(state);
   if (key === "left" || key === "right" || key === "tab")
     return { state: sideways(state, key === "left" ? -1 : 1, body) };
   if (key === "enter" && row !== undefined)
-    return { state: turnedTo(state, page === "deployment" ? "fleet" : "deployment") };
+    return { state: withPage(state, page === "deployment" ? "fleet" : "deployment") };
   if (key === "l" && row !== undefined) return { state: { ...state, logs: logsOf(row) } };
-  return acted(state, key, row);
+  return handleAction(state, key, row);
 }
 
-function turnedTo(state: State, page: Page): State {
+function withPage(state: State, page: Page): State {
   return { ...state, page, firstLine: 0, firstMachine: 0 };
 }
 
-function within(value: number, most: number): number {
+function clamp(value: number, most: number): number {
   return Math.max(0, Math.min(most, value));
 }
 
 function moved(state: State, by: number): State {
   const rows = listedRows(state);
-  const chosen = chosenRow(state);
-  const next = rows[within(rows.findIndex((row) => row === chosen) + by, rows.length - 1)];
-  return next === undefined || next === chosen ? state : { ...state, chosen: next.name, replica: undefined };
+  const chosen = selectedRow(state);
+  const next = rows[clamp(rows.findIndex((row) => row === chosen) + by, rows.length - 1)];
+  return next === undefined || next === chosen
+    ? state
+    : { ...state, selected: next.name, replica: undefined };
 }
 
 function scrolled(state: State, by: number, body: Size): State {
   const { head, lines } = sheetOf(state, body);
   const most = head.length + lines.length - body.rows;
-  return { ...state, firstLine: within(within(state.firstLine, most) + by, most) };
+  return { ...state, firstLine: clamp(clamp(state.firstLine, most) + by, most) };
 }
 
 function sideways(state: State, by: number, body: Size): State {
   if (state.page === "matrix")
-    return { ...state, firstMachine: within(state.firstMachine + by, lastFirstMachine(state, body)) };
-  const row = chosenRow(state);
+    return { ...state, firstMachine: clamp(state.firstMachine + by, lastFirstMachine(state, body)) };
+  const row = selectedRow(state);
   if (row === undefined) return state;
   const all = enterable(row);
-  const chosen = chosenReplica(state, row);
+  const chosen = selectedReplica(state, row);
   return { ...state, replica: all.at((all.findIndex((one) => one === chosen) + by) % all.length)?.replica };
 }
 
@@ -151,11 +153,11 @@ function typed(state: State, edit: (text: string) => string, body: Size): State 
   };
   return {
     ...next,
-    chosen: (next.find === "" ? chosenRow(state) : listedRows(next)[0])?.name ?? state.chosen,
+    selected: (next.find === "" ? selectedRow(state) : listedRows(next)[0])?.name ?? state.selected,
   };
 }
 
-const deeds: Readonly<Record<string, { readonly need: "change" | "enter"; readonly words: string }>> = {
+const actions: Readonly<Record<string, { readonly need: "change" | "enter"; readonly words: string }>> = {
   "+": { need: "change", words: "Scaling" },
   "-": { need: "change", words: "Scaling" },
   r: { need: "change", words: "A restart" },
@@ -166,19 +168,19 @@ const deeds: Readonly<Record<string, { readonly need: "change" | "enter"; readon
  * Handles an action key. The agent enforces permissions, and the role check here only avoids a pointless
  * confirmation.
  */
-function acted(state: State, key: string, row: DeploymentRow | undefined): Stepped {
-  const deed = deeds[key];
-  if (deed === undefined || row === undefined) return { state };
+function handleAction(state: State, key: string, row: DeploymentRow | undefined): Stepped {
+  const action = actions[key];
+  if (action === undefined || row === undefined) return { state };
   const { self, silence } = state.fleet;
   const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
-  const least = leastRole[deed.need];
+  const least = leastRole[action.need];
   if (!hasRole({ name: self.caller, role: self.role }, least))
-    return refusal(`${deed.words} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
-  if (silence !== undefined) return refusal(`${deed.words} is not possible until a node responds.`);
+    return refusal(`${action.words} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
+  if (silence !== undefined) return refusal(`${action.words} is not possible until a node responds.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
   if (key === "s") {
-    const one = chosenReplica(state, row);
+    const one = selectedReplica(state, row);
     if (one === undefined) return refusal(`No replica of ${label} is running; press l for the logs.`);
     const title = `A shell in ${label}/${one.replica} on ${one.nodeName}`;
     return { state, effect: { kind: "shell", key: row.key, replica: one.replica, title } };
@@ -187,17 +189,21 @@ function acted(state: State, key: string, row: DeploymentRow | undefined): Stepp
   if (is.scale !== undefined && is.desired > 0)
     return refusal(`${formatRefusalMessage(followsLoadWords(label, is.scale))}.`);
   if (key === "-" && is.desired === 0) return refusal(`${label} has no replicas; + starts one.`);
-  return answered(state, { kind: "scale", key: row.key, label, from: is.desired, to: is.desired }, key);
+  return handleConfirmation(
+    state,
+    { kind: "scale", key: row.key, label, from: is.desired, to: is.desired },
+    key,
+  );
 }
 
 /** Handles a key in a confirmation prompt. Only `y` confirms. */
-function answered(state: State, change: Change, key: string): Stepped {
+function handleConfirmation(state: State, change: Change, key: string): Stepped {
   if (change.kind === "scale" && (key === "+" || key === "-"))
     return {
-      state: { ...state, prompt: { ...change, to: within(change.to + (key === "+" ? 1 : -1), replicasMax) } },
+      state: { ...state, prompt: { ...change, to: clamp(change.to + (key === "+" ? 1 : -1), replicasMax) } },
     };
-  const isAgreed = key.toLowerCase() === "y" && !(change.kind === "scale" && change.from === change.to);
-  const text = isAgreed ? "Sending…" : "Nothing was changed.";
+  const isConfirmed = key.toLowerCase() === "y" && !(change.kind === "scale" && change.from === change.to);
+  const text = isConfirmed ? "Sending…" : "Nothing was changed.";
   const next = { ...state, prompt: undefined, notice: { text, isBad: false } };
-  return isAgreed ? { state: next, effect: change } : { state: next };
+  return isConfirmed ? { state: next, effect: change } : { state: next };
 }

@@ -48,7 +48,7 @@ function harness(write: () => Promise<void> = () => Promise.resolve()) {
         if (seen.count < 0) throw new Error("a bug");
         return { lines: [[span(`frame ${seen.count}`)]], cursor };
       },
-      take() {},
+      onInput() {},
       end: (error) => seen.ends.push(error),
     },
     { hasColour: true },

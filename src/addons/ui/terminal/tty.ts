@@ -15,10 +15,10 @@ export interface Device {
   write(data: string | Uint8Array): Promise<void>;
 }
 
-export interface Tenant {
+export interface TtyClient {
   /** Called only when the connection can take a frame, so intermediate states are never drawn. */
   frame(size: Size): Frame;
-  take(input: Exclude<Input, { kind: "receipt" }>): void;
+  onInput(input: Exclude<Input, { kind: "receipt" }>): void;
   /** Called when the terminal is gone or drawing has thrown. */
   end(error?: unknown): void;
 }
@@ -53,11 +53,11 @@ const leavingMs = 1_000;
 
 export class Tty {
   readonly #device: Device;
-  readonly #tenant: Tenant;
+  readonly #client: TtyClient;
   readonly #screen: Screen;
   readonly #keys = new KeyReader();
   /** Leaves raw mode. Undefined while the terminal is in its original mode. */
-  #cook: (() => void) | undefined;
+  #leaveRawMode: (() => void) | undefined;
   #isShown = false;
   #guest: Guest | undefined;
   #isStale = false;
@@ -67,9 +67,9 @@ export class Tty {
   #sentMs = 0;
   #confirmed: (() => void) | undefined;
 
-  constructor(device: Device, tenant: Tenant, { hasColour }: { readonly hasColour: boolean }) {
+  constructor(device: Device, client: TtyClient, { hasColour }: { readonly hasColour: boolean }) {
     this.#device = device;
-    this.#tenant = tenant;
+    this.#client = client;
     this.#screen = new Screen(hasColour);
   }
 
@@ -81,9 +81,9 @@ export class Tty {
     });
     this.#show();
     this.#read().then(
-      () => this.#tenant.end(),
+      () => this.#client.end(),
       // Reads fail after the terminal hangs up.
-      () => this.#tenant.end(),
+      () => this.#client.end(),
     );
     return async () => {
       unlisten();
@@ -100,9 +100,9 @@ export class Tty {
     const size = this.#device.size();
     let bytes: string;
     try {
-      bytes = this.#screen.paint(this.#tenant.frame(size), size);
+      bytes = this.#screen.paint(this.#client.frame(size), size);
     } catch (error) {
-      return this.#tenant.end(error);
+      return this.#client.end(error);
     }
     if (bytes === "") return;
     this.#unconfirmed = this.#confirms
@@ -125,20 +125,20 @@ export class Tty {
     this.#show();
   }
 
-  /** Gives the main screen and all keys to the guest until `visit` finishes. */
-  async lend<T>(guest: Guest, visit: () => Promise<T>): Promise<T> {
+  /** Gives the main screen and all keys to the guest until `run` finishes. */
+  async lend<T>(guest: Guest, run: () => Promise<T>): Promise<T> {
     this.#guest = guest;
     try {
       await this.#hide();
-      return await visit();
+      return await run();
     } finally {
       this.#guest = undefined;
-      if (this.#cook !== undefined) this.#show();
+      if (this.#leaveRawMode !== undefined) this.#show();
     }
   }
 
   #show(): void {
-    this.#cook ??= this.#device.raw();
+    this.#leaveRawMode ??= this.#device.raw();
     this.#isShown = true;
     this.#write(entering);
     this.redraw();
@@ -149,18 +149,18 @@ export class Tty {
     this.#isShown = false;
     // Wait for outstanding receipts, unless so many are missing that the terminal evidently never sends any.
     if (this.#unconfirmed > 0 && this.#unconfirmed <= unconfirmedMax)
-      await bounded(new Promise((resolve) => (this.#confirmed = resolve)));
+      await withTimeout(new Promise((resolve) => (this.#confirmed = resolve)));
     this.#confirmed = undefined;
     this.#write(leaving);
-    await bounded(this.#writing);
+    await withTimeout(this.#writing);
   }
 
   async #release(): Promise<void> {
     await this.#hide();
-    const cook = this.#cook;
-    this.#cook = undefined;
+    const leaveRawMode = this.#leaveRawMode;
+    this.#leaveRawMode = undefined;
     try {
-      cook?.();
+      leaveRawMode?.();
     } catch {
       // Setting the mode fails after the terminal hangs up.
     }
@@ -175,7 +175,7 @@ export class Tty {
         this.#writing = undefined;
         if (this.#isStale) this.draw();
       },
-      () => this.#tenant.end(),
+      () => this.#client.end(),
     );
     this.#writing = writing;
   }
@@ -188,16 +188,16 @@ export class Tty {
         this.#guest.type(bytes);
         continue;
       }
-      this.#take(this.#keys.read(bytes));
-      if (this.#keys.isUndecided) pause = setTimeout(() => this.#take(this.#keys.pause()), escapeMs);
+      this.#onInput(this.#keys.read(bytes));
+      if (this.#keys.isUndecided) pause = setTimeout(() => this.#onInput(this.#keys.pause()), escapeMs);
     }
   }
 
-  #take(inputs: readonly Input[]): void {
+  #onInput(inputs: readonly Input[]): void {
     for (const input of inputs) {
       if (input.kind === "receipt") this.#confirm();
       else if (this.#guest !== undefined) this.#guest.type(Buffer.from(typedAhead(input)));
-      else if (this.#isShown) this.#tell(input);
+      else if (this.#isShown) this.#dispatch(input);
     }
     if (this.#isStale) this.draw();
   }
@@ -208,12 +208,12 @@ export class Tty {
     if (this.#unconfirmed === 0) this.#confirmed?.();
   }
 
-  #tell(input: Exclude<Input, { kind: "receipt" }>): void {
+  #dispatch(input: Exclude<Input, { kind: "receipt" }>): void {
     this.#isStale = true;
     try {
-      this.#tenant.take(input);
+      this.#client.onInput(input);
     } catch (error) {
-      this.#tenant.end(error);
+      this.#client.end(error);
     }
   }
 }
@@ -225,7 +225,7 @@ function typedAhead(input: Exclude<Input, { kind: "receipt" }>): string {
   return [...input.key].length === 1 ? input.key : "";
 }
 
-async function bounded(waiting: Promise<void> | undefined): Promise<void> {
+async function withTimeout(waiting: Promise<void> | undefined): Promise<void> {
   let timer: Timer | undefined;
   await Promise.race([waiting, new Promise((resolve) => (timer = setTimeout(resolve, leavingMs)))]);
   clearTimeout(timer);

@@ -6,9 +6,9 @@ import type { ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../../model/watch.ts";
 import { DashboardState } from "../picture/picture.ts";
 import { viewModelOf } from "../picture/sight.ts";
-import { cut, textOf, widthOf } from "./line.ts";
-import { Teller } from "./lines.ts";
-import { withNews } from "./logs/log-keys.ts";
+import { truncate, textOf, widthOf } from "./line.ts";
+import { ChangeReporter } from "./lines.ts";
+import { withBatch } from "./logs/log-keys.ts";
 import { entryOf, logLinesMax } from "./logs/log.ts";
 import type { Size } from "./screen.ts";
 import { frameOf } from "./screens/frame.ts";
@@ -74,7 +74,7 @@ class Harness {
   }
 
   #fleet(lines: readonly WatchLine[]): Fleet {
-    for (const line of lines) this.#state.take(line);
+    for (const line of lines) this.#state.apply(line);
     const self = { caller: "root", role: "operator", node: "n1" } as const;
     return {
       viewModel: viewModelOf(this.#state, nowMs),
@@ -107,13 +107,15 @@ class Harness {
     const { logs } = this.state;
     this.state = {
       ...this.state,
-      logs: logs && withNews(logs, { isAnew: false, entries, problem: undefined }),
+      logs: logs && withBatch(logs, { isReset: false, entries, problem: undefined }),
     };
     return this;
   }
 
   get lines(): readonly string[] {
-    return frameOf(this.state, this.size).lines.map((line) => textOf(cut(line, this.size.columns)).trimEnd());
+    return frameOf(this.state, this.size).lines.map((line) =>
+      textOf(truncate(line, this.size.columns)).trimEnd(),
+    );
   }
 
   get text(): string {
@@ -263,7 +265,7 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
         for (const [at, [key, now]] of moves.entries()) {
           harness.size = now;
           const frame = frameOf(harness.press(key).log([hostile.repeat(9), ""], 2 * at).state, now);
-          const shown = frame.lines.map((line) => cut(line, now.columns));
+          const shown = frame.lines.map((line) => truncate(line, now.columns));
           expect(shown).toHaveLength(now.rows);
           expect(Math.max(...shown.map(widthOf))).toBeLessThanOrEqual(now.columns);
           expect(shown.map(textOf).join("")).not.toMatch(/[\p{Cc}\u202e]/u);
@@ -276,8 +278,8 @@ test("no key, size or text breaks the layout or sends an escape sequence to the 
 
 test("line mode prints the fleet once, and then only changes", () => {
   const harness = new Harness(usual);
-  const teller = new Teller();
-  const news = (...lines: readonly WatchLine[]) => teller.news(harness.hear(...lines).state.fleet);
+  const teller = new ChangeReporter();
+  const news = (...lines: readonly WatchLine[]) => teller.changes(harness.hear(...lines).state.fleet);
   expect(news().slice(0, 6)).toEqual([
     "One of three deployments needs attention.",
     "Connected to n1.",
@@ -296,7 +298,7 @@ test("line mode prints the fleet once, and then only changes", () => {
   ]);
   expect(news(machine("n2", "dead"))).toContain("Node n2 is dead.");
   const silent = { ...harness.state.fleet, silence: { forMs: 0, reason: "it is off" } };
-  expect([teller.news(silent), teller.news(silent), news()]).toEqual([
+  expect([teller.changes(silent), teller.changes(silent), news()]).toEqual([
     ["No node responds: it is off. Retrying."],
     [],
     ["Connected to n1."],
@@ -305,13 +307,13 @@ test("line mode prints the fleet once, and then only changes", () => {
 
 test("line mode describes a job by its runs, and prints each failed run", () => {
   const harness = new Harness(usual);
-  const teller = new Teller();
+  const teller = new ChangeReporter();
   const after = (number: number, result: "ok" | "failed"): string => {
     const line = deployment("report", []);
     if (!("deployment" in line && "is" in line)) throw new Error("no deployment");
     const counts = { tries: 1, completed: 0, completions: 1, nodes: [], nodeNames: [] };
     const job = { last: { number, result, cause: "schedule" as const, dueMs: nowMs, ...counts } };
-    return teller.news(harness.hear({ ...line, is: { ...line.is, job } }).state.fleet).join("\n");
+    return teller.changes(harness.hear({ ...line, is: { ...line.is, job } }).state.fleet).join("\n");
   };
   expect(after(1, "ok")).toContain("report: run 1 ok; leader n1");
   expect(after(2, "failed")).toContain("report needs attention: run 2 failed");

@@ -3,99 +3,99 @@ import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
-import type { Asking } from "../asking.ts";
+import type { DashboardOptions } from "../asking.ts";
 import { IngressPoller } from "../entrance-readings.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../picture/picture.ts";
 import { viewModelOf } from "../picture/sight.ts";
 import type { Fleet } from "./state.ts";
 
-export interface Subject extends Asking {
+export interface WatchOptions extends DashboardOptions {
   readonly self: SelfView;
 }
 
-const gatherMs = 50;
+const debounceMs = 50;
 /** The pause after a redraw, as a multiple of the redraw's duration. It limits CPU usage on a large fleet. */
-const restFactor = 20;
+const pauseFactor = 20;
 
-export class Watching {
-  readonly #subject: Subject;
+export class FleetWatcher {
+  readonly #options: WatchOptions;
   readonly #state = new DashboardState();
   #self: SelfView;
-  #silence: { readonly sinceMs: number; readonly reason: string } | undefined;
-  #heardMs = Date.now();
+  #disconnect: { readonly sinceMs: number; readonly reason: string } | undefined;
+  #lastEventMs = Date.now();
 
-  constructor(subject: Subject) {
-    this.#subject = subject;
-    this.#self = subject.self;
+  constructor(options: WatchOptions) {
+    this.#options = options;
+    this.#self = options.self;
   }
 
   fleet(): Fleet {
-    const { namespace, aimed } = this.#subject;
+    const { namespace, aimed: withTarget } = this.#options;
     const nowMs = Date.now();
-    const silence = this.#silence && {
-      forMs: nowMs - this.#silence.sinceMs,
-      reason: aimed(this.#silence.reason),
+    const disconnect = this.#disconnect && {
+      forMs: nowMs - this.#disconnect.sinceMs,
+      reason: withTarget(this.#disconnect.reason),
     };
     return {
       viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
       self: this.#self,
       namespace,
-      silence,
-      aimed,
+      silence: disconnect,
+      aimed: withTarget,
     };
   }
 
   /**
-   * Watches the fleet, and calls `look` soon after each change and about once per second. Rejects on a
-   * permanent error, or if `look` throws.
+   * Watches the fleet, and calls `onChange` soon after each change and about once per second. Rejects on a
+   * permanent error, or if `onChange` throws.
    */
-  async run(kinds: readonly WatchKind[], given: AbortSignal, look: () => void): Promise<void> {
-    const { client, namespace } = this.#subject;
+  async run(kinds: readonly WatchKind[], given: AbortSignal, onChange: () => void): Promise<void> {
+    const { client, namespace } = this.#options;
     const over = new AbortController();
     const signal = AbortSignal.any([given, over.signal]);
     let timer: Timer | undefined;
-    let restMs = gatherMs;
+    let pauseMs = debounceMs;
     const changed = (): void => {
       timer ??= setTimeout(() => {
         timer = undefined;
         const beganMs = performance.now();
         try {
-          look();
+          onChange();
         } catch (error) {
           over.abort(error);
         }
-        restMs = Math.min(2_000, Math.max(gatherMs, restFactor * (performance.now() - beganMs)));
-      }, restMs);
+        pauseMs = Math.min(2_000, Math.max(debounceMs, pauseFactor * (performance.now() - beganMs)));
+      }, pauseMs);
     };
-    const ticks = setInterval(() => this.#silence !== undefined && changed(), 1_000);
+    const ticks = setInterval(() => this.#disconnect !== undefined && changed(), 1_000);
     const lines = watchFleet(
       client,
       { kinds, tail: eventsKeptMax, ...(namespace === undefined ? {} : { namespace }) },
       {
         signal,
         onBreak: ({ problem }) => {
-          this.#silence = { sinceMs: this.#heardMs, reason: this.#subject.explained(problem).message };
+          this.#disconnect = { sinceMs: this.#lastEventMs, reason: this.#options.explained(problem).message };
           changed();
         },
         onHeard: () => {
           // Reload the caller's identity, which may differ on the next node.
-          if (this.#silence !== undefined)
+          if (this.#disconnect !== undefined)
             client.self().then(
               (self) => (this.#self = self),
               () => {},
             );
-          this.#silence = undefined;
+          this.#disconnect = undefined;
         },
       },
     );
     void this.#readNetwork(signal);
-    using ingress = new IngressPoller(this.#subject, (line) => this.#state.take(line));
+    using ingress = new IngressPoller(this.#options, (line) => this.#state.apply(line));
     try {
       for await (const line of lines) {
-        this.#state.take(line);
-        ingress.take(line);
-        this.#heardMs = Date.now();
+        this.#state.apply(line);
+        ingress.handle(line);
+        this.#lastEventMs = Date.now();
         changed();
       }
       over.signal.throwIfAborted();
@@ -108,8 +108,8 @@ export class Watching {
 
   async #readNetwork(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#silence === undefined)
-        this.#state.take({ network: await this.#subject.client.network("fleet").catch(() => undefined) });
+      if (this.#disconnect === undefined)
+        this.#state.apply({ network: await this.#options.client.network("fleet").catch(() => undefined) });
       await sleep(networkEveryMs, signal);
     }
   }

@@ -1,5 +1,5 @@
 /** Proxies an API request to the agent, and its response back. Both bodies are streamed. */
-import { guardHeaders } from "../server/admission.ts";
+import { securityHeaders } from "../server/admission.ts";
 import type { TokenHolder } from "./visitor.ts";
 
 /**
@@ -19,43 +19,53 @@ export const requestHeaders: readonly string[] = [
   "muster-pins",
 ];
 
-const answerHeaders = ["content-type", "etag", "allow", "www-authenticate", "muster-secret", "muster-stale"];
+const responseHeaders = [
+  "content-type",
+  "etag",
+  "allow",
+  "www-authenticate",
+  "muster-secret",
+  "muster-stale",
+];
 
 /**
  * Keep-alive data by content type, which a stream's reader ignores. Proxies and routers close a connection
  * that is idle for a minute.
  */
-const beats = new Map([
+const keepAlives = new Map([
   ["application/x-ndjson", "\n"],
   ["text/event-stream", ":\n"],
 ]);
 
-export async function pass(holder: TokenHolder, request: Request, beatMs: number): Promise<Response> {
+export async function proxyRequest(holder: TokenHolder, request: Request, beatMs: number): Promise<Response> {
   const { pathname, search } = new URL(request.url);
-  const leave = holder.takePlace();
-  const over = new AbortController();
-  const signal = AbortSignal.any([over.signal, request.signal, holder.ended]);
-  if (signal.aborted) leave();
-  signal.addEventListener("abort", leave);
+  const release = holder.acquireSlot();
+  const finished = new AbortController();
+  const signal = AbortSignal.any([finished.signal, request.signal, holder.ended]);
+  if (signal.aborted) release();
+  signal.addEventListener("abort", release);
   try {
-    const answer = await holder.fetch(pathname + search, {
+    const response = await holder.fetch(pathname + search, {
       method: request.method,
       headers: picked(request.headers, requestHeaders),
       body: request.body,
       signal,
     });
     const head = {
-      status: answer.status,
-      headers: { ...picked(answer.headers, answerHeaders), ...guardHeaders },
+      status: response.status,
+      headers: { ...picked(response.headers, responseHeaders), ...securityHeaders },
     };
-    if (answer.body === null || request.method === "HEAD") {
-      over.abort();
+    if (response.body === null || request.method === "HEAD") {
+      finished.abort();
       return new Response(null, head);
     }
-    const beat = beats.get(answer.headers.get("content-type") ?? "");
-    return new Response(relayed(answer.body, over, beat === undefined ? undefined : { beat, beatMs }), head);
+    const beat = keepAlives.get(response.headers.get("content-type") ?? "");
+    return new Response(
+      relayed(response.body, finished, beat === undefined ? undefined : { beat, beatMs }),
+      head,
+    );
   } catch (error) {
-    over.abort();
+    finished.abort();
     throw error;
   }
 }
@@ -66,10 +76,10 @@ function picked(headers: Headers, names: readonly string[]): Record<string, stri
 
 const newline = 0x0a;
 
-/** Relays a body with backpressure. Aborts `over` when the body ends. */
+/** Relays a body with backpressure. Aborts `finished` when the body ends. */
 function relayed(
   body: ReadableStream<Uint8Array>,
-  over: AbortController,
+  finished: AbortController,
   beating: { readonly beat: string; readonly beatMs: number } | undefined,
 ): ReadableStream<Uint8Array> {
   const reader = body.getReader();
@@ -87,7 +97,7 @@ function relayed(
         const { done, value } = await reader.read();
         if (done) {
           controller.close();
-          return over.abort();
+          return finished.abort();
         }
         isBetweenLines = value.at(-1) === newline;
         controller.enqueue(value);
@@ -95,14 +105,14 @@ function relayed(
         // Abort the connection, so that the client cannot mistake a truncated body for a complete one. No
         // error is passed, because the server would print it.
         controller.error(undefined);
-        over.abort();
+        finished.abort();
       } finally {
         clearInterval(timer);
       }
     },
     cancel() {
       clearInterval(timer);
-      over.abort();
+      finished.abort();
     },
   });
 }

@@ -1,7 +1,7 @@
 /** Proxies an `exec`, `attach` or `forward` WebSocket between a client and the agent, with backpressure. */
 import type { Server, ServerWebSocket } from "bun";
 import { ProblemError } from "../../../model/problem.ts";
-import { firstMessageMs, type SocketEnd } from "../server/visit.ts";
+import { firstMessageMs, type SocketHandlers } from "../server/visit.ts";
 import type { TokenHolder } from "./visitor.ts";
 
 /**
@@ -26,22 +26,22 @@ export function isSession({ headers, url }: Request): boolean {
  * Proxies the WebSocket. Returns false if the agent rejects it; repeating the request without the upgrade
  * then yields the reason.
  */
-export async function passSession(
+export async function proxySession(
   holder: TokenHolder,
   request: Request,
-  server: Server<SocketEnd>,
+  server: Server<SocketHandlers>,
 ): Promise<boolean> {
   const { pathname, search } = new URL(request.url);
-  const leave = holder.takePlace();
+  const release = holder.acquireSlot();
   const inner = holder.connect(pathname + search);
   const closed = new AbortController();
-  let outer: ServerWebSocket<SocketEnd> | undefined;
+  let outer: ServerWebSocket<SocketHandlers> | undefined;
   let timer = setTimeout(() => inner.terminate(), openingMs);
   inner.binaryType = "arraybuffer";
   inner.addEventListener("close", ({ code }) => {
     clearTimeout(timer);
     closed.abort();
-    leave();
+    release();
     outer?.close(code === 1000 ? code : 1011);
   });
   holder.ended.addEventListener("abort", () => inner.terminate(), { signal: closed.signal });
@@ -53,7 +53,7 @@ export async function passSession(
   clearTimeout(timer);
   timer = setTimeout(() => inner.terminate(), firstMessageMs);
 
-  const data: SocketEnd = {
+  const data: SocketHandlers = {
     open(socket) {
       outer = socket;
       if (closed.signal.aborted) socket.close(1011);

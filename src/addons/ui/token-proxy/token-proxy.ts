@@ -7,13 +7,13 @@
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problem.ts";
-import { isOfAnotherPage } from "../server/admission.ts";
-import { fileAnswers, json, refusal } from "../server/answers.ts";
+import { isCrossOrigin } from "../server/admission.ts";
+import { fileHandler, json, errorResponse } from "../server/answers.ts";
 import type { PageFiles } from "../server/page-files.ts";
 import { problemFor } from "../server/reach.ts";
-import { answerPage, socketHandler, type SocketEnd } from "../server/visit.ts";
-import { pass } from "./passage.ts";
-import { isSession, passSession } from "./session-passage.ts";
+import { handlePageRequest, socketHandler, type SocketHandlers } from "../server/visit.ts";
+import { proxyRequest } from "./passage.ts";
+import { isSession, proxySession } from "./session-passage.ts";
 import type { CreateTokenHolder } from "./visitor.ts";
 import { TokenHolders } from "./visitors.ts";
 
@@ -43,37 +43,40 @@ export function serveTokenProxy({
   listen,
   beatMs = 20_000,
 }: TokenProxyOptions): TokenProxy {
-  const fileAnswer = fileAnswers(files);
+  const serveFile = fileHandler(files);
   const holders = new TokenHolders(makeClient);
 
-  async function answer(request: Request, server: Server<SocketEnd>): Promise<Response | undefined> {
+  async function handle(request: Request, server: Server<SocketHandlers>): Promise<Response | undefined> {
     const { headers } = request;
-    const asked = headers.get("host")?.toLowerCase() ?? "";
-    if (asked.replace(/\.?(:\d{1,5})?$/, "") !== host)
-      return refusal({ code: "forbidden", message: `the dashboard and API are only served at ${host}` }, 421);
-    if (headers.get("x-forwarded-proto") !== "https") return refusal(notEncrypted(host));
+    const requestedHost = headers.get("host")?.toLowerCase() ?? "";
+    if (requestedHost.replace(/\.?(:\d{1,5})?$/, "") !== host)
+      return errorResponse(
+        { code: "forbidden", message: `the dashboard and API are only served at ${host}` },
+        421,
+      );
+    if (headers.get("x-forwarded-proto") !== "https") return errorResponse(notEncrypted(host));
     const path = new URL(request.url).pathname;
     const isOfApi = path.startsWith("/v1/") || path === "/metrics";
     // As on the agent, the API rejects all requests from web pages, including the dashboard.
-    if (isOfApi ? headers.has("origin") : isOfAnotherPage(request, "https"))
-      return refusal({ code: "forbidden", message: "cross-origin requests are not allowed" });
-    const file = fileAnswer(request);
+    if (isOfApi ? headers.has("origin") : isCrossOrigin(request, "https"))
+      return errorResponse({ code: "forbidden", message: "cross-origin requests are not allowed" });
+    const file = serveFile(request);
     if (file !== undefined) return file;
 
     const holder = await holders.admit(request);
     try {
       if (path === "/session") return await holder.confirm().then(() => json(null));
-      if (!isOfApi) return await answerPage(holder, request, server);
-      if (isSession(request) && (await passSession(holder, request, server))) return undefined;
+      if (!isOfApi) return await handlePageRequest(holder, request, server);
+      if (isSession(request) && (await proxySession(holder, request, server))) return undefined;
       // The ingress enforces the idle timeout for both sides.
       server.timeout(request, 0);
-      return await pass(holder, request, beatMs);
+      return await proxyRequest(holder, request, beatMs);
     } catch (error) {
-      return refusal(problemFor(holder.reach, error));
+      return errorResponse(problemFor(holder.reach, error));
     }
   }
 
-  const server = Bun.serve<SocketEnd>({
+  const server = Bun.serve<SocketHandlers>({
     ...listen,
     development: false,
     reusePort: false,
@@ -83,8 +86,8 @@ export function serveTokenProxy({
     // other bodies.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     fetch: (request, self) =>
-      answer(request, self).catch((error: unknown) =>
-        refusal(problemFor({ aimed: String, explained: (problem) => problem }, error)),
+      handle(request, self).catch((error: unknown) =>
+        errorResponse(problemFor({ aimed: String, explained: (problem) => problem }, error)),
       ),
     // Bun pings an idle WebSocket before this timeout, which keeps it open at the ingress.
     websocket: { ...socketHandler, idleTimeout: 48 },

@@ -10,21 +10,21 @@ import { MusterClient } from "../../../client/muster-client.ts";
 import { forHolderOf } from "../../../client/ways.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import { tokenHeader, unknownTokenProblem } from "../../../model/rights/token.ts";
-import { offered } from "../aims.ts";
-import { OneWatch } from "../server/one-watch.ts";
-import type { Reach } from "../server/reach.ts";
-import type { Visit } from "../server/visit.ts";
+import { suggestedCommands } from "../aims.ts";
+import { SharedWatch } from "../server/one-watch.ts";
+import type { PageAccess } from "../server/reach.ts";
+import type { PageSession } from "../server/visit.ts";
 
 /**
  * Limits on concurrent requests and streams. The agent allows a replica 300 connections, and Bun queues
  * requests beyond 256.
  */
-export const placesMax = { all: 200, token: 100 };
+export const concurrencyLimits = { all: 200, token: 100 };
 
 const confirmMs = 10_000;
-const commands = new Set(offered.map((command) => command.replace(/ .*/, "")));
+const commands = new Set(suggestedCommands.map((command) => command.replace(/ .*/, "")));
 
-export interface Passed {
+export interface ProxiedRequest {
   readonly method: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: ReadableStream<Uint8Array> | null;
@@ -42,15 +42,15 @@ export function tokenHolderFactory(socketPath: string): CreateTokenHolder {
   return (token, origin) => new TokenHolder(socketPath, all, token, origin);
 }
 
-const agentSilent: Problem = {
+const agentUnreachable: Problem = {
   code: "unreachable",
   message: "the agent behind this host does not respond",
   next: "try again in a moment",
 };
 
-class TokenHolder implements Visit {
-  readonly reach: Reach;
-  readonly watch: OneWatch;
+class TokenHolder implements PageSession {
+  readonly reach: PageAccess;
+  readonly watch: SharedWatch;
   readonly #socketPath: string;
   readonly #credential: Readonly<Record<string, string>>;
   readonly #all: { taken: number };
@@ -66,7 +66,7 @@ class TokenHolder implements Visit {
     this.reach = {
       client: new MusterClient({
         ...ways,
-        unreachable: (_way, cause) => new AgentUnreachable(agentSilent, { cause }),
+        unreachable: (_way, cause) => new AgentUnreachable(agentUnreachable, { cause }),
       }),
       namespace: undefined,
       isReadOnly: false,
@@ -77,7 +77,7 @@ class TokenHolder implements Visit {
         return problem;
       },
     };
-    this.watch = new OneWatch(this.reach);
+    this.watch = new SharedWatch(this.reach);
   }
 
   get ended(): AbortSignal {
@@ -92,14 +92,14 @@ class TokenHolder implements Visit {
     this.#ended.abort();
   }
 
-  takePlace(): () => void {
-    const isOwnFault = this.#taken >= placesMax.token;
-    if (isOwnFault || this.#all.taken >= placesMax.all)
+  acquireSlot(): () => void {
+    const isTokenLimit = this.#taken >= concurrencyLimits.token;
+    if (isTokenLimit || this.#all.taken >= concurrencyLimits.all)
       throw new ProblemError({
         code: "too-many-requests",
-        message: isOwnFault
-          ? `this token has reached its limit of ${placesMax.token} concurrent requests and streams`
-          : `the limit of ${placesMax.all} concurrent requests and streams across all tokens is reached`,
+        message: isTokenLimit
+          ? `this token has reached its limit of ${concurrencyLimits.token} concurrent requests and streams`
+          : `the limit of ${concurrencyLimits.all} concurrent requests and streams across all tokens is reached`,
         next: "close some of them, then try again",
       });
     this.#taken++;
@@ -113,35 +113,35 @@ class TokenHolder implements Visit {
 
   /** Verifies the token with the agent. Rejects with ProblemError if it is not valid. */
   async confirm(): Promise<void> {
-    const leave = this.takePlace();
+    const release = this.acquireSlot();
     try {
       const signal = AbortSignal.timeout(confirmMs);
-      const answer = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
-      const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await answer.text());
+      const response = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
+      const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await response.text());
       if (self.problem !== undefined) throw new ProblemError(self.problem);
       // Reject a response that describes the add-on itself. An agent that ignored the token header would give
       // anyone the add-on's permissions.
-      if (!answer.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
+      if (!response.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
     } finally {
-      leave();
+      release();
     }
   }
 
   /** Sends a request to the agent with the token. `target` is a path with its query. */
-  async fetch(target: string, passed: Passed): Promise<Response> {
-    const answer = await fetch(`http://muster${target}`, {
-      ...passed,
-      headers: { ...passed.headers, ...this.#credential },
+  async fetch(target: string, request: ProxiedRequest): Promise<Response> {
+    const response = await fetch(`http://muster${target}`, {
+      ...request,
+      headers: { ...request.headers, ...this.#credential },
       unix: this.#socketPath,
       redirect: "manual",
       timeout: false,
       // Idle connections would count against the agent's connection limit.
       keepalive: false,
     }).catch((cause: unknown) => {
-      throw new ProblemError(agentSilent, { cause });
+      throw new ProblemError(agentUnreachable, { cause });
     });
-    if (answer.status === 401) setImmediate(() => this.end());
-    return answer;
+    if (response.status === 401) setImmediate(() => this.end());
+    return response;
   }
 
   connect(target: string): WebSocket {

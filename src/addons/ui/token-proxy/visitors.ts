@@ -7,7 +7,7 @@ import { tokenPattern } from "../../../model/rights/token.ts";
 import { bearerOf, digestOf } from "../server/admission.ts";
 import type { CreateTokenHolder, TokenHolder } from "./visitor.ts";
 
-export const strangerLimits = {
+export const unknownTokenLimits = {
   /** Maximum number of unknown tokens being verified at the same time. */
   checks: 16,
   /** Maximum number of rejected tokens per round, for one address and in total. */
@@ -26,8 +26,8 @@ export class TokenHolders {
   readonly #checks = new Map<string, Promise<TokenHolder>>();
   readonly #refused = new Map<string, Problem>();
   /** The number of rejected and pending checks per address. */
-  #doubts = new Map<string, number>();
-  readonly #rounds = setInterval(() => this.#beginRound(), strangerLimits.roundMs).unref();
+  #attempts = new Map<string, number>();
+  readonly #rounds = setInterval(() => this.#beginRound(), unknownTokenLimits.roundMs).unref();
 
   constructor(make: CreateTokenHolder) {
     this.#make = make;
@@ -62,19 +62,19 @@ export class TokenHolders {
 
   async #check(token: string, digest: string, { headers }: Request): Promise<TokenHolder> {
     const address = networkOf(headers.get("x-forwarded-for") ?? "");
-    const doubts = this.#doubts;
-    const { checks, refusals, allRefusals, roundMs } = strangerLimits;
-    const isOwnFault = (doubts.get(address) ?? 0) >= refusals;
-    if (isOwnFault || this.#checks.size >= checks || this.#refused.size >= allRefusals)
+    const attempts = this.#attempts;
+    const { checks, refusals, allRefusals, roundMs } = unknownTokenLimits;
+    const isAddressLimit = (attempts.get(address) ?? 0) >= refusals;
+    if (isAddressLimit || this.#checks.size >= checks || this.#refused.size >= allRefusals)
       throw new ProblemError({
         code: "too-many-requests",
-        message: `too many unknown tokens${isOwnFault ? " from this address" : ""}`,
+        message: `too many unknown tokens${isAddressLimit ? " from this address" : ""}`,
         next: `try again in ${roundMs / 1_000} s`,
       });
     const count = (by: number): void => {
-      const sum = (doubts.get(address) ?? 0) + by;
-      if (sum === 0) doubts.delete(address);
-      else doubts.set(address, sum);
+      const sum = (attempts.get(address) ?? 0) + by;
+      if (sum === 0) attempts.delete(address);
+      else attempts.set(address, sum);
     };
     count(1);
     const holder = this.#make(token, `https://${headers.get("host")}`);
@@ -93,7 +93,7 @@ export class TokenHolders {
 
   #beginRound(): void {
     this.#refused.clear();
-    this.#doubts = new Map();
+    this.#attempts = new Map();
     for (const [digest, holder] of this.#known)
       if (holder.ended.aborted || holder.idleMs > idleMs) this.#known.delete(digest);
   }

@@ -7,12 +7,12 @@ import { harmless } from "../../../model/unseen.ts";
 import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
-import { KeptOut } from "./kept-out.tsx";
+import { SignIn } from "./kept-out.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
 import { fleetHref, hrefOf, routeOf, type Route } from "./route.ts";
 import { problemWords } from "./sentences.ts";
-import { Aiming, clockWords } from "./words.tsx";
+import { CommandPrefixContext, clockWords } from "./words.tsx";
 
 export function App() {
   const { live, loss } = useLive();
@@ -22,13 +22,13 @@ export function App() {
   const row = live?.viewModel.rows.find(({ name }) => name === route?.deployment);
   const place = route === undefined ? undefined : (row?.label ?? route.deployment);
   useFocus(route?.deployment);
-  useTitle(place, loss === undefined ? (live?.viewModel.needing ?? 0) : 0);
-  if (loss?.problem.code === "unauthorized") return <KeptOut problem={loss.problem} />;
+  useTitle(place, loss === undefined ? (live?.viewModel.attentionCount ?? 0) : 0);
+  if (loss?.problem.code === "unauthorized") return <SignIn problem={loss.problem} />;
 
-  const news =
+  const announcement =
     route === undefined
-      ? fleetNews(live)
-      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? `${row.runs} running`}${row.needsYou ? ", needs attention" : ""}`}`;
+      ? fleetAnnouncement(live)
+      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
   return (
     <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
       <header>
@@ -37,19 +37,19 @@ export function App() {
         </a>
         {place !== undefined && <span>/ {place}</span>}
         <span class="answers" role="status">
-          <Answers live={live} loss={loss} />
+          <ConnectionStatus live={live} loss={loss} />
         </span>
         <Keys />
         {loss !== undefined && <p class="lost">{problemWords(loss.problem)} Retrying.</p>}
         <span class="unseen" aria-live="polite" aria-atomic="true">
-          {live === undefined ? "" : news}
+          {live === undefined ? "" : announcement}
         </span>
       </header>
       <main
         class={loss === undefined ? undefined : "stale"}
         aria-busy={live === undefined && loss === undefined}
       >
-        <Aiming.Provider value={live?.onlooker.aims ?? []}>
+        <CommandPrefixContext.Provider value={live?.onlooker.aims ?? []}>
           {live === undefined ? (
             <h1 tabIndex={-1} class="muted">
               Connecting to the fleet…
@@ -61,7 +61,7 @@ export function App() {
           ) : (
             <DeploymentPage key={row.name} live={live} row={row} route={route} />
           )}
-        </Aiming.Provider>
+        </CommandPrefixContext.Provider>
       </main>
     </Changes>
   );
@@ -70,19 +70,27 @@ export function App() {
 /**
  * Returns the summary for screen readers. It omits counts and ages, which would interrupt them constantly.
  */
-function fleetNews(live: Live | undefined): string {
+function fleetAnnouncement(live: Live | undefined): string {
   const { headline = "", awayWords = "" } = live?.viewModel ?? {};
   return headline.includes(awayWords) ? headline : `${headline} ${awayWords}.`;
 }
 
-function Answers({ live, loss }: { readonly live: Live | undefined; readonly loss: Loss | undefined }) {
+function ConnectionStatus({
+  live,
+  loss,
+}: {
+  readonly live: Live | undefined;
+  readonly loss: Loss | undefined;
+}) {
   if (loss !== undefined) return <b class="bad">no response since {clockWords(loss.sinceMs)}</b>;
   if (live === undefined) return null;
   const { node, namespaces, mayChange } = live.onlooker;
   const only = namespaces === undefined ? "" : ` for ${namespaces.join(", ")}`;
   return (
     <>
-      {harmless(`connected to ${live.viewModel.answering ?? node}${only}${mayChange ? "" : "; read-only"}`)}
+      {harmless(
+        `connected to ${live.viewModel.connectedNode ?? node}${only}${mayChange ? "" : "; read-only"}`,
+      )}
     </>
   );
 }

@@ -8,7 +8,7 @@ import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { followsLoadWords, keepingNumber } from "../../../model/scale.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
-import { ask, problemOf } from "./connection.ts";
+import { callServer, problemOf } from "./connection.ts";
 import { Dialog } from "./dialog.tsx";
 import { problemWords } from "./sentences.ts";
 
@@ -52,21 +52,21 @@ export function Changes({ mayChange, rows, children }: Props) {
     <Proposing.Provider value={mayChange ? propose : undefined}>
       {children}
       {change !== undefined && row !== undefined && (
-        <Question change={change} row={row} onDone={setDone} onClose={() => propose(undefined)} />
+        <ConfirmDialog change={change} row={row} onDone={setDone} onClose={() => propose(undefined)} />
       )}
       <footer aria-live="polite">{done !== "" && <p class="done">{done}</p>}</footer>
     </Proposing.Provider>
   );
 }
 
-interface QuestionProps {
+interface ConfirmDialogProps {
   readonly change: Change;
   readonly row: DeploymentRow;
   readonly onDone: (words: string) => void;
   readonly onClose: () => void;
 }
 
-function Question({ change, row, onDone, onClose }: QuestionProps) {
+function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
   const [typed, setTyped] = useState(change.kind === "scale" ? `${change.replicas}` : "");
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<Problem>();
@@ -74,7 +74,7 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
   const desired = row.is?.desired ?? 0;
   const scale = row.is?.scale;
 
-  async function carryOut(event: Event): Promise<void> {
+  async function submit(event: Event): Promise<void> {
     event.preventDefault();
     if (isBusy) return;
     setBusy(true);
@@ -82,8 +82,8 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
     try {
       const replicas = Number(typed);
       const notes = await (change.kind === "scale"
-        ? ask("scale", { ...row.key, replicas })
-        : ask("restart", row.key));
+        ? callServer("scale", { ...row.key, replicas })
+        : callServer("restart", row.key));
       const done =
         change.kind === "scale"
           ? `Scaling ${row.label} to ${counted(keepingNumber(undefined, { replicas, scale }).replicas, "replica")}.`
@@ -98,7 +98,7 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
 
   return (
     <Dialog title={`${verb} ${row.label}?`} onClose={onClose}>
-      <form onSubmit={carryOut}>
+      <form onSubmit={submit}>
         {change.kind === "scale" ? (
           <>
             <p>

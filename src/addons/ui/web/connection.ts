@@ -9,14 +9,14 @@ import { watchSilenceMs } from "../../../model/watch.ts";
 import {
   pageBytesMax,
   subprotocol,
-  type Ending,
+  type StreamEnd,
   type FleetLine,
-  type LogsWanted,
-  type Onlooker,
+  type LogsRequest,
+  type DashboardUser,
   type PageLogLine,
-  type Questions,
+  type PageRequests,
   type ShellSize,
-  type ShellWanted,
+  type ShellRequest,
   type StreamMessage,
   type WatchMessage,
 } from "../page-messages.ts";
@@ -33,8 +33,8 @@ export const isAtIngress = location.protocol === "https:";
  * nothing behind.
  */
 const storage = isAtIngress ? sessionStorage : localStorage;
-const tokenPlace = "muster-session";
-const token = (): string => storage.getItem(tokenPlace) ?? "";
+const tokenStorageKey = "muster-session";
+const token = (): string => storage.getItem(tokenStorageKey) ?? "";
 const keyInLink = (): string | undefined =>
   (isAtIngress ? /^#(?!\/)(.+)/ : /^#key=([\w-]+)/).exec(location.hash)?.[1];
 
@@ -52,10 +52,10 @@ export const hasToken = (): boolean => token() !== "";
 /**
  * Stores and verifies `given`, which is a fleet token or a link that contains one. Resolves like `signIn`.
  */
-export async function showToken(given: string): Promise<Problem | undefined> {
+export async function submitToken(given: string): Promise<Problem | undefined> {
   const bare = given.trim().replace(/^.*#(token=)?|^token=/, "");
   // Replace characters that are invalid in a header. The server then reports the token as malformed.
-  storage.setItem(tokenPlace, bare.replaceAll(/[^\w.-]/g, "-").slice(0, 200));
+  storage.setItem(tokenStorageKey, bare.replaceAll(/[^\w.-]/g, "-").slice(0, 200));
   return sessionProblem();
 }
 
@@ -69,9 +69,9 @@ export async function signIn(): Promise<Problem | undefined> {
   const key = keyInLink();
   if (key === undefined) return sessionProblem();
   history.replaceState(null, "", location.pathname);
-  if (isAtIngress) return showToken(key);
+  if (isAtIngress) return submitToken(key);
   try {
-    storage.setItem(tokenPlace, await request<string>("/session", { key }));
+    storage.setItem(tokenStorageKey, await request<string>("/session", { key }));
     return undefined;
   } catch (error) {
     // The link may have been used by this browser, which then still has its session.
@@ -83,19 +83,19 @@ function sessionProblem(): Promise<Problem | undefined> {
   return request("/session").then(() => undefined, problemOf);
 }
 
-/** Converts a rejection of `ask` to a problem. */
+/** Converts a rejection of `callServer` to a problem. */
 export function problemOf(error: unknown): Problem {
   return error instanceof ProblemError ? error.problem : serverGone;
 }
 
-export function ask<Name extends keyof Questions>(
+export function callServer<Name extends keyof PageRequests>(
   name: Name,
-  given: Questions[Name]["given"],
-): Promise<Questions[Name]["answer"]> {
+  given: PageRequests[Name]["given"],
+): Promise<PageRequests[Name]["answer"]> {
   return request(`/ask/${name}`, given);
 }
 
-async function request<Answer>(path: string, body?: object): Promise<Answer> {
+async function request<Result>(path: string, body?: object): Promise<Result> {
   const response = await fetch(path, {
     headers: { authorization: `Bearer ${token()}` },
     ...(body === undefined ? {} : { method: "POST", body: JSON.stringify(body) }),
@@ -116,21 +116,21 @@ export interface Watcher {
   /**
    * Receives a full snapshot, which replaces all earlier state. Called first, and again after each reconnect.
    */
-  onWhole(lines: readonly FleetLine[], onlooker: Onlooker): void;
+  onSnapshot(lines: readonly FleetLine[], onlooker: DashboardUser): void;
   /** Receives the changes since the snapshot, with at least one `beat` per second. */
   onLines(lines: readonly FleetLine[]): void;
   /**
-   * The page's state is stale until the next `onWhole`. May be called repeatedly. `unauthorized` means that a
+   * The page's state is stale until the next `onSnapshot`. May be called repeatedly. `unauthorized` means that a
    * new link is needed.
    */
   onLost(problem: Problem): void;
 }
 
 /** A tab that is hidden for this long disconnects until it is shown again. */
-const restAfterMs = 10_000;
+const hiddenTimeoutMs = 10_000;
 const retryMs = 1_000;
 /** Timeout for the snapshot. It is a single message, which can take a while over a slow tunnel. */
-const firstWholeMs = 60_000;
+const snapshotTimeoutMs = 60_000;
 
 /**
  * Watches deployments, nodes, recent history, usage and the network. Returns a function that stops the watch.
@@ -139,37 +139,37 @@ export function watch(watcher: Watcher): () => void {
   let socket: WebSocket | undefined;
   /** Either the idle timeout of the open socket, or the delay before reconnecting. */
   let timer: ReturnType<typeof setTimeout> | undefined;
-  let restTimer: ReturnType<typeof setTimeout> | undefined;
+  let hiddenTimer: ReturnType<typeof setTimeout> | undefined;
 
-  function hangUp(): void {
+  function disconnect(): void {
     clearTimeout(timer);
     socket?.close();
     socket = undefined;
   }
-  function lose(): void {
-    hangUp();
+  function reconnectLater(): void {
+    disconnect();
     timer = setTimeout(open, retryMs);
   }
-  function awaitNext(hasWhole: boolean): void {
+  function awaitNext(hasSnapshot: boolean): void {
     clearTimeout(timer);
     timer = setTimeout(
       () => {
-        lose();
+        reconnectLater();
         watcher.onLost(serverGone);
       },
-      hasWhole ? 2 * watchSilenceMs : firstWholeMs,
+      hasSnapshot ? 2 * watchSilenceMs : snapshotTimeoutMs,
     );
   }
   function open(): void {
-    hangUp();
+    disconnect();
     const own = connect("/watch");
     socket = own;
-    let hasWhole = false;
-    awaitNext(hasWhole);
+    let hasSnapshot = false;
+    awaitNext(hasSnapshot);
     own.addEventListener("message", ({ data }) => {
       const message: WatchMessage = JSON.parse(data);
-      awaitNext((hasWhole ||= "whole" in message));
-      if ("whole" in message) watcher.onWhole(message.whole, message.onlooker);
+      awaitNext((hasSnapshot ||= "whole" in message));
+      if ("whole" in message) watcher.onSnapshot(message.whole, message.onlooker);
       else if ("lost" in message) watcher.onLost(message.lost);
       else if (message.lines.length > 0) watcher.onLines(message.lines);
     });
@@ -178,14 +178,14 @@ export function watch(watcher: Watcher): () => void {
       const problem = socket === own ? await sessionProblem() : undefined;
       if (socket !== own) return;
       // A revoked token never becomes valid again. A local session can, because another tab may sign in.
-      if (isAtIngress && problem?.code === "unauthorized") hangUp();
-      else lose();
+      if (isAtIngress && problem?.code === "unauthorized") disconnect();
+      else reconnectLater();
       watcher.onLost(problem ?? serverGone);
     });
   }
   function followVisibility(): void {
-    clearTimeout(restTimer);
-    if (document.hidden) restTimer = setTimeout(hangUp, restAfterMs);
+    clearTimeout(hiddenTimer);
+    if (document.hidden) hiddenTimer = setTimeout(disconnect, hiddenTimeoutMs);
     else if (socket === undefined) open();
   }
 
@@ -194,22 +194,22 @@ export function watch(watcher: Watcher): () => void {
   document.addEventListener("visibilitychange", followVisibility);
   return () => {
     document.removeEventListener("visibilitychange", followVisibility);
-    clearTimeout(restTimer);
-    hangUp();
+    clearTimeout(hiddenTimer);
+    disconnect();
   };
 }
 
 export interface LogReader {
   onLines(lines: readonly PageLogLine[]): void;
   /** Called once, and never after the stream was stopped. */
-  onEnd(ending: Ending): void;
+  onEnd(ending: StreamEnd): void;
 }
 
 /**
  * Follows a log. The stream survives the death of the connected node, without duplicate lines. Returns a
  * function that stops it.
  */
-export function followLogs(wanted: LogsWanted, reader: LogReader): () => void {
+export function followLogs(wanted: LogsRequest, reader: LogReader): () => void {
   return stream("/logs", wanted, reader).close;
 }
 
@@ -217,7 +217,7 @@ export interface ShellUser {
   onStart?(): void;
   onOutput(bytes: Uint8Array): void;
   /** Called once, and never after `close`. */
-  onEnd(ending: Ending): void;
+  onEnd(ending: StreamEnd): void;
 }
 
 export interface Shell {
@@ -228,7 +228,7 @@ export interface Shell {
 }
 
 /** Opens a shell with a terminal in a replica. */
-export function openShell(wanted: ShellWanted, user: ShellUser): Shell {
+export function openShell(wanted: ShellRequest, user: ShellUser): Shell {
   const { send, close } = stream("/shell", wanted, user);
   return {
     write(typed) {
@@ -250,7 +250,7 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
     isOver = true;
     socket.close();
   }
-  function end(ending: Ending): void {
+  function end(ending: StreamEnd): void {
     if (isOver) return;
     close();
     user.onEnd?.(ending);
@@ -264,7 +264,7 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
     else end(message);
   });
   socket.addEventListener("close", async () => {
-    if (!isOver) end({ problem: (await sessionProblem()) ?? cutOff });
+    if (!isOver) end({ problem: (await sessionProblem()) ?? connectionLost });
   });
   function send(data: Sendable): void {
     if (socket.readyState === WebSocket.CONNECTING) early.push(data);
@@ -273,7 +273,7 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
   return { send, close };
 }
 
-const cutOff: Problem = {
+const connectionLost: Problem = {
   code: "unreachable",
   message: `the connection to ${isAtIngress ? location.host : "muster ui --web"} was lost`,
   next: "open it again",

@@ -1,11 +1,11 @@
 /** The sign-in page, shown to a browser without a valid session or token. */
 import { useRef, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
-import { hasToken, isAtIngress, showToken } from "./connection.ts";
+import { hasToken, isAtIngress, submitToken } from "./connection.ts";
 import { problemWords } from "./sentences.ts";
 import { Command } from "./words.tsx";
 
-export function KeptOut({ problem }: { readonly problem: Problem }) {
+export function SignIn({ problem }: { readonly problem: Problem }) {
   const isRefused = problem.code === "unauthorized";
   return (
     <>
@@ -38,7 +38,7 @@ function TokenForm({ first }: { readonly first: Problem | undefined }) {
   const field = useRef<HTMLInputElement>(null);
   async function submit(event: Event): Promise<void> {
     event.preventDefault();
-    const refusal = await showToken(field.current?.value ?? "");
+    const refusal = await submitToken(field.current?.value ?? "");
     if (refusal === undefined) location.reload();
     else setProblem(refusal);
   }

@@ -1,7 +1,7 @@
 /** A hook that provides the fleet's current state to the page. */
 import { useEffect, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
-import type { Onlooker } from "../page-messages.ts";
+import type { DashboardUser } from "../page-messages.ts";
 import { DashboardState } from "../picture/picture.ts";
 import { viewModelOf, type FleetViewModel } from "../picture/sight.ts";
 import { watch } from "./connection.ts";
@@ -9,7 +9,7 @@ import { watch } from "./connection.ts";
 export interface Live {
   readonly state: DashboardState;
   readonly viewModel: FleetViewModel;
-  readonly onlooker: Onlooker;
+  readonly onlooker: DashboardUser;
 }
 
 export interface Loss {
@@ -43,14 +43,14 @@ export function useLive(): { readonly live: Live | undefined; readonly loss: Los
       setLive((before) => before && { ...before, viewModel });
     }
     const stop = watch({
-      onWhole(lines, onlooker) {
+      onSnapshot(lines, onlooker) {
         state = new DashboardState();
-        for (const line of lines) state.take(line);
+        for (const line of lines) state.apply(line);
         setLive({ state, viewModel: viewModelOf(state, Date.now()), onlooker });
         setLoss(undefined);
       },
       onLines(lines) {
-        for (const line of lines) state.take(line);
+        for (const line of lines) state.apply(line);
         timer ??= setTimeout(draw, Math.min(2_000, Math.max(drawEveryMs, workMs * restPerWork)));
       },
       onLost: (problem) => setLoss((before) => ({ problem, sinceMs: before?.sinceMs ?? Date.now() })),

@@ -2,7 +2,7 @@
 import { render } from "preact";
 import { App } from "./app.tsx";
 import { signIn } from "./connection.ts";
-import { KeptOut } from "./kept-out.tsx";
+import { SignIn } from "./kept-out.tsx";
 
 const problem = await signIn();
-render(problem === undefined ? <App /> : <KeptOut problem={problem} />, document.body);
+render(problem === undefined ? <App /> : <SignIn problem={problem} />, document.body);

@@ -3,15 +3,15 @@ import type { Problem } from "../../../model/problem.ts";
 import { harmless } from "../../../model/unseen.ts";
 
 /** Capitalizes text that does not begin with a name. A `muster` command stays in lower case. */
-export function capital(words: string): string {
+export function capitalize(words: string): string {
   return /^(?!muster )[a-z]+[ :,]/.test(words) ? words.charAt(0).toUpperCase() + words.slice(1) : words;
 }
 
 export function sentence(words: string): string {
-  return ended(capital(harmless(words)));
+  return withFullStop(capitalize(harmless(words)));
 }
 
-function ended(words: string): string {
+function withFullStop(words: string): string {
   return /[.!?]$/.test(words) ? words : `${words}.`;
 }
 
@@ -22,6 +22,6 @@ function ended(words: string): string {
 const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 
 export function problemWords({ message, next }: Problem): string {
-  const what = surelyNoName.test(message) ? sentence(message) : ended(harmless(message));
+  const what = surelyNoName.test(message) ? sentence(message) : withFullStop(harmless(message));
   return next === undefined ? what : `${what} ${sentence(next)}`;
 }

@@ -11,8 +11,8 @@ import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow, ProblemRow } from "../picture/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
-import { capital, sentence } from "./sentences.ts";
-import { Command, useAimed } from "./words.tsx";
+import { capitalize, sentence } from "./sentences.ts";
+import { Command, useWithTarget } from "./words.tsx";
 
 export function ProblemItem({
   row,
@@ -28,13 +28,13 @@ export function ProblemItem({
       {helps.length > 0 && (
         <p class="helps">
           {helps.map((help) => (
-            <Helping key={help.kind} row={row} help={help} />
+            <HintAction key={help.kind} row={row} help={help} />
           ))}
         </p>
       )}
       {problem.kind.startsWith("entrance-") && (
         <p class="helps">
-          <Next {...problem} />
+          <Hint {...problem} />
         </p>
       )}
     </>
@@ -42,19 +42,19 @@ export function ProblemItem({
 }
 
 /** Shows a hint that is given as text. */
-export function Next({ next, command }: Pick<ProblemRow, "next" | "command">) {
-  const aimed = useAimed();
-  return <Worded words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
+export function Hint({ next, command }: Pick<ProblemRow, "next" | "command">) {
+  const aimed = useWithTarget();
+  return <HintText words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
 }
 
-function Worded({ words, commands }: { readonly words: string; readonly commands: readonly string[] }) {
+function HintText({ words, commands }: { readonly words: string; readonly commands: readonly string[] }) {
   const isOpenEnded = commands.some((command) => words.endsWith(command));
-  return <span>{withCommands(isOpenEnded ? capital(words) : sentence(words), commands)} </span>;
+  return <span>{withCommands(isOpenEnded ? capitalize(words) : sentence(words), commands)} </span>;
 }
 
-function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
+function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
   const propose = usePropose();
-  const aimed = useAimed();
+  const aimed = useWithTarget();
   const of = <span class="unseen"> ({row.label})</span>;
   if (help.kind === "read-logs")
     return (
@@ -75,7 +75,7 @@ function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: He
       </button>
     );
   return (
-    <Worded words={aimed(harmless(helpWords(row.key, help)))} commands={commandsOf(row, help).map(aimed)} />
+    <HintText words={aimed(harmless(helpWords(row.key, help)))} commands={commandsOf(row, help).map(aimed)} />
   );
 }
 

@@ -1,7 +1,7 @@
 /** Small shared components: times, copyable commands and the "Show all" button. */
 import { createContext } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
-import { aimedBy, type Aims } from "../aims.ts";
+import { withCommandPrefixes, type CommandPrefixes } from "../aims.ts";
 
 const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
@@ -22,32 +22,35 @@ export function Moment({ atMs, nowMs }: { readonly atMs: number; readonly nowMs:
   );
 }
 
-export const Aiming = createContext<Aims>([]);
+export const CommandPrefixContext = createContext<CommandPrefixes>([]);
 
 /** Returns a function that adds `--host` or `--context` to the commands in a text. */
-export function useAimed(): (text: string) => string {
-  const aims = useContext(Aiming);
-  return (text) => aimedBy(aims, text);
+export function useWithTarget(): (text: string) => string {
+  const aims = useContext(CommandPrefixContext);
+  return (text) => withCommandPrefixes(aims, text);
 }
 
 const copiedMs = 2_000;
 
 export function Command({ text }: { readonly text: string }) {
-  const [said, say] = useState<string>();
+  const [feedback, setFeedback] = useState<string>();
   useEffect(() => {
-    const timer = setTimeout(() => say((shown) => (shown === said ? undefined : shown)), copiedMs);
+    const timer = setTimeout(
+      () => setFeedback((shown) => (shown === feedback ? undefined : shown)),
+      copiedMs,
+    );
     return () => clearTimeout(timer);
-  }, [said]);
+  }, [feedback]);
   const copy = (): void =>
     void navigator.clipboard.writeText(text).then(
-      () => say("Copied"),
-      () => say("Not copied"),
+      () => setFeedback("Copied"),
+      () => setFeedback("Not copied"),
     );
   return (
     <span class="command">
       <code>{text}</code>
       <button type="button" onClick={copy}>
-        {said ?? "Copy"}
+        {feedback ?? "Copy"}
         <span class="unseen"> {text}</span>
       </button>
     </span>

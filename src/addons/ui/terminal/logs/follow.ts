@@ -7,12 +7,12 @@ import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
 
 /** Maximum number of past lines to load per replica when the page opens. */
 export const logTailMax = 1_000;
-const gatherMs = 100;
+const batchMs = 100;
 const retryMs = 2_000;
 
-export interface LogNews {
+export interface LogBatch {
   /** Whether the entries replace all earlier ones. */
-  readonly isAnew: boolean;
+  readonly isReset: boolean;
   readonly entries: readonly LogEntry[];
   /** The error that has interrupted the stream, if any. */
   readonly problem: string | undefined;
@@ -25,7 +25,7 @@ export interface LogNews {
 export async function followLog(
   client: Pick<MusterClient, "logs">,
   { key, container, isEnded, replicas }: LogSource,
-  { signal, tell }: { readonly signal: AbortSignal; readonly tell: (news: LogNews) => void },
+  { signal, onBatch }: { readonly signal: AbortSignal; readonly onBatch: (batch: LogBatch) => void },
 ): Promise<void> {
   const tail = Math.min(logTailMax, Math.ceil(logLinesMax / Math.max(1, replicas)));
   const query = {
@@ -41,19 +41,19 @@ export async function followLog(
     const flush = (problem?: string): void => {
       clearTimeout(timer);
       timer = undefined;
-      const isAnew = isFirst && entries.length > 0;
-      if (!signal.aborted) tell({ isAnew, entries, problem });
-      isFirst &&= !isAnew;
+      const isReset = isFirst && entries.length > 0;
+      if (!signal.aborted) onBatch({ isReset, entries, problem });
+      isFirst &&= !isReset;
       entries = [];
     };
     try {
       // An empty log produces no lines, so flush anyway to let the page show that it is empty.
-      timer = setTimeout(flush, 5 * gatherMs);
+      timer = setTimeout(flush, 5 * batchMs);
       for await (const line of client.logs(key, query)) {
         if (isFirst && entries.length === 0) timer = void clearTimeout(timer);
         entries.push(entryOf((id += 1), line));
         if (entries.length >= logLinesMax) flush();
-        timer ??= setTimeout(flush, gatherMs);
+        timer ??= setTimeout(flush, batchMs);
       }
       flush();
       if (isEnded) return;

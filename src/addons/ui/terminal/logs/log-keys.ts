@@ -3,7 +3,7 @@ import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { rowsMovedBy } from "../moves.ts";
 import type { Size } from "../screen.ts";
 import type { Logs, State } from "../state.ts";
-import type { LogNews } from "./follow.ts";
+import type { LogBatch } from "./follow.ts";
 import { withEntries } from "./log.ts";
 import { Pager } from "./pager.ts";
 
@@ -22,8 +22,8 @@ export function logsOf({ key, label, replicas, troubles: problems, is }: Deploym
 
 const unread = { entries: [], top: undefined, found: undefined, isLoading: true, problem: undefined };
 
-export function withNews(logs: Logs, { isAnew, entries, problem }: LogNews): Logs {
-  const kept = isAnew ? { ...logs, ...unread } : logs;
+export function withBatch(logs: Logs, { isReset, entries, problem }: LogBatch): Logs {
+  const kept = isReset ? { ...logs, ...unread } : logs;
   return { ...kept, entries: withEntries(kept.entries, entries), isLoading: false, problem };
 }
 
@@ -35,10 +35,10 @@ export function pagerOf(logs: Logs, { columns, rows }: Size): Pager {
 /** Applies a search. It starts at the newest match, because the cause of a failure is usually at the end. */
 export function searched(logs: Logs, search: string, body: Size): Logs {
   const next = { ...logs, search, isFiltered: logs.isFiltered && search !== "" };
-  return standingAt(next, pagerOf(next, body).matches().at(-1), body);
+  return atMatch(next, pagerOf(next, body).matches().at(-1), body);
 }
 
-function standingAt(logs: Logs, found: number | undefined, body: Size): Logs {
+function atMatch(logs: Logs, found: number | undefined, body: Size): Logs {
   return { ...logs, found, top: found === undefined ? logs.top : pagerOf(logs, body).showing(found) };
 }
 
@@ -64,7 +64,7 @@ export function stepInLogs(
     case "N": {
       const all = pagerOf(logs, body).matches();
       const at = all.findIndex((id) => id === logs.found);
-      return to(standingAt(logs, all.at(at < 0 ? -1 : (at + (key === "n" ? -1 : 1)) % all.length), body));
+      return to(atMatch(logs, all.at(at < 0 ? -1 : (at + (key === "n" ? -1 : 1)) % all.length), body));
     }
     case "f":
       if (logs.search === "")
@@ -77,7 +77,7 @@ export function stepInLogs(
         };
       return to(
         logs.isFiltered
-          ? standingAt({ ...logs, isFiltered: false }, logs.found, body)
+          ? atMatch({ ...logs, isFiltered: false }, logs.found, body)
           : { ...logs, isFiltered: true, top: undefined },
       );
     case "e":

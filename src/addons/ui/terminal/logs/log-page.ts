@@ -1,6 +1,6 @@
 /** Renders the log page. */
 import { counted } from "../../../../format/counting.ts";
-import { apart, bad, bold, dim, paragraph, span, type Line } from "../line.ts";
+import { justify, bad, bold, dim, paragraph, span, type Line } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import type { Logs } from "../state.ts";
 import { pagerOf } from "./log-keys.ts";
@@ -28,7 +28,7 @@ export function logPage(logs: Logs, size: Size): Frame {
       : bad("! disconnected");
   const body = lines.length > 0 ? lines : emptyLines(logs, size.columns);
   return {
-    lines: [apart(title, [status], size.columns), ...body],
+    lines: [justify(title, [status], size.columns), ...body],
     cursor: { row: foundRow === undefined ? (top === undefined ? body.length : 1) : foundRow + 1, column: 0 },
   };
 }

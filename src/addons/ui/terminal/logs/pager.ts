@@ -3,12 +3,12 @@
  * log's size.
  */
 import { counted } from "../../../../format/counting.ts";
-import { dim, folded, gap, span, type Line } from "../line.ts";
+import { dim, hardWrap, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { clockWords } from "../clock-words.ts";
 import { patternOf, type LogEntry } from "./log.ts";
 
-export interface Reading {
+export interface PagerState {
   readonly entries: readonly LogEntry[];
   readonly search: string;
   /** Whether only matching lines are shown. */
@@ -19,28 +19,28 @@ export interface Reading {
   readonly found: number | undefined;
 }
 
-interface Place {
+interface Position {
   readonly index: number;
   readonly row: number;
 }
 
 export class Pager {
-  readonly #reading: Reading;
+  readonly #state: PagerState;
   readonly #size: Size;
   readonly #pattern: RegExp | undefined;
   readonly #entries: readonly LogEntry[];
   readonly #numberWidth: number;
 
-  constructor(reading: Reading, size: Size) {
-    const pattern = patternOf(reading.search);
-    this.#reading = reading;
+  constructor(state: PagerState, size: Size) {
+    const pattern = patternOf(state.search);
+    this.#state = state;
     this.#size = size;
     this.#pattern = pattern;
     this.#entries =
-      reading.isFiltered && pattern !== undefined
-        ? reading.entries.filter(({ text }) => pattern.test(text))
-        : reading.entries;
-    this.#numberWidth = `${reading.entries.reduce((most, { replica }) => Math.max(most, replica), 0)}`.length;
+      state.isFiltered && pattern !== undefined
+        ? state.entries.filter(({ text }) => pattern.test(text))
+        : state.entries;
+    this.#numberWidth = `${state.entries.reduce((most, { replica }) => Math.max(most, replica), 0)}`.length;
   }
 
   /**
@@ -53,7 +53,7 @@ export class Pager {
     let foundRow: number | undefined;
     let index = top.index;
     for (; index < this.#entries.length && lines.length < this.#size.rows; index += 1) {
-      if (this.#entries[index]?.id === this.#reading.found) foundRow = lines.length;
+      if (this.#entries[index]?.id === this.#state.found) foundRow = lines.length;
       lines.push(...this.#rowsOf(index).slice(index === top.index ? top.row : 0));
     }
     return { lines: lines.slice(0, this.#size.rows), foundRow, below: this.#entries.length - index };
@@ -68,40 +68,40 @@ export class Pager {
   }
 
   /** Returns the new `top` after scrolling. Scrolling to the end resumes following. */
-  scrolled(rows: number): Reading["top"] {
+  scrolled(rows: number): PagerState["top"] {
     if (rows === Infinity) return undefined;
-    const place = rows === -Infinity ? { index: 0, row: 0 } : this.#moved(this.#top(), rows);
-    return isBefore(place, this.#lastTop()) ? this.#named(place) : undefined;
+    const position = rows === -Infinity ? { index: 0, row: 0 } : this.#moved(this.#top(), rows);
+    return isBefore(position, this.#lastTop()) ? this.#named(position) : undefined;
   }
 
   /** Returns the `top` that puts the line's first match a third of the way down the screen. */
-  showing(id: number): Reading["top"] {
+  showing(id: number): PagerState["top"] {
     const index = this.#entries.findIndex((one) => one.id === id);
     const row = this.#rowsOf(index).findIndex((line) => line.some(({ style }) => style === "chosen"));
     return this.#named(this.#moved({ index, row: Math.max(0, row) }, -Math.floor(this.#size.rows / 3)));
   }
 
-  #named({ index, row }: Place): Reading["top"] {
+  #named({ index, row }: Position): PagerState["top"] {
     const entry = this.#entries[index];
     return entry === undefined ? undefined : { id: entry.id, row };
   }
 
-  #top(): Place {
-    const { top } = this.#reading;
+  #top(): Position {
+    const { top } = this.#state;
     const last = this.#lastTop();
     if (top === undefined) return last;
     const index = this.#entries.findIndex(({ id }) => id === top.id);
     // The top line has been dropped from the buffer.
     if (index < 0) return { index: 0, row: 0 };
-    const place = { index, row: Math.min(top.row, this.#rowsOf(index).length - 1) };
-    return isBefore(place, last) ? place : last;
+    const position = { index, row: Math.min(top.row, this.#rowsOf(index).length - 1) };
+    return isBefore(position, last) ? position : last;
   }
 
-  #lastTop(): Place {
+  #lastTop(): Position {
     return this.#moved({ index: this.#entries.length, row: 0 }, -this.#size.rows);
   }
 
-  #moved(from: Place, rows: number): Place {
+  #moved(from: Position, rows: number): Position {
     let { index } = from;
     let row = from.row + rows;
     while (row < 0 && index > 0) {
@@ -119,17 +119,17 @@ export class Pager {
     const entry = this.#entries[index];
     if (entry === undefined) return [];
     const time = this.#size.columns < 60 ? "" : `${clockWords(entry.atMs)} `;
-    const lead = `${time}${`${entry.replica}`.padStart(this.#numberWidth)}${entry.id === this.#reading.found ? ">" : " "} `;
+    const lead = `${time}${`${entry.replica}`.padStart(this.#numberWidth)}${entry.id === this.#state.found ? ">" : " "} `;
     const parts = this.#pattern === undefined ? [entry.text] : entry.text.split(this.#pattern);
     const line = parts.map((text, at) => span(text, at % 2 === 1 ? "chosen" : undefined));
     const rest = entry.more === 0 ? [] : [[dim(`… and ${counted(entry.more, "more character")}`)]];
-    return [...folded(line, this.#size.columns - lead.length), ...rest].map((row, at) => [
+    return [...hardWrap(line, this.#size.columns - lead.length), ...rest].map((row, at) => [
       at === 0 ? dim(lead) : gap(lead.length),
       ...row,
     ]);
   }
 }
 
-function isBefore(a: Place, b: Place): boolean {
+function isBefore(a: Position, b: Position): boolean {
   return a.index < b.index || (a.index === b.index && a.row < b.row);
 }

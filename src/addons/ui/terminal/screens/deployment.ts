@@ -10,7 +10,7 @@ import type { JobRow } from "../../picture/job-row.ts";
 import { momentWords } from "../clock-words.ts";
 import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
-import { chosenReplica, enterable, type State } from "../state.ts";
+import { selectedReplica, enterable, type State } from "../state.ts";
 
 /** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
@@ -111,15 +111,17 @@ function nextWords({ helps, next }: ProblemRow, { fleet, page }: State): string 
   return useful.length === 0 ? "" : `press ${useful.join("; ")}`;
 }
 
-function replicaLines(state: State, row: DeploymentRow, room: number): readonly Line[] {
-  const chosen = enterable(row).length > 1 ? chosenReplica(state, row) : undefined;
-  const count = row.replicas.length <= room ? row.replicas.length : Math.max(0, room - 1);
-  const isTold = (one: DeploymentRow["replicas"][number]): boolean => one === chosen || one.mark === "fails";
+function replicaLines(state: State, row: DeploymentRow, availableRows: number): readonly Line[] {
+  const chosen = enterable(row).length > 1 ? selectedReplica(state, row) : undefined;
+  const count = row.replicas.length <= availableRows ? row.replicas.length : Math.max(0, availableRows - 1);
+  const hasPriority = (one: DeploymentRow["replicas"][number]): boolean =>
+    one === chosen || one.mark === "fails";
   // If not all replicas fit, the selected and failing ones take priority.
   const kept = new Set(
     row.replicas
       .toSorted(
-        (a, b) => Number(b === chosen) - Number(a === chosen) || Number(isTold(b)) - Number(isTold(a)),
+        (a, b) =>
+          Number(b === chosen) - Number(a === chosen) || Number(hasPriority(b)) - Number(hasPriority(a)),
       )
       .slice(0, count),
   );
@@ -144,30 +146,30 @@ function replicaLines(state: State, row: DeploymentRow, room: number): readonly 
 /** Returns the timeline: the steps of the newest incident, and as much of the older ones as fits. */
 function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
   const incidents = fleet.stories.timeline(row.name);
-  const isWhole = rows === Infinity;
-  const told = (lead: Line, line: Line): readonly Line[] =>
-    isWhole ? paragraph(lead, line, columns) : [[...lead, ...line]];
+  const isUnlimited = rows === Infinity;
+  const layOut = (lead: Line, line: Line): readonly Line[] =>
+    isUnlimited ? paragraph(lead, line, columns) : [[...lead, ...line]];
   const lines: Line[] = [];
   for (const [at, incident] of incidents.entries()) {
     if (lines.length >= rows) break;
-    const isWrongNow = at === 0 && incident.isBad && row.needsYou;
+    const isWrongNow = at === 0 && incident.isBad && row.needsAttention;
     lines.push(
-      ...told(
+      ...layOut(
         [span(`${momentWords(incident.atMs, fleet.viewModel.nowMs)}  `)],
         headlineOf(incident, isWrongNow),
       ),
     );
     const steps = incident.steps.map(({ afterMs, words }) =>
-      told([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),
+      layOut([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),
     );
-    const room = rows - lines.length;
+    const availableRows = rows - lines.length;
     const later = incidents.length - at - 1;
-    if (steps.length <= (at === 0 ? room : room - later)) lines.push(...steps.flat());
-    else if (at === 0 && room >= 3) {
+    if (steps.length <= (at === 0 ? availableRows : availableRows - later)) lines.push(...steps.flat());
+    else if (at === 0 && availableRows >= 3) {
       // Show the first and last steps, and omit the middle.
-      const last = Math.floor(room / 2);
-      const left = [gap(10), dim(`${counted(steps.length - room + 1, "more step")}; press enter`)];
-      lines.push(...steps.slice(0, room - 1 - last).flat(), left, ...steps.slice(-last).flat());
+      const last = Math.floor(availableRows / 2);
+      const left = [gap(10), dim(`${counted(steps.length - availableRows + 1, "more step")}; press enter`)];
+      lines.push(...steps.slice(0, availableRows - 1 - last).flat(), left, ...steps.slice(-last).flat());
     }
   }
   return fleet.stories.hasGap(row.name)

@@ -5,10 +5,10 @@
 import { bytesWords } from "../../../../format/bytes.ts";
 import { cpuWords } from "../../../../format/cpu.ts";
 import type { Cell, DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
-import type { MachineRow } from "../../picture/sight.ts";
-import { apart, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
+import type { NodeRow } from "../../picture/sight.ts";
+import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
-import { chosenRow, listedRows, type State } from "../state.ts";
+import { selectedRow, listedRows, type State } from "../state.ts";
 
 const dotsMax = 3;
 const machineNameMax = 16;
@@ -16,7 +16,7 @@ const machineNameMax = 16;
  * Minimum number of columns for showing a problem next to the matrix. With fewer, the problem replaces the
  * matrix row.
  */
-const wordsMin = 36;
+const statusColumnsMin = 36;
 /** Number of rows below the table for the selected deployment's details. */
 const detailRows = 12;
 
@@ -31,7 +31,7 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
  * Returns how many deployments fit on the screen. The result does not depend on the selection, so the table
  * does not jump.
  */
-export function tableRoom({ page }: State, { rows }: Size): number {
+export function tableCapacity({ page }: State, { rows }: Size): number {
   const alone = Math.max(1, rows - 2);
   if (page === "matrix" || rows < 10) return alone;
   return Math.max(3, Math.min(alone - detailRows, Math.floor(rows * 0.6)));
@@ -116,13 +116,14 @@ export function fleetTable(state: State, size: Size): Frame {
       gap(at === lead.length - 1 ? 1 : 2),
     ]);
   const heading = hasMatrix ? matrix(machines, machineHeading) : [dim("ON")];
-  const wordsRoom = size.columns - leadWidth - widthOf(heading) - 2;
+  const statusColumns = size.columns - leadWidth - widthOf(heading) - 2;
 
   const restOf = (row: DeploymentRow): Line => {
-    const words = row.needsYou ? bad(row.status) : dim(row.needs === undefined ? "" : row.status);
-    if (row.needsYou && !isMatrixPage && (!hasMatrix || wordsRoom < wordsMin)) return [words];
+    const words = row.needsAttention ? bad(row.status) : dim(row.needs === undefined ? "" : row.status);
+    if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
+      return [words];
     const where = hasMatrix ? matrix(row.cells, (cell) => cellOf(cell, dots)) : [span(row.on.join(" "))];
-    const hasWords = words.text !== "" && (!hasMatrix || wordsRoom >= 10);
+    const hasWords = words.text !== "" && (!hasMatrix || statusColumns >= 10);
     return [
       ...(row.isUnsure ? styled(where, "dim") : where),
       ...(hasWords ? [gap(widthOf(where) === 0 ? 0 : 2), words] : []),
@@ -130,8 +131,8 @@ export function fleetTable(state: State, size: Size): Frame {
   };
 
   const rows = listedRows(state);
-  const chosen = chosenRow(state);
-  const room = tableRoom(state, size);
+  const chosen = selectedRow(state);
+  const room = tableCapacity(state, size);
   const at = Math.max(
     0,
     rows.findIndex((row) => row === chosen),
@@ -140,7 +141,7 @@ export function fleetTable(state: State, size: Size): Frame {
   const from = Math.max(0, Math.min(at - (at % room), rows.length - room));
   const lines = rows.slice(from, from + room).map((row) => {
     const own = leadOf((column) => column.of(row));
-    const sign = row.needsYou ? bad("! ") : gap(2);
+    const sign = row.needsAttention ? bad("! ") : gap(2);
     return [sign, ...(row === chosen ? styled(own, "chosen") : own), gap(2), ...restOf(row)];
   });
   const places = [
@@ -168,24 +169,24 @@ export function fleetTable(state: State, size: Size): Frame {
         ? [...fit(foot, Math.max(widthOf(foot) + 3, leadWidth)), legend]
         : places.length > 0
           ? foot
-          : apart([], [legend], size.columns),
+          : justify([], [legend], size.columns),
     ],
     cursor: { row: 1 + at - from, column: 1 },
   };
 }
 
-function machineHeading({ name, isAway }: MachineRow): Line {
-  return [isAway ? bad(`!${name}`) : dim(` ${name}`)];
+function machineHeading({ name, isUnresponsive }: NodeRow): Line {
+  return [isUnresponsive ? bad(`!${name}`) : dim(` ${name}`)];
 }
 
 /**
  * Renders a matrix cell. Characters carry all the information, so nothing is lost without colours and styles.
  */
 function cellOf({ replicas, votes, leads, hasAwaitedData }: Cell, dots: number): Line {
-  const gravest = Object.entries(marks).find(([mark]) => replicas.some((one) => one.mark === mark))?.[1];
+  const mostSevere = Object.entries(marks).find(([mark]) => replicas.some((one) => one.mark === mark))?.[1];
   const held: Line =
-    replicas.length > dotsMax && gravest !== undefined
-      ? [gravest, span(`${replicas.length}`)]
+    replicas.length > dotsMax && mostSevere !== undefined
+      ? [mostSevere, span(`${replicas.length}`)]
       : replicas.map(({ mark }) => marks[mark]);
   const inner = fit(hasAwaitedData ? [bad("◆")] : held, dots);
   if (leads) return [span("["), ...inner, span("]"), bold("*")];

@@ -1,10 +1,10 @@
 /** Renders the whole screen: the header with the fleet's summary, the current page, and the footer. */
 import { formatAge } from "../../../../format/duration.ts";
 import { counted } from "../../../../format/counting.ts";
-import { apart, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
+import { justify, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
 import { logPage } from "../logs/log-page.ts";
 import type { Frame, Size } from "../screen.ts";
-import { chosenRow, type Change, type State } from "../state.ts";
+import { selectedRow, type Change, type State } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
 import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
@@ -28,8 +28,8 @@ export function frameOf(state: State, size: Size): Frame {
   const shown = body.lines
     .slice(0, room.rows)
     .map((line) => (state.fleet.silence === undefined ? line : faded(line)));
-  const all = [...[headOf(state, size.columns), []].slice(0, above), ...shown];
-  const foot = footOf(state, size.columns, body.hasMore === true).slice(-size.rows);
+  const all = [...[headerOf(state, size.columns), []].slice(0, above), ...shown];
+  const foot = footerOf(state, size.columns, body.hasMore === true).slice(-size.rows);
   const lines = [...Array.from({ length: size.rows - foot.length }, (_, row) => all[row] ?? []), ...foot];
   const cursor =
     state.prompt === undefined
@@ -42,9 +42,9 @@ function faded(line: Line): Line {
   return styled(line, "dim");
 }
 
-function headOf({ fleet: { viewModel, silence, self, namespace } }: State, columns: number): Line {
+function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, columns: number): Line {
   if (silence !== undefined)
-    return apart(
+    return justify(
       [
         bad(`! No node has responded for ${formatAge(silence.forMs)}.`),
         span(" Showing the last known state."),
@@ -52,22 +52,22 @@ function headOf({ fleet: { viewModel, silence, self, namespace } }: State, colum
       [dim("retrying")],
       columns,
     );
-  const { headline, awayWords, runWords, needing } = viewModel;
+  const { headline, awayWords, runWords, attentionCount } = viewModel;
   const who = [
     ...(namespace === undefined ? [] : [`-n ${namespace}`]),
     ...(self.role === "operator" ? [] : [self.role]),
-    `via ${viewModel.answering ?? self.node}`,
+    `via ${viewModel.connectedNode ?? self.node}`,
   ];
   const right = [dim(who.join(", "))];
-  const isAwayTold = awayWords === "" || headline.includes(awayWords);
+  const isAwayShown = awayWords === "" || headline.includes(awayWords);
   const left = [
-    needing > 0 || awayWords !== "" ? bad(headline) : bold(headline),
-    ...(isAwayTold ? [] : [bad(` ${awayWords}.`)]),
+    attentionCount > 0 || awayWords !== "" ? bad(headline) : bold(headline),
+    ...(isAwayShown ? [] : [bad(` ${awayWords}.`)]),
   ];
   const more = [...left, dim(`  ${runWords}`)];
   const fits = (line: Line): boolean => widthOf(line) + widthOf(right) + 2 <= columns;
-  if (viewModel.rows.length > 0 && viewModel.isSynced && fits(more)) return apart(more, right, columns);
-  return fits(left) || columns >= 60 ? apart(left, right, columns) : left;
+  if (viewModel.rows.length > 0 && viewModel.isSynced && fits(more)) return justify(more, right, columns);
+  return fits(left) || columns >= 60 ? justify(left, right, columns) : left;
 }
 
 export function sheetOf(state: State, { columns }: Size): Sheet {
@@ -75,7 +75,7 @@ export function sheetOf(state: State, { columns }: Size): Sheet {
   if (state.page === "machines") return machinesSheet(state, columns);
   if (state.page === "promises") return promisesSheet(state);
   if (state.page === "entrance") return ingressSheet(state, columns);
-  const row = chosenRow(state);
+  const row = selectedRow(state);
   const lines = row === undefined ? [] : deploymentInFull(state, row, columns);
   return { head: lines.slice(0, 1), lines: lines.slice(1) };
 }
@@ -95,7 +95,7 @@ function bodyOf(state: State, size: Size): Frame & { readonly hasMore?: boolean 
     };
   }
   if (!state.fleet.viewModel.isSynced) return { lines: [], cursor };
-  const row = chosenRow(state);
+  const row = selectedRow(state);
   if (row === undefined) return { lines: emptyLines(state, size.columns), cursor };
   const table = fleetTable(state, size);
   if (size.rows < 2) return { lines: table.lines.slice(1), cursor };
@@ -128,10 +128,10 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
 }
 
 /** Returns the footer. A long notice takes rows from the page, because its end says what to do. */
-function footOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
+function footerOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
   const { prompt, notice, logs, find, fleet } = state;
   if (prompt?.kind === "scale" || prompt?.kind === "restart") {
-    const lines = paragraph([], questionOf(prompt), columns - 1);
+    const lines = paragraph([], confirmationOf(prompt), columns - 1);
     return [...lines.slice(0, -1), [...(lines.at(-1) ?? []), span(" ")]];
   }
   if (prompt !== undefined) return [[span(`/${prompt.kind === "find" ? find : logs?.search}`)]];
@@ -150,7 +150,7 @@ function footOf(state: State, columns: number, hasMore: boolean): readonly Line[
   return [...(reason === undefined ? [] : [[span(reason)]]), lineOf(count)];
 }
 
-function questionOf(change: Change): Line {
+function confirmationOf(change: Change): Line {
   if (change.kind === "restart")
     return [bold(`Restart ${change.label}, one replica at a time?`), span(" y/n")];
   const { label, from, to } = change;
@@ -163,7 +163,7 @@ function questionOf(change: Change): Line {
 
 /** Returns the key hints, most useful first, because the last ones are dropped on a narrow screen. */
 function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly string[] {
-  const deeds = fleet.self.role === "viewer" ? [] : ["r restart", "s shell", "+- scale"];
+  const actions = fleet.self.role === "viewer" ? [] : ["r restart", "s shell", "+- scale"];
   const scrolling = hasMore ? ["↓ more"] : [];
   if (page === "keys" || page === "machines" || page === "entrance") return ["esc back", ...scrolling];
   if (logs !== undefined) {
@@ -175,7 +175,7 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
       "esc back",
       ...following,
       "/ search",
-      ...deeds.slice(0, 1),
+      ...actions.slice(0, 1),
       logs.source.isEnded ? "e current logs" : "e failed run",
       ...containers,
       "↑↓ scroll",
@@ -183,7 +183,7 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   }
   const finding = find === "" ? [] : [`/${find}`];
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
-  if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...deeds];
+  if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...actions];
   if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter timeline", "l logs", "/ find"];
   if (fleet.viewModel.rows.length === 0) return ["n nodes"];
   const first = find === "" ? ["↑↓ select"] : [...finding, "esc all"];
@@ -191,7 +191,7 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   return [
     ...first,
     "l logs",
-    ...deeds,
+    ...actions,
     "/ find",
     "enter timeline",
     ...ingress,

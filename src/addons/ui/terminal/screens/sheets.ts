@@ -46,8 +46,8 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
       "",
     ],
     viewModel.machines.map((one) => [
-      named(one.name, one.isAway),
-      [span(one.status, one.isAway ? "bad" : undefined)],
+      named(one.name, one.isUnresponsive),
+      [span(one.status, one.isUnresponsive ? "bad" : undefined)],
       one.note === "" ? bar(one.cpuShare) : [dim(one.note)],
       bar(one.memoryShare),
       ...[one.replicas, one.votes, one.leads].map((count) => [span(`${count}`)]),
@@ -80,17 +80,21 @@ export function promisesSheet(state: State): Sheet {
   );
 }
 
-export function ingressSheet({ fleet: { viewModel, aimed } }: State, columns: number): Sheet {
+export function ingressSheet({ fleet: { viewModel, aimed: withTarget } }: State, columns: number): Sheet {
   const { entrance: ingress, nowMs } = viewModel;
   const how = "No deployment has a host. Add one to a manifest with hosts: [shop.example.org]";
   if (ingress === undefined)
     return {
       head: [],
-      lines: paragraph([], [span(`${how}. If the fleet has no ingress, ${aimed(addingHelp.next)}`)], columns),
+      lines: paragraph(
+        [],
+        [span(`${how}. If the fleet has no ingress, ${withTarget(addingHelp.next)}`)],
+        columns,
+      ),
     };
   const problems = ingress.troubles.flatMap(({ what, next }) => [
     ...paragraph([bad("! ")], [bad(what)], columns),
-    ...paragraph([span("→ ")], [span(aimed(next))], columns),
+    ...paragraph([span("→ ")], [span(withTarget(next))], columns),
   ]);
   if (ingress.names.length === 0)
     return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...problems] };

@@ -13,7 +13,7 @@ import {
 import type { Problem } from "../../../../model/problem.ts";
 import { harmless } from "../../../../model/unseen.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import { ask, problemOf } from "../connection.ts";
+import { callServer, problemOf } from "../connection.ts";
 import { problemWords } from "../sentences.ts";
 import { clockWords } from "../words.tsx";
 import { curveOf, xOf } from "./curve.ts";
@@ -22,7 +22,7 @@ import { curveOf, xOf } from "./curve.ts";
  * Polling is infrequent, because each query goes to all nodes and the headings show the current values
  * anyway.
  */
-const askEveryMs = 3 * pastStepMs;
+const pollIntervalMs = 3 * pastStepMs;
 /** Minimum length of the axis, five minutes. A new deployment has a shorter axis than an hour. */
 const stepsMin = 30;
 
@@ -30,11 +30,11 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
   const [past, setPast] = useState<PastUsageView>();
   const [problem, setProblem] = useState<Problem>();
   // Polling follows the fleet's heartbeat, so it pauses while the tab is hidden or the fleet is unreachable.
-  const turn = Math.floor(nowMs / askEveryMs);
+  const turn = Math.floor(nowMs / pollIntervalMs);
   useEffect(() => {
     let isLate = false;
-    ask("past", row.key).then(
-      (answer) => isLate || (setPast(answer), setProblem(undefined)),
+    callServer("past", row.key).then(
+      (response) => isLate || (setPast(response), setProblem(undefined)),
       (error: unknown) => isLate || setProblem(problemOf(error)),
     );
     return () => void (isLate = true);
@@ -112,7 +112,7 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
   const range =
     known.length === 0 ? "no data yet" : `peak ${words(most)}${isPartial.includes(true) ? " or more" : ""}`;
   const figure = chosen === undefined ? undefined : (figures[chosen] ?? undefined);
-  const said =
+  const valueText =
     chosen === undefined
       ? words(now)
       : `${words(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${clockWords(untilMs - (last - chosen) * pastStepMs)}`;
@@ -120,13 +120,13 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
   return (
     <div class="chart">
       <h2>
-        {name} <span class="muted">{said}</span>
+        {name} <span class="muted">{valueText}</span>
       </h2>
       <svg
         viewBox="0 0 100 100"
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${name} over the last ${minutes} minutes: ${range}${chosen === undefined ? "" : `; ${said}`}`}
+        aria-label={`${name} over the last ${minutes} minutes: ${range}${chosen === undefined ? "" : `; ${valueText}`}`}
         tabindex={last < 0 ? undefined : 0}
         onKeyDown={({ key }) =>
           key === "ArrowLeft"

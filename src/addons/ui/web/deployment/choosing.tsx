@@ -11,7 +11,7 @@ interface Props {
   readonly any: string | undefined;
 }
 
-export function Choosing({ row, tab, choice, replicas, any }: Props) {
+export function ReplicaPicker({ row, tab, choice, replicas, any }: Props) {
   const go = (change: Choice): void => location.replace(hrefOf(row.name, tab, { ...choice, ...change }));
   const places = new Map(replicas.map(({ replica, nodeName }) => [replica, ` on ${nodeName}`]));
   if (choice.replica !== undefined && !places.has(choice.replica)) places.set(choice.replica, "");
@@ -50,7 +50,7 @@ export function Choosing({ row, tab, choice, replicas, any }: Props) {
 }
 
 /** Returns the selection in the format of the server's requests. */
-export function wantedOf({ key }: DeploymentRow, { replica, container }: Choice) {
+export function requestOf({ key }: DeploymentRow, { replica, container }: Choice) {
   return {
     ...key,
     ...(replica === undefined ? {} : { replica }),

@@ -4,7 +4,7 @@ import { bytesWords } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { cpuWords } from "../../../../format/cpu.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import type { MachineRow } from "../../picture/sight.ts";
+import type { NodeRow } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
 import { More } from "../words.tsx";
@@ -14,10 +14,10 @@ export function Cohort({
   machines,
 }: {
   readonly row: DeploymentRow;
-  readonly machines: readonly MachineRow[];
+  readonly machines: readonly NodeRow[];
 }) {
   const styleOf = (voter: string): string =>
-    machines.some(({ name, isAway }) => isAway && name === voter)
+    machines.some(({ name, isUnresponsive }) => isUnresponsive && name === voter)
       ? "away"
       : voter === row.leader
         ? "leads"

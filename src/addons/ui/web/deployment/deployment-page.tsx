@@ -2,7 +2,7 @@
 import { counted, joined } from "../../../../format/counting.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
-import { Name } from "../fleet/names.tsx";
+import { HostLink } from "../fleet/names.tsx";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
 import { ProblemItem } from "../trouble.tsx";
@@ -32,7 +32,7 @@ export function DeploymentPage({ live, row, route }: Props) {
   return (
     <>
       <h1 tabIndex={-1}>
-        {row.label} <span class={row.needsYou ? "bad" : "muted"}>{runWords(row)}</span>
+        {row.label} <span class={row.needsAttention ? "bad" : "muted"}>{runWords(row)}</span>
       </h1>
       <p class="muted">
         {images.join(", ")}
@@ -42,7 +42,7 @@ export function DeploymentPage({ live, row, route }: Props) {
         <ul class="hosts" aria-label="Host names">
           {names.map((one) => (
             <li key={one.name}>
-              <Name row={one} />
+              <HostLink row={one} />
             </li>
           ))}
         </ul>

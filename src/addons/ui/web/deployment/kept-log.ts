@@ -5,21 +5,21 @@ import type { PageLogLine } from "../../page-messages.ts";
 export const keptLinesMax = 10_000;
 export const keptCharactersMax = 4_000_000;
 
-export interface KeptLine extends PageLogLine {
+export interface BufferedLine extends PageLogLine {
   readonly id: number;
   /** The sanitized `text`. */
   readonly shown: string;
 }
 
-export interface KeptLog {
-  readonly lines: readonly KeptLine[];
+export interface LogBuffer {
+  readonly lines: readonly BufferedLine[];
   /** The number of lines received, including dropped ones. */
   readonly count: number;
 }
 
-export const emptyLog: KeptLog = { lines: [], count: 0 };
+export const emptyLog: LogBuffer = { lines: [], count: 0 };
 
-export function withLines(log: KeptLog, fresh: readonly PageLogLine[]): KeptLog {
+export function withLines(log: LogBuffer, fresh: readonly PageLogLine[]): LogBuffer {
   const added = fresh.map((line, at) => ({
     ...line,
     id: log.count + at,
@@ -35,7 +35,7 @@ export function withLines(log: KeptLog, fresh: readonly PageLogLine[]): KeptLog 
 }
 
 /** Formats the lines for download, with their raw text. */
-export function logText(lines: readonly KeptLine[]): string {
+export function logText(lines: readonly BufferedLine[]): string {
   return lines
     .map(({ atMs, replica, text }) => `${new Date(atMs).toISOString()} ${replica} ${text}\n`)
     .join("");

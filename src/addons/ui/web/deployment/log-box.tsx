@@ -4,7 +4,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { clockWords } from "../words.tsx";
-import type { KeptLine } from "./kept-log.ts";
+import type { BufferedLine } from "./kept-log.ts";
 
 /** Number of lines to render initially, and to add each time the user scrolls to the top. */
 const linesAtOnce = 500;
@@ -12,7 +12,7 @@ const linesAtOnce = 500;
 const charactersAtOnce = 1_000;
 
 interface Props {
-  readonly lines: readonly KeptLine[];
+  readonly lines: readonly BufferedLine[];
   readonly pattern: RegExp | undefined;
   /** A note below the last line. */
   readonly children: ComponentChildren;
@@ -51,7 +51,7 @@ export function LogBox({ lines, pattern, children }: Props) {
     if (isEnd) setCount(linesAtOnce);
     else if (scrollTop < clientHeight && count < drawn.current.length) setCount(count + linesAtOnce);
   }
-  function goOn(): void {
+  function resumeFollowing(): void {
     selection?.removeAllRanges();
     setAtEnd(true);
     setCount(linesAtOnce);
@@ -77,7 +77,7 @@ export function LogBox({ lines, pattern, children }: Props) {
         {children !== undefined && <p class="note">{children}</p>}
       </div>
       {drawn.current.at(-1) !== lines.at(-1) && (
-        <button type="button" class="do" onClick={goOn}>
+        <button type="button" class="do" onClick={resumeFollowing}>
           Show the new lines
         </button>
       )}
@@ -85,7 +85,7 @@ export function LogBox({ lines, pattern, children }: Props) {
   );
 }
 
-function Line({ line, pattern }: { readonly line: KeptLine; readonly pattern: RegExp | undefined }) {
+function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern: RegExp | undefined }) {
   const [isWhole, setWhole] = useState(false);
   return useMemo(() => {
     const { atMs, replica, stream, shown } = line;

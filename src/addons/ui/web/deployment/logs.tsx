@@ -4,13 +4,13 @@
  */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";
-import type { Ending } from "../../page-messages.ts";
+import type { StreamEnd } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { followLogs } from "../connection.ts";
 import { hrefOf, type Choice } from "../route.ts";
 import { problemWords } from "../sentences.ts";
-import { Choosing, wantedOf } from "./choosing.tsx";
-import { emptyLog, logText, withLines, type KeptLine, type KeptLog } from "./kept-log.ts";
+import { ReplicaPicker, requestOf } from "./choosing.tsx";
+import { emptyLog, logText, withLines, type BufferedLine, type LogBuffer } from "./kept-log.ts";
 import { LogBox } from "./log-box.tsx";
 
 export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly choice: Choice }) {
@@ -40,7 +40,7 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
           {pattern === undefined ? "" : `${found.length} of `}
           {counted(log.lines.length, "line")}
         </small>
-        <Choosing row={row} tab="logs" choice={choice} replicas={row.replicas} any="All replicas" />
+        <ReplicaPicker row={row} tab="logs" choice={choice} replicas={row.replicas} any="All replicas" />
         <button
           type="button"
           aria-pressed={isPrevious}
@@ -71,8 +71,8 @@ const retryMs = 3_000;
 
 interface Reading {
   readonly href: string;
-  readonly log: KeptLog;
-  readonly ending?: Ending;
+  readonly log: LogBuffer;
+  readonly ending?: StreamEnd;
 }
 
 /** Streams the selected log. `href` identifies the selection. */
@@ -82,7 +82,7 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
     const previous = choice.previous === true;
     const replicas = choice.replica === undefined ? Math.max(1, row.replicas.length) : 1;
     const wanted = {
-      ...wantedOf(row, choice),
+      ...requestOf(row, choice),
       previous,
       tail: Math.max(20, Math.round(tailLines / replicas)),
     };
@@ -110,7 +110,7 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
   return reading?.href === href ? reading : { href, log: emptyLog };
 }
 
-function download({ key }: DeploymentRow, lines: readonly KeptLine[]): void {
+function download({ key }: DeploymentRow, lines: readonly BufferedLine[]): void {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([logText(lines)], { type: "text/plain" }));
   link.download = `${key.namespace}-${key.name}.log`;

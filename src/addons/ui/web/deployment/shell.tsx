@@ -1,17 +1,17 @@
 /** A shell in a replica. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { Ending } from "../../page-messages.ts";
+import type { StreamEnd } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { problemOf } from "../connection.ts";
 import type { Choice } from "../route.ts";
 import { problemWords } from "../sentences.ts";
-import { Choosing, wantedOf } from "./choosing.tsx";
+import { ReplicaPicker, requestOf } from "./choosing.tsx";
 
 export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; readonly choice: Choice }) {
   const place = useRef<HTMLDivElement>(null);
   const again = useRef<HTMLButtonElement>(null);
   const [turn, setTurn] = useState(0);
-  const [ending, setEnding] = useState<Ending>();
+  const [ending, setEnding] = useState<StreamEnd>();
   const running = row.replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
   // The page picks the replica instead of the agent, so that it can show where the shell runs.
   const choice = useMemo(() => ({ ...asked, replica: asked.replica ?? running[0]?.replica }), [turn]);
@@ -22,7 +22,7 @@ export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; rea
     import("./terminal.ts").then(
       ({ runShell }) => {
         if (!isLeft && place.current !== null)
-          close = runShell(wantedOf(row, choice), { element: place.current, onEnd: setEnding });
+          close = runShell(requestOf(row, choice), { element: place.current, onEnd: setEnding });
       },
       (error: unknown) => setEnding({ problem: problemOf(error) }),
     );
@@ -37,7 +37,7 @@ export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; rea
   return (
     <section aria-label="Shell">
       <div class="tools">
-        <Choosing
+        <ReplicaPicker
           row={row}
           tab="shell"
           choice={choice}

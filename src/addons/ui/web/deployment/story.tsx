@@ -6,7 +6,7 @@ import type { Incident, Lane } from "../../../../format/story/episode.ts";
 import { incidentsOf } from "../../../../format/story/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { DashboardState } from "../../picture/picture.ts";
-import { ask, problemOf } from "../connection.ts";
+import { callServer, problemOf } from "../connection.ts";
 import { problemWords } from "../sentences.ts";
 import { Moment } from "../words.tsx";
 
@@ -21,31 +21,31 @@ const incidentsFew = 12;
 export function Timeline({ row, state, nowMs }: Props) {
   const recent = state.timeline(row.name);
   const [isAll, setAll] = useState(false);
-  const [whole, setWhole] = useState<readonly Incident[]>();
+  const [fullHistory, setFullHistory] = useState<readonly Incident[]>();
   const [problem, setProblem] = useState<Problem>();
   // The watch has only the latest events, so the full history is requested separately.
   useEffect(() => {
     let isLate = false;
     if (isAll)
-      ask("history", row.key).then(
+      callServer("history", row.key).then(
         (events) =>
-          isLate || (setWhole(incidentsOf(events, state.nodeName).toReversed()), setProblem(undefined)),
+          isLate || (setFullHistory(incidentsOf(events, state.nodeName).toReversed()), setProblem(undefined)),
         (error: unknown) => isLate || setProblem(problemOf(error)),
       );
     return () => void (isLate = true);
   }, [isAll, recent]);
-  const incidents = isAll ? (whole ?? recent) : recent.slice(0, incidentsFew);
+  const incidents = isAll ? (fullHistory ?? recent) : recent.slice(0, incidentsFew);
   const isFromStart = incidents.at(-1)?.steps[0]?.kind === "declared";
   return (
     <section>
       <h2>What happened</h2>
       <ol class="story">
         {incidents.map((incident, at) => (
-          <Told
+          <IncidentItem
             key={incident.key}
             incident={incident}
             isNewest={at === 0}
-            isWrong={at === 0 && incident.isBad && row.needsYou}
+            isWrong={at === 0 && incident.isBad && row.needsAttention}
             nowMs={nowMs}
           />
         ))}
@@ -69,14 +69,14 @@ export function Timeline({ row, state, nowMs }: Props) {
   );
 }
 
-interface ToldProps {
+interface IncidentItemProps {
   readonly incident: Incident;
   readonly isNewest: boolean;
   readonly isWrong: boolean;
   readonly nowMs: number;
 }
 
-function Told({ incident, isNewest, isWrong, nowMs }: ToldProps) {
+function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps) {
   // The open state is kept here, so that a newer incident does not close the one being read.
   const [isOpen, setOpen] = useState(isNewest);
   return (
@@ -87,7 +87,7 @@ function Told({ incident, isNewest, isWrong, nowMs }: ToldProps) {
           <span class={isWrong ? "bad" : undefined}>{incident.headline}</span>
           <small>{incident.tookMs !== undefined && formatElapsed(incident.tookMs)}</small>
         </summary>
-        {isOpen && <Timeline incident={incident} />}
+        {isOpen && <LaneChart incident={incident} />}
         {isOpen && (
           <ol class="steps">
             {incident.steps.map(({ afterMs, words }, at) => (
@@ -110,7 +110,7 @@ const tickSeconds = [0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600];
  * A chart with one lane per replica and time running left to right. Screen readers get the same information
  * from the steps.
  */
-function Timeline({ incident: { lanes, spanMs } }: { readonly incident: Incident }) {
+function LaneChart({ incident: { lanes, spanMs } }: { readonly incident: Incident }) {
   // Add space for the last state, which begins at the last step.
   const widthMs = spanMs * 1.18;
   const tick = tickSeconds.find((seconds) => widthMs / 1000 / seconds <= 6);

@@ -4,17 +4,17 @@
  */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal, type ITheme } from "@xterm/xterm";
-import type { Ending, ShellSize, ShellWanted } from "../../page-messages.ts";
+import type { StreamEnd, ShellSize, ShellRequest } from "../../page-messages.ts";
 import { openShell } from "../connection.ts";
 
 export interface ShellPlace {
   readonly element: HTMLElement;
-  readonly onEnd: (ending: Ending) => void;
+  readonly onEnd: (ending: StreamEnd) => void;
 }
 
 /** Runs a shell in the element. Returns a function that kills the shell. */
 export function runShell(
-  wanted: Omit<ShellWanted, keyof ShellSize>,
+  wanted: Omit<ShellRequest, keyof ShellSize>,
   { element, onEnd }: ShellPlace,
 ): () => void {
   const terminal = new Terminal({

@@ -4,11 +4,11 @@ import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { ProblemItem } from "../trouble.tsx";
-import { Command, More, useAimed } from "../words.tsx";
+import { Command, More, useWithTarget } from "../words.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./machines.tsx";
 import { Matrix } from "./matrix.tsx";
-import { Names } from "./names.tsx";
+import { IngressTable } from "./names.tsx";
 
 interface Props {
   readonly viewModel: FleetViewModel;
@@ -19,7 +19,7 @@ interface Props {
 export function FleetPage({ viewModel, find, onFind }: Props) {
   const { headline, runWords, awayWords, rows, machines } = viewModel;
   const layout = layoutOf(machines, useIsNarrow());
-  const aimed = useAimed();
+  const aimed = useWithTarget();
   return (
     <>
       <h1 tabIndex={-1}>{headline}</h1>
@@ -32,7 +32,7 @@ export function FleetPage({ viewModel, find, onFind }: Props) {
         )}
         .
       </p>
-      {viewModel.needing > 0 && <Needs rows={rows.slice(0, viewModel.needing)} />}
+      {viewModel.attentionCount > 0 && <AttentionList rows={rows.slice(0, viewModel.attentionCount)} />}
       {rows.length === 0 ? (
         <p class="muted">
           Deployments appear here as soon as you create one:{" "}
@@ -41,7 +41,7 @@ export function FleetPage({ viewModel, find, onFind }: Props) {
       ) : (
         <Matrix rows={rows} layout={layout} find={find} onFind={onFind} />
       )}
-      <Names viewModel={viewModel} />
+      <IngressTable viewModel={viewModel} />
       {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} />}
     </>
   );
@@ -49,7 +49,7 @@ export function FleetPage({ viewModel, find, onFind }: Props) {
 
 const needsFew = 8;
 
-function Needs({ rows }: { readonly rows: readonly DeploymentRow[] }) {
+function AttentionList({ rows }: { readonly rows: readonly DeploymentRow[] }) {
   const [isAll, setAll] = useState(false);
   return (
     <>

@@ -4,17 +4,17 @@
  */
 import { counted } from "../../../../format/counting.ts";
 import { byName } from "../../picture/deployment-row.ts";
-import type { MachineRow } from "../../picture/sight.ts";
+import type { NodeRow } from "../../picture/sight.ts";
 
-export type Columned = Pick<MachineRow, "name" | "zone">;
+export type Columned = Pick<NodeRow, "name" | "zone">;
 
-export interface Column<Machine = MachineRow> {
+export interface Column<Machine = NodeRow> {
   readonly name: string;
   /** `at` is the node's index in a row's cells. */
   readonly members: readonly { readonly at: number; readonly machine: Machine }[];
 }
 
-export interface Layout<Machine = MachineRow> {
+export interface Layout<Machine = NodeRow> {
   readonly by: "machine" | "zone" | "fleet";
   /** With `many`, the column names are written vertically. */
   readonly width: "few" | "several" | "many";

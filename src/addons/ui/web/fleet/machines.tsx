@@ -1,15 +1,15 @@
 /** Meters for each node's used and promised resources. */
 import { bytesWords } from "../../../../format/bytes.ts";
-import type { MachineRow, Share } from "../../picture/sight.ts";
+import type { NodeRow, Share } from "../../picture/sight.ts";
 
 /** The node list, shown below the matrix if its headers are too narrow for meters. */
-export function Machines({ machines }: { readonly machines: readonly MachineRow[] }) {
+export function Machines({ machines }: { readonly machines: readonly NodeRow[] }) {
   return (
     <section class="machines">
       <h2>Nodes</h2>
       <ul>
         {machines.map((machine) => (
-          <li key={machine.id} class={machine.isAway ? "bad" : undefined}>
+          <li key={machine.id} class={machine.isUnresponsive ? "bad" : undefined}>
             <b>
               {machine.name} <small>{machine.zone}</small>
             </b>
@@ -21,9 +21,9 @@ export function Machines({ machines }: { readonly machines: readonly MachineRow[
   );
 }
 
-export function Meters({ machine }: { readonly machine: MachineRow }) {
-  const { status, note, isAway, capacity } = machine;
-  if (isAway)
+export function Meters({ machine }: { readonly machine: NodeRow }) {
+  const { status, note, isUnresponsive, capacity } = machine;
+  if (isUnresponsive)
     return (
       <small class="state">
         {status}

@@ -105,7 +105,7 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
 }
 
 function Head({ column: { name, members }, layout }: { readonly column: Column; readonly layout: Layout }) {
-  const away = members.filter(({ machine }) => machine.isAway).length;
+  const away = members.filter(({ machine }) => machine.isUnresponsive).length;
   const machine = members[0]?.machine;
   return (
     <th scope="col" class={away === members.length ? "bad" : undefined}>
@@ -123,7 +123,7 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
 }
 
 function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: Layout }) {
-  const seats = layout.columns.map((column) => seatOf(row, column, layout));
+  const seats = layout.columns.map((column) => cellModelOf(row, column, layout));
   // Memoized, because usage values change every two seconds but the thousands of cells rarely do.
   const cells = useMemo(
     () => (
@@ -142,9 +142,9 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
           <a data-row href={hrefOf(row.name)} title={row.label}>
             {row.label}
           </a>
-          <small class={row.needsYou ? "bad" : undefined}>
+          <small class={row.needsAttention ? "bad" : undefined}>
             {row.runs}
-            {row.needsYou && <span class="unseen">, needs attention</span>}
+            {row.needsAttention && <span class="unseen">, needs attention</span>}
           </small>
         </div>
       </th>
@@ -161,7 +161,7 @@ const hasOnlyData = ({ hasAwaitedData, replicas }: DeploymentRow["cells"][number
   hasAwaitedData && replicas.length === 0;
 
 /** A deployment's replicas and roles on the nodes of one column. */
-interface Seat {
+interface CellModel {
   readonly style: string;
   readonly marks: readonly Mark[];
   readonly words: string;
@@ -169,12 +169,12 @@ interface Seat {
   readonly leader: string | undefined;
 }
 
-function seatOf(row: DeploymentRow, { members }: Column, { by }: Layout): Seat {
+function cellModelOf(row: DeploymentRow, { members }: Column, { by }: Layout): CellModel {
   const cells = members.flatMap(({ at }) => row.cells[at] ?? []).filter(({ words }) => words !== "");
   const voting = members.filter(({ at }) => row.cells[at]?.votes === true);
   const style = [
     voting.length > 0 && "votes",
-    voting.every(({ machine }) => machine.isAway) && "away",
+    voting.every(({ machine }) => machine.isUnresponsive) && "away",
     cells.some(({ leads }) => leads) && "leads",
   ];
   return {
@@ -189,18 +189,20 @@ function seatOf(row: DeploymentRow, { members }: Column, { by }: Layout): Seat {
 
 /** Maximum number of dots in a cell. More replicas are shown as a count. */
 const dotsMax = { few: 6, several: 4, many: 2 } as const;
-const gravestFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "ends"];
+const mostSevereFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "ends"];
 
 function Cell({
   seat: { style, marks, words, leader },
   dotsMax,
 }: {
-  readonly seat: Seat;
+  readonly seat: CellModel;
   readonly dotsMax: number;
 }) {
   if (words === "") return <td />;
   const isCounted = marks.length > dotsMax;
-  const drawn = isCounted ? gravestFirst.filter((mark) => marks.includes(mark)).slice(0, dotsMax - 1) : marks;
+  const drawn = isCounted
+    ? mostSevereFirst.filter((mark) => marks.includes(mark)).slice(0, dotsMax - 1)
+    : marks;
   return (
     <td title={words}>
       <span class={`seat ${style}`} role="img" aria-label={words}>

@@ -5,11 +5,11 @@ import type { NameRow } from "../../../../client/entrance/overview.ts";
 import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
-import { Next } from "../trouble.tsx";
+import { Hint } from "../trouble.tsx";
 import { More } from "../words.tsx";
 
 /** A host name. It is not a link if the host is closed or routes to another deployment. */
-export function Name({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
+export function HostLink({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
   if (url === undefined || kind === "closed" || takenBy !== undefined) return <>{name}</>;
   return (
     <a class="site" href={url} target="_blank" rel="noopener noreferrer">
@@ -20,7 +20,7 @@ export function Name({ row: { url, name, kind, takenBy } }: { readonly row: Name
 
 const namesFew = 20;
 
-export function Names({
+export function IngressTable({
   viewModel: { entrance: ingress, rows: deployments, nowMs },
 }: {
   readonly viewModel: FleetViewModel;
@@ -30,7 +30,9 @@ export function Names({
   const { titles, figureTitles, rows } = namesTable(ingress.names, nowMs);
   const troubled = new Set(ingress.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
   // If only one namespace is visible, the ingress has no row on which these problems could appear.
-  const untold = ingress.troubles.filter((one) => !deployments.some(({ name }) => name === one.deployment));
+  const withoutRow = ingress.troubles.filter(
+    (one) => !deployments.some(({ name }) => name === one.deployment),
+  );
   return (
     <section class="names">
       <h2 id="names">Ingress</h2>
@@ -57,7 +59,7 @@ export function Names({
                     {(row.kind === "closed" || troubled.has(`${row.deployment} ${row.host}`)) && (
                       <i class="dot fails" role="img" aria-label="Has a problem:" />
                     )}
-                    <Name row={row} />
+                    <HostLink row={row} />
                   </th>
                   <td class="whole">
                     <a href={hrefOf(row.deployment)}>{leadsToWords(row)}</a>
@@ -79,9 +81,9 @@ export function Names({
         </div>
       )}
       <More count={rows.length} few={namesFew} isAll={isAll} onChange={setAll} />
-      {untold.map((problem) => (
+      {withoutRow.map((problem) => (
         <p key={problem.kind}>
-          <span class="bad">{sentence(problem.what)}</span> <Next {...problem} />
+          <span class="bad">{sentence(problem.what)}</span> <Hint {...problem} />
         </p>
       ))}
       {rows.length > 0 && <small>{ingress.notes.map(sentence).join(" ")}</small>}
