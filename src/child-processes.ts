@@ -1,5 +1,5 @@
 /** The child processes that Muster starts from its own binary. The first command-line argument selects one. */
-import { launchWord } from "./cli/addons/launch.ts";
+import { launchSubcommand } from "./cli/addons/launch.ts";
 import { programMain } from "./cli/addons/program-child.ts";
 import { lockGuardMain } from "./cli/locks/lock-guard.ts";
 import { processConsole } from "./cli/terminal/process-console.ts";
@@ -32,5 +32,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   // Unpacks an image layer.
   ["internal-unpack", unpackMain],
   // Runs an add-on.
-  [launchWord, (args) => programMain(args, { console: processConsole(), env: process.env, exitCode: 0 })],
+  [
+    launchSubcommand,
+    (args) => programMain(args, { console: processConsole(), env: process.env, exitCode: 0 }),
+  ],
 ]);

@@ -4,7 +4,7 @@ import type { ExecSocket } from "../src/server/exec-socket.ts";
 import { RequestMeter } from "../src/server/request-meter.ts";
 import { createRoutes, endpoints } from "../src/server/routes.ts";
 import { handlers } from "../src/server/server.ts";
-import { runAgainst, type Ran } from "../src/cli/testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../src/client/muster-client.ts";
 import type { Caller } from "../src/model/rights/caller.ts";
 import type { MemoryNode } from "./memory-node.ts";
@@ -14,7 +14,7 @@ export interface User {
   readonly client: MusterClient;
   readonly socketPath: string;
   /** Runs a command line, split at spaces, with optional stdin. */
-  muster(words: string, input?: string): Promise<Ran>;
+  muster(words: string, input?: string): Promise<CliResult>;
   close(): Promise<void>;
 }
 

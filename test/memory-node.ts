@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { lanLink, World, type Doubles } from "../sim/world/world.ts";
 import { waitingProgram, type MemoryProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createApi, type Api, type ApiOptions } from "../src/server/server.ts";
-import { runAgainst, type Ran } from "../src/cli/testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../src/cli/testing/cli-harness.ts";
 import { defined } from "../src/model/assert.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -35,7 +35,7 @@ export interface MemoryNode {
   /** The simulated machines of the fleet. */
   readonly world: World;
   /** Runs a command line, split at spaces, with optional stdin. */
-  muster(words: string, input?: string): Promise<Ran>;
+  muster(words: string, input?: string): Promise<CliResult>;
   close(): Promise<void>;
 }
 

@@ -80,7 +80,7 @@ async function muster(
         out += text(data);
         settings.wrote?.(out);
       },
-      complain: async (data) => void (errors += text(data)),
+      writeError: async (data) => void (errors += text(data)),
       input: async function* () {
         yield Buffer.from(settings.input ?? "");
       },

@@ -6,7 +6,7 @@ import { completionScript, shells } from "./words/completion-scripts.ts";
 import { completionTree, type CompletionCommand } from "./words/completion-tree.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { examples } from "./words/examples.ts";
-import { noCommands, otherCommands, otherOptions } from "./words/other-words.ts";
+import { unsupportedCommands, otherCommands, otherOptions } from "./words/other-words.ts";
 import { commands, createProgram } from "./program.ts";
 import { runCli } from "./run-cli.ts";
 
@@ -20,7 +20,7 @@ function contextOf(env: Record<string, string> = {}) {
     exitCode: 0,
     console: {
       write: async (data) => void (said.out += String(data)),
-      complain: async (data) => void (said.errors += String(data)),
+      writeError: async (data) => void (said.errors += String(data)),
       input: async function* () {},
       interrupted: new AbortController().signal,
       terminal: undefined,
@@ -82,7 +82,7 @@ describe("hints for users of other tools", () => {
       expect(own?.options.flatMap(({ names }) => names) ?? []).not.toContain(option);
     }
     const names = new Set(commands.map(({ name }) => name));
-    for (const theirs of noCommands.keys()) expect(names).not.toContain(theirs);
+    for (const theirs of unsupportedCommands.keys()) expect(names).not.toContain(theirs);
   });
 
   test("help COMMAND prints the same as COMMAND --help", async () => {

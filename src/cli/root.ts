@@ -13,7 +13,7 @@ import type { AgentFlags } from "./remote/destination.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
-import { parseAskedName } from "./terminal/target.ts";
+import { parseNameArgument } from "./terminal/target.ts";
 import { commit, version } from "./version.ts";
 
 export type Program = ReturnType<typeof createRoot>;
@@ -43,7 +43,7 @@ export function createRoot(env: CliContext["env"]) {
     .option(
       "-n, --namespace <name>",
       "the namespace of the deployment ($MUSTER_NAMESPACE)",
-      flag(parseAskedName),
+      flag(parseNameArgument),
       namespaceOf(env),
     )
     .configureHelp({
@@ -67,7 +67,7 @@ function parseDirectory(text: string): Outcome<string, string> {
 
 function namespaceOf(env: CliContext["env"]): string {
   const given = env["MUSTER_NAMESPACE"] || namespaceDefault;
-  const name = parseAskedName(given);
+  const name = parseNameArgument(given);
   if (name.ok) return name.value;
   throw usageFailure(`$MUSTER_NAMESPACE: ${JSON.stringify(given)} ${name.error}`);
 }

@@ -7,16 +7,16 @@ import { withEscapes } from "../manifest/plain-text.ts";
 import type { ReportedProblem } from "../client/failures.ts";
 import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
 import {
-  noCommands,
-  otherArguments,
+  unsupportedCommands,
+  excessArgumentHints,
   otherCommands,
   otherOptions,
-  wholeCommands,
+  missingArgumentHints,
 } from "./words/other-words.ts";
-import { withElsewhere } from "./words/elsewhere.ts";
-import { separated } from "./words/own-words.ts";
+import { withNamespaceHint } from "./words/elsewhere.ts";
+import { insertCommandSeparator } from "./words/own-words.ts";
 import { commands, createProgram } from "./program.ts";
-import { withOtherBuild } from "./machine/other-build.ts";
+import { withVersionMismatchHint } from "./machine/other-build.ts";
 import { prepareRemote, withAimedNotes } from "./remote/preparation.ts";
 import { callersSocket, connect, type Program } from "./root.ts";
 
@@ -35,29 +35,31 @@ export async function runCli(argv: readonly string[], given: CliContext): Promis
 
 async function runCommand(argv: readonly string[], context: CliContext): Promise<number> {
   let out = "";
-  let complaint = "";
+  let errorOutput = "";
   let program: Program | undefined;
   try {
     program = createProgram(context, {
       out: (text) => (out += text),
-      error: (text) => (complaint += text),
+      error: (text) => (errorOutput += text),
     });
     prepareRemote(program, context);
-    await program.parseAsync(separated(argv, program), { from: "user" }).catch(async (error: unknown) => {
-      // Commander throws with exit code 0 after it handles --help or --version.
-      if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
-      await context.console.write(out);
-    });
+    await program
+      .parseAsync(insertCommandSeparator(argv, program), { from: "user" })
+      .catch(async (error: unknown) => {
+        // Commander throws with exit code 0 after it handles --help or --version.
+        if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
+        await context.console.write(out);
+      });
     return context.exitCode;
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "EPIPE") throw error;
-    const cause = error instanceof CommanderError ? usageOf(error, complaint, program?.args ?? []) : error;
+    const cause = error instanceof CommanderError ? usageOf(error, errorOutput, program?.args ?? []) : error;
     const reports = reportsOf(cause);
     const end = argv.indexOf("--");
     const json = (end < 0 ? argv : argv.slice(0, end)).includes("--json");
     for (const { problem: found } of reports) {
-      const problem = aimedProblem(await explained(found, program, context), context);
-      await context.console.complain(
+      const problem = aimedProblem(await withSpecificHint(found, program, context), context);
+      await context.console.writeError(
         withoutTokens(json ? `${withEscapes(JSON.stringify({ problem }))}\n` : formatProblem(problem)),
       );
     }
@@ -69,7 +71,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
  * Adds a more specific hint to a problem. For example, an agent that does not understand a request may run
  * another build, which a user who has just replaced the binary needs to know.
  */
-async function explained(
+async function withSpecificHint(
   problem: ReportedProblem,
   program: Program | undefined,
   context: CliContext,
@@ -78,9 +80,12 @@ async function explained(
   if (program === undefined || context.remote?.isOpen() === false) return problem;
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
-    return withOtherBuild(problem, client);
-  if (context.remote !== undefined) return withElsewhere(problem, client);
-  return withElsewhere(withOwnSocket(problem, callersSocket(program.opts(), context), context.env), client);
+    return withVersionMismatchHint(problem, client);
+  if (context.remote !== undefined) return withNamespaceHint(problem, client);
+  return withNamespaceHint(
+    withOwnSocket(problem, callersSocket(program.opts(), context), context.env),
+    client,
+  );
 }
 
 function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedProblem {
@@ -93,18 +98,18 @@ function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedPr
  * Converts a Commander error to a usage failure. `words` starts with the command name. If the command is
  * missing, Commander prints its help instead of an error.
  */
-function usageOf(error: CommanderError, complaint: string, words: readonly string[]): Error {
+function usageOf(error: CommanderError, errorOutput: string, words: readonly string[]): Error {
   const [first = "", topic] = words;
   if (error.code === "commander.help" && first === "help" && topic !== undefined)
     return usageFailure(`unknown command '${topic}'`, "muster --help lists the commands");
-  if (error.code === "commander.help") return usageFailure(`no command given\n\n${complaint.trimEnd()}`);
-  const [written = error.message] = complaint.trim().split("\n\n");
+  if (error.code === "commander.help") return usageFailure(`no command given\n\n${errorOutput.trimEnd()}`);
+  const [written = error.message] = errorOutput.trim().split("\n\n");
   const message = written
     .replace(/^error: /, "")
     // The value of a variable may be a password.
     .replace(/( '-e, --env [^']*' argument '[^=]*=).*(' is invalid)/s, "$1...$2")
     .replaceAll("\n", " ");
-  const ours = ourWordsFor(error, first, topic);
+  const ours = migrationHintFor(error, first, topic);
   return ours === undefined
     ? usageFailure(message, helpFor(error, first))
     : // Drop Commander's spelling suggestion, because the hint names what the user really meant.
@@ -121,7 +126,7 @@ function isCommand(word: string): boolean {
 }
 
 /** Returns a hint if the user typed a command or option of another tool, such as Docker or kubectl. */
-function ourWordsFor(
+function migrationHintFor(
   { code, message }: CommanderError,
   command: string,
   topic: string | undefined,
@@ -132,10 +137,10 @@ function ourWordsFor(
     const whole = `${command} ${isCommand(command) ? unknown : topic}`;
     const theirs = isCommand(command) || otherCommands.has(whole) ? whole : command;
     const ours = otherCommands.get(theirs);
-    return ours === undefined ? noCommands.get(theirs) : `use ${ours}`;
+    return ours === undefined ? unsupportedCommands.get(theirs) : `use ${ours}`;
   }
-  if (code === "commander.missingArgument") return wholeCommands.get(command);
-  if (code === "commander.excessArguments") return otherArguments.get(command);
+  if (code === "commander.missingArgument") return missingArgumentHints.get(command);
+  if (code === "commander.excessArguments") return excessArgumentHints.get(command);
   const [, option, value] = /'(--?[\w-]+)[^']*'(?: argument '([^']*)')?/.exec(message) ?? [];
   const typed = `${option}${value === undefined ? "" : ` ${value}`}`;
   return otherOptions.get(`${command} ${topic} ${typed}`) ?? otherOptions.get(`${command} ${typed}`);

@@ -9,7 +9,7 @@ import { callersSocket, connect, givenNamespace, type Program } from "./root.ts"
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
-import { unblockedWriter } from "./terminal/unblocked-writer.ts";
+import { nonBlockingWriter } from "./terminal/unblocked-writer.ts";
 
 export function registerUi(program: Program, context: CliContext): void {
   program
@@ -49,7 +49,7 @@ export function registerUi(program: Program, context: CliContext): void {
         signal: console.interrupted,
         input: console.input(),
         write: (text) => console.write(text),
-        note: (text) => console.complain(text),
+        note: (text) => console.writeError(text),
       });
     });
 }
@@ -65,7 +65,7 @@ async function showInTerminal(
   if (wantsLines || terminal === undefined || env["TERM"] === "dumb")
     return showLines({ ...subject, signal, write });
   remote?.keepOffTerminal();
-  const device = { ...terminal, write: unblockedWriter() ?? write, input: () => console.input() };
+  const device = { ...terminal, write: nonBlockingWriter() ?? write, input: () => console.input() };
   await runTerminalDashboard({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
 }
 

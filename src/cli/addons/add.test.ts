@@ -11,7 +11,7 @@ import { addonTable } from "../../addons/table.ts";
 import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
-import { additionOf } from "./added.ts";
+import { buildAddonDeclaration } from "./added.ts";
 
 let node: MemoryNode;
 beforeEach(async () => void (node = await createMemoryNode()));
@@ -72,7 +72,7 @@ test("an invalid parameter is reported without its value, and nothing changes", 
     expect(errors).not.toContain("sesame");
   }
   const needy = { ...tasks, parameters: [{ name: "url", help: "where", required: true }] } as const;
-  expect(() => additionOf(needy, { namespace: "a", name: "b" }, {}, undefined)).toThrow(
+  expect(() => buildAddonDeclaration(needy, { namespace: "a", name: "b" }, {}, undefined)).toThrow(
     "tasks needs url= (where)",
   );
   expect((await node.muster("ps -A --json")).out.trim()).toBe("[]");
@@ -124,7 +124,7 @@ test.each(addonTable.map((one): [string, Addon] => [one.name, one]))(
     const parameters = program.parameters.map(({ required: _required, ...one }) => one);
     const typed = { host: "fleet.example.org", repository: "https://example.org/shop.git" };
     const quota = { cpuMillis: 4_000, memoryBytes: 2 ** 32 };
-    const { declarations } = additionOf(
+    const { declarations } = buildAddonDeclaration(
       { ...unchecked, parameters },
       { namespace: "shop", name },
       typed,

@@ -17,7 +17,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName, findAddOn } from "./add-on-names.ts";
-import { addedIn, additionOf, programOf, requireAddon } from "./added.ts";
+import { listInstalledAddons, buildAddonDeclaration, addonNameOf, requireAddon } from "./added.ts";
 import { refuseForeignStore, unmarkRemoval } from "./left-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
 
@@ -47,40 +47,41 @@ export function registerAdd(program: Program, context: CliContext): void {
         ? "\nmuster add ADD-ON --help lists the parameters of an add-on."
         : parametersHelp(named).trimEnd();
     })
-    .action(async (name, words, options, command) => {
+    .action(async (name, args, options, command) => {
       const { wait, ...flags } = command.optsWithGlobals();
       const namespace = givenNamespace(command, flags, context);
       const client = connect(flags, context);
-      if (name === undefined) return show(context, flags, await listed(client, namespace), formatList);
+      if (name === undefined) return show(context, flags, await listAddons(client, namespace), formatList);
       const addon = requireAddon(name);
       const self = { namespace: namespace ?? addon.namespace, name: options.name ?? addon.name };
-      const typed = await readParameters(addon, words, context.console);
+      const typed = await readParameters(addon, args, context.console);
       const withoutAgent = (error: unknown): undefined => {
         if (options.manifest === true && error instanceof AgentUnreachable) return undefined;
         throw error;
       };
-      const before = await declaredAs(client, self).catch(withoutAgent);
-      if (before !== undefined && programOf(before) !== addon.name)
+      const before = await activeSpecOf(client, self).catch(withoutAgent);
+      if (before !== undefined && addonNameOf(before) !== addon.name)
         throw usageFailure(
           `${deploymentName(self)} already exists and is not the add-on ${displayName(addon.name)}`,
           "choose another name with --name or another namespace with -n, or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
-      const { declarations, declaring, kept } = additionOf(addon, self, typed, before, quota);
-      const tell = async (line: string): Promise<void> => {
-        if (flags.json !== true) await context.console.complain(withoutUnseen(`${line}\n`));
+      const { declarations, declaring, kept } = buildAddonDeclaration(addon, self, typed, before, quota);
+      const printNote = async (line: string): Promise<void> => {
+        if (flags.json !== true) await context.console.writeError(withoutUnseen(`${line}\n`));
       };
-      if (kept.length > 0) await tell(`note: kept as before: ${kept.join(", ")}; KEY= unsets a parameter`);
+      if (kept.length > 0)
+        await printNote(`note: kept as before: ${kept.join(", ")}; KEY= unsets a parameter`);
       if (options.manifest === true) return writeManifests(context, flags, declarations);
       if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
       const { writes, left: _left, ...rest } = await apply(client, { declarations });
       if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
       await showWrites(context, client, writes, { ...flags, ...(wait ? { wait } : {}) }, rest);
-      if (addon.hint !== undefined) await tell(await addon.hint(declaring, client));
+      if (addon.hint !== undefined) await printNote(await addon.hint(declaring, client));
     });
 }
 
-async function declaredAs(client: MusterClient, self: Instance): Promise<DeploymentSpec | undefined> {
+async function activeSpecOf(client: MusterClient, self: Instance): Promise<DeploymentSpec | undefined> {
   try {
     const { spec, status } = await client.inspect(self);
     return status === "active" ? spec : undefined;
@@ -94,18 +95,18 @@ async function quotaOf(client: MusterClient, { namespace }: Instance): Promise<Q
   return (await client.namespaces()).find(({ name }) => name === namespace)?.quota;
 }
 
-async function listed(client: MusterClient, namespace: string | undefined) {
-  const views = await addedIn(client, namespace);
+async function listAddons(client: MusterClient, namespace: string | undefined) {
+  const views = await listInstalledAddons(client, namespace);
   return addonTable.map(({ name, summary }) => ({
     name,
     summary,
     added: views
-      .filter(({ spec }) => programOf(spec) === name)
+      .filter(({ spec }) => addonNameOf(spec) === name)
       .map((view) => ({ deployment: deploymentName(view), running: view.running, desired: view.desired })),
   }));
 }
 
-function formatList(programs: Awaited<ReturnType<typeof listed>>): string {
+function formatList(programs: Awaited<ReturnType<typeof listAddons>>): string {
   const rows = programs.map(({ name, summary, added }) => [
     displayName(name),
     added.map(({ deployment, running, desired }) => `${deployment} ${running}/${desired}`).join(", "),

@@ -14,8 +14,8 @@ import { nearest } from "../../manifest/nearest.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { withLimits } from "./add-on-limits.ts";
 import { addOnNames, displayName, findAddOn } from "./add-on-names.ts";
-import { launchCommand, launchIn, secretsFolder } from "./launch.ts";
-import { helpOf } from "./parameters.ts";
+import { launchCommand, parseLaunchCommand, secretsFolder } from "./launch.ts";
+import { helpHintOf } from "./parameters.ts";
 import { defaultsOf } from "./program-child.ts";
 
 /** The add-on's name is stored in a label because viewers cannot see container commands. */
@@ -25,7 +25,7 @@ const programLabel = "muster.program";
  * Returns the name of the add-on that a deployment runs. The label alone is not enough: any editor can set
  * it, but only an operator can declare `api`.
  */
-export function programOf({ template }: DeploymentSpec): string | undefined {
+export function addonNameOf({ template }: DeploymentSpec): string | undefined {
   return template.api === undefined ? undefined : template.labels[programLabel];
 }
 
@@ -37,17 +37,17 @@ export function requireAddon(name: string): Addon {
   throw usageFailure(`unknown add-on ${JSON.stringify(name)}${hint}`, "muster add lists the add-ons");
 }
 
-export async function addedIn(
+export async function listInstalledAddons(
   client: MusterClient,
   namespace: string | undefined,
 ): Promise<readonly DeploymentView[]> {
   const all = await client.deployments(namespace);
   return all
     .filter(isKnown)
-    .filter(({ spec, status }) => status === "active" && programOf(spec) !== undefined);
+    .filter(({ spec, status }) => status === "active" && addonNameOf(spec) !== undefined);
 }
 
-export interface Addition {
+export interface AddonDeclaration {
   readonly declarations: readonly Declaration[];
   readonly declaring: InstallContext;
   /** Names of the parameters that keep their previous values. */
@@ -58,15 +58,15 @@ export interface Addition {
  * Builds the declaration from the parameters of `before`, overridden by `typed`. Throws if a required
  * parameter is missing or the values are invalid.
  */
-export function additionOf(
+export function buildAddonDeclaration(
   program: Addon,
   self: Instance,
   typed: Values,
   before: DeploymentSpec | undefined,
   quota: Quota = {},
-): Addition {
+): AddonDeclaration {
   const containers = before?.template.containers ?? [];
-  const old = containers.map(({ command = [] }) => launchIn(command)).find(Boolean)?.given ?? {};
+  const old = containers.map(({ command = [] }) => parseLaunchCommand(command)).find(Boolean)?.given ?? {};
   const sealed = new Map(
     containers.flatMap(({ files }) => files.map(({ path, content }) => [path, content])),
   );
@@ -85,11 +85,11 @@ export function additionOf(
   if (missing.length > 0)
     throw usageFailure(
       `${displayName(program.name)} needs ${missing.map(({ name, help }) => `${name}= (${help})`).join(" and ")}`,
-      helpOf(program),
+      helpHintOf(program),
     );
   const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };
   const fault = program.fault?.(declaring);
-  if (fault !== undefined) throw usageFailure(fault, helpOf(program));
+  if (fault !== undefined) throw usageFailure(fault, helpHintOf(program));
   const container = {
     image: "muster",
     command: launchCommand({ program: program.name, self, given }),

@@ -10,13 +10,13 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
-import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { addedIn, programOf } from "./added.ts";
+import { listInstalledAddons, addonNameOf } from "./added.ts";
 
 export function registerGitops(program: Program, context: CliContext): void {
   const gitops = program.command("gitops").helpCommand(false);
@@ -34,7 +34,7 @@ export function registerGitops(program: Program, context: CliContext): void {
         const { changed } = await client.stores.put(self, pauseKey, "paused");
         results.push({ ...self, isPaused: true, changed });
       }
-      await watchedWait(context, options.timeout, async (wait) => {
+      await waitWithProgress(context, options.timeout, async (wait) => {
         for (const { namespace, name } of results) await waitUntilPaused(client, { namespace, name }, wait);
       });
       await show(context, flags, results, () => results.map(formatResult).join(""));
@@ -119,7 +119,9 @@ function formatResult(result: PauseResult): string {
 
 /** Returns the namespace's GitOps add-ons; throws when it has none. */
 async function instancesIn(client: MusterClient, namespace: string): Promise<readonly Instance[]> {
-  const views = (await addedIn(client, namespace)).filter(({ spec }) => programOf(spec) === "gitops");
+  const views = (await listInstalledAddons(client, namespace)).filter(
+    ({ spec }) => addonNameOf(spec) === "gitops",
+  );
   if (views.length > 0) return views.map(({ name }) => ({ namespace, name }));
   throw new CommandFailure({
     code: "not-found",

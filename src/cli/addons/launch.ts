@@ -5,7 +5,7 @@
 import type { Instance, Values } from "../../addons/shipped.ts";
 
 /** First argument of the command. Stored specs of every release contain it, so it must not change. */
-export const launchWord = "internal-program";
+export const launchSubcommand = "internal-program";
 
 /** Directory with one file per secret parameter, named after the parameter. */
 export const secretsFolder = "/run/secrets";
@@ -19,19 +19,19 @@ export interface Launch {
 
 export function launchCommand({ program, self, given }: Launch): readonly string[] {
   const pairs = Object.entries(given).map(([name, value]) => `${name}=${value}`);
-  return [launchWord, program, `${self.namespace}/${self.name}`, ...pairs.toSorted()];
+  return [launchSubcommand, program, `${self.namespace}/${self.name}`, ...pairs.toSorted()];
 }
 
 /** Parses the container command of an add-on. Returns undefined for any other command. */
-export function launchIn(command: readonly string[]): Launch | undefined {
+export function parseLaunchCommand(command: readonly string[]): Launch | undefined {
   const [word, program, deployment = "", ...pairs] = command;
   const [namespace, name] = deployment.split("/");
-  if (word !== launchWord || program === undefined || !namespace || !name) return undefined;
-  const given = Object.fromEntries(pairs.map((pair) => pairIn(pair) ?? [pair, ""]));
+  if (word !== launchSubcommand || program === undefined || !namespace || !name) return undefined;
+  const given = Object.fromEntries(pairs.map((pair) => parseKeyValue(pair) ?? [pair, ""]));
   return { program, self: { namespace, name }, given };
 }
 
-export function pairIn(word: string): readonly [name: string, value: string] | undefined {
+export function parseKeyValue(word: string): readonly [name: string, value: string] | undefined {
   const at = word.indexOf("=");
   return at < 1 ? undefined : [word.slice(0, at), word.slice(at + 1)];
 }

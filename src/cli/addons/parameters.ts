@@ -8,11 +8,11 @@ import { usageFailure } from "../terminal/failure.ts";
 import { readSetting } from "../terminal/input.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName } from "./add-on-names.ts";
-import { pairIn } from "./launch.ts";
+import { parseKeyValue } from "./launch.ts";
 
 const valueBytesMax = 64 * 1024;
 
-export const helpOf = ({ name }: Addon): string =>
+export const helpHintOf = ({ name }: Addon): string =>
   `muster add ${displayName(name)} --help lists its parameters`;
 
 /**
@@ -25,11 +25,11 @@ export async function readParameters(
   console: Console,
 ): Promise<Values> {
   const pairs = words.map((word, at) => {
-    const [name, text] = pairIn(word) ?? [];
+    const [name, text] = parseKeyValue(word) ?? [];
     if (name === undefined || text === undefined || !/^[\w-]{1,64}$/.test(name))
       throw usageFailure(
         `argument ${at + 1} after ${displayName(program.name)} is not KEY=VALUE`,
-        helpOf(program),
+        helpHintOf(program),
       );
     return { parameter: parameterOf(program, name), text };
   });
@@ -40,8 +40,8 @@ export async function readParameters(
   const values: Record<string, string> = {};
   for (const { parameter, text } of pairs) {
     const value = await valueOf(parameter, text, console);
-    const fault = value === "" ? undefined : faultOf(parameter, value);
-    if (fault !== undefined) throw usageFailure(`${parameter.name}: ${fault}`, helpOf(program));
+    const fault = value === "" ? undefined : validationErrorOf(parameter, value);
+    if (fault !== undefined) throw usageFailure(`${parameter.name}: ${fault}`, helpHintOf(program));
     values[parameter.name] = value;
   }
   return values;
@@ -55,10 +55,10 @@ function parameterOf(program: Addon, name: string): Parameter {
     program.parameters.map((one) => one.name),
   );
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
-  throw usageFailure(`${displayName(program.name)} has no parameter ${name}${hint}`, helpOf(program));
+  throw usageFailure(`${displayName(program.name)} has no parameter ${name}${hint}`, helpHintOf(program));
 }
 
-function faultOf({ fault }: Parameter, value: string): string | undefined {
+function validationErrorOf({ fault }: Parameter, value: string): string | undefined {
   if (Buffer.byteLength(value) > valueBytesMax) return "longer than 64 KiB";
   return value.includes("\0") ? "expected text, but the value contains a NUL byte" : fault?.(value);
 }
@@ -72,12 +72,12 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
       ? await readAtMost(console.input(), valueBytesMax, console.interrupted)
       : await readSetting(text.slice(1), { what: `the file of ${name}`, next }, console.interrupted);
   if (bytes === undefined) throw usageFailure(`${name}: longer than 64 KiB`);
-  const all = textIn(bytes)?.replaceAll(/\r\n?/g, "\n");
+  const all = decodeUtf8(bytes)?.replaceAll(/\r\n?/g, "\n");
   if (all === undefined) throw usageFailure(`${name}: expected UTF-8 text`);
   const line = onlyLineOf(all);
   const value = line?.trim() ?? all.replace(/\n$/, "");
   if (line !== undefined && line !== value)
-    await console.complain(
+    await console.writeError(
       `note: ${name}: leading and trailing white space was removed; use ${name}=VALUE to keep it\n`,
     );
   // Empty input often means that an earlier command in the pipeline failed, and that must not unset a
@@ -91,7 +91,7 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
 }
 
 /** Decodes UTF-8 and drops a byte order mark. Returns undefined for invalid UTF-8. */
-function textIn(bytes: Uint8Array): string | undefined {
+function decodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {

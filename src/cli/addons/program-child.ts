@@ -7,17 +7,17 @@ import { MusterClient } from "../../client/muster-client.ts";
 import { socketOf } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { exitCodeOf, formatProblem, reportsOf, usageFailure } from "../terminal/failure.ts";
-import { launchIn, launchWord, secretsFolder } from "./launch.ts";
+import { parseLaunchCommand, launchSubcommand, secretsFolder } from "./launch.ts";
 
 /** Runs the add-on and returns the exit code of the process. */
 export async function programMain(words: readonly string[], context: CliContext): Promise<number> {
   const { console } = context;
-  let said = Promise.resolve();
+  let pendingWrite = Promise.resolve();
   const log = (line: string): void => {
-    said = said.then(() => console.write(withoutUnseen(`${line}\n`))).catch(() => undefined);
+    pendingWrite = pendingWrite.then(() => console.write(withoutUnseen(`${line}\n`))).catch(() => undefined);
   };
   try {
-    const launch = launchIn([launchWord, ...words]);
+    const launch = parseLaunchCommand([launchSubcommand, ...words]);
     const program = addonTable.find(({ name }) => name === launch?.program);
     if (launch === undefined || program === undefined)
       throw usageFailure(
@@ -35,10 +35,10 @@ export async function programMain(words: readonly string[], context: CliContext)
   } catch (error) {
     if (console.interrupted.aborted) return 0;
     const reports = reportsOf(error);
-    for (const { problem } of reports) await console.complain(formatProblem(problem));
+    for (const { problem } of reports) await console.writeError(formatProblem(problem));
     return exitCodeOf(reports);
   } finally {
-    await said;
+    await pendingWrite;
   }
 }
 

@@ -7,7 +7,7 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
-import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -15,7 +15,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { findAddOn } from "./add-on-names.ts";
-import { addedIn, programOf } from "./added.ts";
+import { listInstalledAddons, addonNameOf } from "./added.ts";
 import { markRemoval } from "./left-store.ts";
 
 const storeLines = {
@@ -41,13 +41,13 @@ export function registerRemove(program: Program, context: CliContext): void {
           ({ name }) => name === target.name || name === defaultName,
         );
       allKnown(await readAll(named), "it is not known whether it is an add-on");
-      const added = await addedIn(client, namespace);
+      const added = await listInstalledAddons(client, namespace);
       const exact = added.filter(({ name }) => name === target.name);
       // `muster add ingress` creates a deployment named `entrance`. An add-on that is itself named `ingress` takes precedence.
       const found =
         exact.length > 0
           ? exact
-          : added.filter(({ name, spec }) => name === defaultName && programOf(spec) === defaultName);
+          : added.filter(({ name, spec }) => name === defaultName && addonNameOf(spec) === defaultName);
       if (found.length > 1)
         throw usageFailure(
           `${given} is installed more than once: ${found.map(deploymentName).join(", ")}`,
@@ -63,7 +63,7 @@ export function registerRemove(program: Program, context: CliContext): void {
       const key = { namespace: view.namespace, name: view.name };
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
       const answer = await client.delete(key);
-      await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
+      await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
       // The store is deleted only after the deployment, because a running add-on would create it again.
       const isDeleted = options.data === true && (await deleteStore(client, key));
       const store = isDeleted ? "deleted" : hasStore && options.data !== true ? "kept" : "none";

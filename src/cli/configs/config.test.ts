@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { parse } from "valibot";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import type { Console } from "../terminal/console.ts";
-import { givenContent } from "./given-content.ts";
+import { readContent } from "./given-content.ts";
 import { userAt } from "../../../test/callers.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { specSchema } from "../../server/bodies.ts";
@@ -212,7 +212,7 @@ test("a secret of the maximum size reaches the container", async () => {
 function typed(pieces: readonly string[], modes: string[] = []): Promise<string | Uint8Array> {
   const console: Console = {
     write: async () => {},
-    complain: async (text) => void modes.push(String(text)),
+    writeError: async (text) => void modes.push(String(text)),
     async *input() {
       for (const keys of pieces) {
         await Bun.sleep(1);
@@ -227,7 +227,7 @@ function typed(pieces: readonly string[], modes: string[] = []): Promise<string 
       onResize: () => () => {},
     },
   };
-  return givenContent(console, { kind: "secret", name: "pw", file: undefined, isExact: false });
+  return readContent(console, { kind: "secret", name: "pw", file: undefined, isExact: false });
 }
 
 test("on a terminal, the value is prompted for without echo", async () => {

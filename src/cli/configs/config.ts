@@ -23,15 +23,15 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, waitUntilWhole, type WaitOptions } from "../../client/waiting/wait.ts";
 import { namePattern } from "../../manifest/fields.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
-import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
-import { givenContent } from "./given-content.ts";
-import { interruptedUsers } from "./interrupted-users.ts";
+import { readContent } from "./given-content.ts";
+import { interruptedDeployments } from "./interrupted-users.ts";
 import { groups } from "../words/groups.ts";
 import { formatReason } from "../../format/event-cause.ts";
 
@@ -123,14 +123,14 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     { client, key }: { readonly client: MusterClient; readonly key: DeploymentKey },
     answer: ConfigAnswer,
   ): Promise<void> => {
-    await show(context, flags, { ...key, ...answer }, () => formatAnswer(kind, key, answer));
+    await show(context, flags, { ...key, ...answer }, () => formatSetResult(kind, key, answer));
     if (flags.json !== true)
-      for (const name of await interruptedUsers(client, key, answer))
-        await context.console.complain(`note: ${name}: ${stopsFirstWarning}\n`);
+      for (const name of await interruptedDeployments(client, key, answer))
+        await context.console.writeError(`note: ${name}: ${stopsFirstWarning}\n`);
     if (flags.wait !== true) return;
-    const ends = await watchedWait(context, flags.timeout, (wait) =>
+    const ends = await waitWithProgress(context, flags.timeout, (wait) =>
       Promise.allSettled(
-        answer.users.map((user) => waitForUser(client, { key, user, version: answer.version }, wait)),
+        answer.users.map((user) => waitForConsumer(client, { key, user, version: answer.version }, wait)),
       ),
     );
     const lines = ends.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
@@ -162,7 +162,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     .action(async (name, file, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);
-      const content = await givenContent(context.console, {
+      const content = await readContent(context.console, {
         kind,
         name,
         file,
@@ -209,13 +209,13 @@ function targetOf(text: string, namespace: string): DeploymentKey {
   );
 }
 
-const declinedNext = "set a working value, or retry this value with --again";
+const declinedHint = "set a working value, or retry this value with --again";
 
 /**
  * Waits until one deployment runs with the version, and returns the line to print. Throws if the deployment
  * stays on another version.
  */
-async function waitForUser(
+async function waitForConsumer(
   client: MusterClient,
   { key, user, version }: { readonly key: DeploymentKey; readonly user: ToldUser; readonly version: number },
   options: WaitOptions,
@@ -230,11 +230,11 @@ async function waitForUser(
   const view = await poll(aim, options, async () => {
     const seen = await client.inspect(own);
     const copy = copyOf(seen.spec.template.configs, key.name);
-    const isTaken =
+    const hasVersion =
       copy === undefined ||
       seen.spec.template.oneOff !== undefined ||
       (copy.declined ?? copy).version >= version;
-    return { done: isTaken ? seen : undefined, state: `${name} ${aim.lacks}` };
+    return { done: hasVersion ? seen : undefined, state: `${name} ${aim.lacks}` };
   });
   const copy = copyOf(view.spec.template.configs, key.name);
   if (copy === undefined || view.spec.template.oneOff !== undefined) return [];
@@ -242,7 +242,7 @@ async function waitForUser(
     throw new CommandFailure({
       code: "failed",
       message: `${name} ${stayWords({ ...view.spec.template, configs: [copy] }, formatReason).join()}`,
-      next: declinedNext,
+      next: declinedHint,
     });
   const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
   if (user.effect !== "update" && (!isUnderWay || user.effect === "reload" || user.effect === "next-run"))
@@ -262,7 +262,7 @@ async function waitForUser(
     // The default hint suggests changing the declaration, which would not help here.
     const seen = await client.inspect(own).catch(() => undefined);
     const isDeclined = copyOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
-    throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedNext }) : error;
+    throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedHint }) : error;
   });
   return [`${name}: runs with version ${version}\n`];
 }
@@ -275,7 +275,7 @@ const effectWords: Readonly<Record<ToldUser["effect"], string | undefined>> = {
   none: undefined,
 };
 
-function formatAnswer(
+function formatSetResult(
   kind: ConfigKind,
   { namespace, name }: DeploymentKey,
   { version, changed, users }: ConfigAnswer,

@@ -9,7 +9,7 @@ import { readText } from "../../manifest/plain-text.ts";
 import type { Console, ConsoleTerminal } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
-interface Wanted {
+interface ContentRequest {
   readonly kind: ConfigKind;
   readonly name: string;
   /** The file to read. Undefined or `-` means standard input. */
@@ -22,16 +22,16 @@ interface Wanted {
  * Returns the content as text, or as bytes if it is not UTF-8. Prints a note if it keeps something that the
  * user may not have intended.
  */
-export async function givenContent(
+export async function readContent(
   console: Console,
-  { kind, name, file, isExact }: Wanted,
+  { kind, name, file, isExact }: ContentRequest,
 ): Promise<string | Uint8Array> {
   const path = file === "-" ? undefined : file;
   const { terminal, interrupted } = console;
-  const isAsked = path === undefined && terminal !== undefined && kind === "secret";
+  const shouldPrompt = path === undefined && terminal !== undefined && kind === "secret";
   const source = path === undefined ? "standard input" : "the file";
   const bytes = await readAtMost(
-    path ?? (isAsked ? typedUnseen(console, terminal, name) : console.input()),
+    path ?? (shouldPrompt ? promptWithoutEcho(console, terminal, name) : console.input()),
     configBytesMax,
     interrupted,
   ).catch((error: unknown) => {
@@ -57,7 +57,7 @@ export async function givenContent(
         `${source} is UTF-16 text; nothing was changed`,
         "save it as UTF-8, or keep its bytes with --exact",
       );
-    await console.complain(
+    await console.writeError(
       `note: ${source} is not UTF-8 text: every byte is kept, and the ${kind} can be used only as a file\n`,
     );
     return bytes;
@@ -70,7 +70,7 @@ export async function givenContent(
   if (line === "")
     throw usageFailure(`${source} has only white space; nothing was changed`, "--exact stores it as it is");
   if (line !== undefined && line !== line.trim())
-    await console.complain("note: the secret begins or ends with white space, which is kept\n");
+    await console.writeError("note: the secret begins or ends with white space, which is kept\n");
   return line ?? text;
 }
 
@@ -93,7 +93,7 @@ const pasteGapMs = 150;
  * Prompts for one line without echo. A multi-line paste is read completely, so that the rest of a private key
  * does not go to the shell.
  */
-async function* typedUnseen(
+async function* promptWithoutEcho(
   console: Console,
   terminal: ConsoleTerminal,
   name: string,
@@ -101,11 +101,11 @@ async function* typedUnseen(
   const restore = terminal.raw();
   let keys = "";
   try {
-    await console.complain(`value of ${name} (not shown): `);
+    await console.writeError(`value of ${name} (not shown): `);
     keys = await keysOfLine(console);
   } finally {
     restore();
-    await console.complain("\n");
+    await console.writeError("\n");
   }
   let typed: string[] = [];
   for (const key of keys.replace(/\r\n?/g, "\n")) {

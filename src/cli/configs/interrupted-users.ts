@@ -9,7 +9,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
  * Returns the names of the updated deployments whose only replica stops before its replacement starts. The
  * value is already set, so failed queries are ignored.
  */
-export async function interruptedUsers(
+export async function interruptedDeployments(
   client: MusterClient,
   { namespace }: DeploymentKey,
   { users }: ConfigAnswer,

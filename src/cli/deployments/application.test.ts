@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
-import { runAgainst, type Ran } from "../testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 
@@ -23,7 +23,8 @@ async function names(namespace = "shop"): Promise<readonly string[]> {
   return views.filter(({ status }) => status === "active").map(({ name }) => name);
 }
 
-const withoutNotes = ({ errors }: Ran): string => errors.replaceAll(/^note: .*no loss is tolerated\n/gm, "");
+const withoutNotes = ({ errors }: CliResult): string =>
+  errors.replaceAll(/^note: .*no loss is tolerated\n/gm, "");
 
 test("a service removed from the file is reported, and --prune deletes it once all others are accepted", async () => {
   const left = "note: shop/old is no longer in the file: --prune deletes it\n";

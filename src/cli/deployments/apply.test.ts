@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
-import { runAgainst, type Ran } from "../testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 const file = ["a", "b", "c", "d"].map((name) => `name: ${name}\nimage: web\n`).join("---\n");
 let node: MemoryNode;
@@ -21,7 +21,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function apply(...words: readonly string[]): Promise<Ran> {
+function apply(...words: readonly string[]): Promise<CliResult> {
   return runAgainst(node.socketPath, ["apply", "-f", "-", ...words], file);
 }
 

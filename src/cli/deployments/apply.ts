@@ -16,11 +16,11 @@ import {
   pullOption,
   readChosen,
 } from "./applying-flags.ts";
-import { tellLeftOver } from "./applying-words.ts";
+import { printOrphanNotes } from "./applying-words.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { printCrashOutput } from "./last-words.ts";
 import { writeManifests } from "./manifest.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerApply(program: Program, context: CliContext): void {
@@ -57,7 +57,7 @@ export function registerApply(program: Program, context: CliContext): void {
       const work = outlastsJobs ? { work: { seenMs: 0 } } : {};
       const missed: Missed[] = [];
       const areRunning: AreRunning = async (written) => {
-        const waited = await watchedWait(context, flags.timeout, (wait) =>
+        const waited = await waitWithProgress(context, flags.timeout, (wait) =>
           waitForAll(client, written, { ...wait, ...work }),
         );
         missed.push(...waited.missed);
@@ -65,7 +65,7 @@ export function registerApply(program: Program, context: CliContext): void {
       };
       const { writes, left, ...rest } = await apply(client, declared, { ...options, areRunning });
       await noteGitops(writes);
-      await tellLeftOver(context, flags, left);
+      await printOrphanNotes(context, flags, left);
       if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);
       // The wait before pruning has already failed. Waiting again would only double the timeout.
       const { wait: _wait, ...unwaiting } = flags;

@@ -100,7 +100,7 @@ export async function readFiles(
   const declared = await readDeclarations(sources, options);
   if (flags.json !== true)
     for (const { message, ...place } of declared.composed?.notes ?? [])
-      await console.complain(withoutUnseen(`note: ${formatPlace(place)}: ${message}\n`));
+      await console.writeError(withoutUnseen(`note: ${formatPlace(place)}: ${message}\n`));
   return flags.application === undefined ? declared : asApplication(declared, flags.application);
 }
 

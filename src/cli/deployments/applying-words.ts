@@ -55,7 +55,7 @@ function onMachineWith(volumes: readonly string[]): string {
  * Prints a note to standard error for each deployment that is no longer in the files. With `prune`, these
  * were kept because another deployment failed.
  */
-export async function tellLeftOver(
+export async function printOrphanNotes(
   { console }: CliContext,
   flags: { readonly json?: true; readonly prune?: true },
   left: readonly Key[],
@@ -66,7 +66,7 @@ export async function tellLeftOver(
       flags.prune === true
         ? `it was kept because other deployments were rejected or are not running; muster delete ${name} deletes it`
         : "--prune deletes it";
-    await console.complain(`note: ${name} is no longer in the file: ${next}\n`);
+    await console.writeError(`note: ${name} is no longer in the file: ${next}\n`);
   }
 }
 

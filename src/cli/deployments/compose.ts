@@ -53,7 +53,7 @@ export function registerCompose(program: Program, context: CliContext): void {
         flags.json !== true &&
         specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)
       )
-        await context.console.complain(`note: ${pidsWords}\n`);
+        await context.console.writeError(`note: ${pidsWords}\n`);
       return showManifests(context, flags, declarations);
     });
 }

@@ -10,7 +10,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
@@ -43,7 +43,7 @@ export function registerDelete(program: Program, context: CliContext): void {
       const answer = await client.delete(key);
       await noteGitops([{ key, answer }]);
       if (options.wait === true)
-        await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
+        await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
       await show(context, flags, { ...key, ...answer }, () => deletionLine(key, options.wait === true));
     });
 }

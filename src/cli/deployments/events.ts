@@ -74,7 +74,7 @@ export function registerEvents(program: Program, context: CliContext): void {
     });
 }
 
-interface Asked {
+interface EventsOptions {
   readonly client: MusterClient;
   readonly isJson: boolean;
   readonly follow: boolean;
@@ -85,12 +85,12 @@ interface Asked {
 async function showOne(
   context: CliContext,
   key: DeploymentKey,
-  { client, isJson, follow, story: timeline, sinceIndex }: Asked & { readonly sinceIndex: number },
+  { client, isJson, follow, story: timeline, sinceIndex }: EventsOptions & { readonly sinceIndex: number },
 ): Promise<void> {
   const { console } = context;
   const names = isJson && timeline === undefined ? String : await nodeNames(client);
   const events = follow
-    ? followEventsOfOne(client, key, { sinceIndex, ...patience(console) })
+    ? followEventsOfOne(client, key, { sinceIndex, ...retryPolicy(console) })
     : client.events(key, { follow, sinceIndex, signal: console.interrupted });
   for await (const event of events)
     if (timeline === undefined)
@@ -103,20 +103,20 @@ async function showOne(
 
 async function showAll(
   { console }: CliContext,
-  asked: Asked & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
+  asked: EventsOptions & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
 ): Promise<void> {
   const { client, isJson, follow, story: timeline, namespace, wantsNodes } = asked;
   const all = new EventsOfAll(client);
   let names: NodeNames = all.nodeName;
-  const tell = async (event: HistoryEvent): Promise<void> => {
+  const printEvent = async (event: HistoryEvent): Promise<void> => {
     if (timeline === undefined)
       await console.write(isJson ? jsonLine(event) : formatEvent(event, names, true));
     else timeline.push(event);
   };
   try {
-    for await (const one of all.read({ namespace, follow, ...patience(console) })) {
-      if (one.kind === "event") await tell(one.event);
-      else if (one.kind !== "node") await console.complain(withoutUnseen(`${gapWords(one)}\n`));
+    for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
+      if (one.kind === "event") await printEvent(one.event);
+      else if (one.kind !== "node") await console.writeError(withoutUnseen(`${gapWords(one)}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
@@ -126,9 +126,9 @@ async function showAll(
     // The list is printed only once it is complete, so the fallback cannot print an event twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
-    if (wantsNodes) await console.complain("machine events are omitted: the agent has too many watchers\n");
+    if (wantsNodes) await console.writeError("machine events are omitted: the agent has too many watchers\n");
     names = isJson && timeline === undefined ? String : await nodeNames(client);
-    for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
+    for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await printEvent(event);
   }
   for (const incident of timelineOf(timeline ?? [], names))
     await console.write(isJson ? jsonLine(incident) : formatIncident(incident, true));
@@ -138,25 +138,27 @@ async function showAll(
  * How long `--follow` retries a lost connection. This covers an agent restart or upgrade, but does not block
  * a script forever when the fleet is down.
  */
-const awayMsMax = 60_000;
+const reconnectTimeoutMs = 60_000;
 
 /**
  * Returns the retry policy. An agent that has responded once is retried. If it has never responded, the
  * command fails immediately, like every other command.
  */
-function patience(console: CliContext["console"]): Resuming {
-  let isHeard = false;
+function retryPolicy(console: CliContext["console"]): Resuming {
+  let hasConnected = false;
   let brokenAt: number | undefined;
-  const say = (words: string): void => void console.complain(withoutUnseen(`${words}\n`)).catch(() => {});
+  const printNote = (words: string): void =>
+    void console.writeError(withoutUnseen(`${words}\n`)).catch(() => {});
   return {
     signal: console.interrupted,
     onHeard() {
-      if (brokenAt !== undefined) say("reconnected");
-      [isHeard, brokenAt] = [true, undefined];
+      if (brokenAt !== undefined) printNote("reconnected");
+      [hasConnected, brokenAt] = [true, undefined];
     },
     onBreak(failure) {
-      if (!isHeard || performance.now() - (brokenAt ?? Infinity) > awayMsMax) throw failure;
-      if (brokenAt === undefined) say(`${failure.problem.message}; trying again for ${formatAge(awayMsMax)}`);
+      if (!hasConnected || performance.now() - (brokenAt ?? Infinity) > reconnectTimeoutMs) throw failure;
+      if (brokenAt === undefined)
+        printNote(`${failure.problem.message}; trying again for ${formatAge(reconnectTimeoutMs)}`);
       brokenAt ??= performance.now();
     },
   };
@@ -189,7 +191,7 @@ async function printProblems(
   if (view === undefined) return;
   const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
   for (const [name, words] of problemFacts(view, problems))
-    await console.complain(`${name}: ${words.replace(unseenPattern, " ")}\n`);
+    await console.writeError(`${name}: ${words.replace(unseenPattern, " ")}\n`);
 }
 
 /** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */

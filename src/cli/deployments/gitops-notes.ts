@@ -38,7 +38,7 @@ export async function prepareGitopsNotes(
       const { manager, note } = notes.get(name) ?? {};
       // `stop --all` and `delete --all` also stop the add-on, so nothing will revert the change.
       if (manager !== undefined && !changed.includes(manager))
-        await context.console.complain(`note: ${name}: ${note}\n`);
+        await context.console.writeError(`note: ${name}: ${note}\n`);
     }
   };
 }

@@ -44,7 +44,7 @@ export function registerInspect(program: Program, context: CliContext): void {
           : withProblems(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
-          await context.console.complain(`note: ${withheldWords}; this manifest cannot be applied\n`);
+          await context.console.writeError(`note: ${withheldWords}; this manifest cannot be applied\n`);
         // The YAML library is needed only for `--manifest`.
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;

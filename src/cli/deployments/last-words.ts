@@ -15,10 +15,10 @@ import type { CliContext } from "../terminal/console.ts";
 const linesMax = 5;
 const lineLengthMax = 300;
 /** Total timeout for all log requests, so that fetching the output does not delay the error itself. */
-const patienceMs = 3_000;
+const logTimeoutMs = 3_000;
 
-function patience({ console }: CliContext): AbortSignal {
-  return AbortSignal.any([console.interrupted, AbortSignal.timeout(patienceMs)]);
+function logTimeoutSignal({ console }: CliContext): AbortSignal {
+  return AbortSignal.any([console.interrupted, AbortSignal.timeout(logTimeoutMs)]);
 }
 
 /**
@@ -30,17 +30,17 @@ export async function printCrashOutput(
   client: MusterClient,
   keys: readonly DeploymentKey[],
 ): Promise<void> {
-  const signal = patience(context);
+  const signal = logTimeoutSignal(context);
   for (const key of keys) {
     if (signal.aborted) return;
     const view = await client.inspect(key).catch(() => undefined);
     if (view === undefined) continue;
     const words =
       view.job !== undefined
-        ? await ofRun(client, view, failedRun(view.job), signal)
-        : (await ofVersion(client, view, view.rollout?.failure?.version, signal)) ||
-          (await ofReplica(client, view, signal));
-    if (words !== "") await context.console.complain(words);
+        ? await outputOfRun(client, view, failedRun(view.job), signal)
+        : (await outputOfVersion(client, view, view.rollout?.failure?.version, signal)) ||
+          (await outputOfReplica(client, view, signal));
+    if (words !== "") await context.console.writeError(words);
   }
 }
 
@@ -50,8 +50,8 @@ export async function printRunCrashOutput(
   key: DeploymentKey,
   run: number,
 ): Promise<void> {
-  const words = await ofRun(client, key, run, patience(context));
-  if (words !== "") await context.console.complain(words);
+  const words = await outputOfRun(client, key, run, logTimeoutSignal(context));
+  if (words !== "") await context.console.writeError(words);
 }
 
 /**
@@ -63,7 +63,7 @@ function failedRun({ working, last }: JobView): number | undefined {
   return last?.result === "ok" ? undefined : last?.number;
 }
 
-async function ofRun(
+async function outputOfRun(
   client: MusterClient,
   key: DeploymentKey,
   run: number | undefined,
@@ -83,12 +83,12 @@ export async function failedVersionWords(
   view: DeploymentView,
   versions: readonly (number | undefined)[] = [view.rollout?.failure?.version],
 ): Promise<string> {
-  const signal = patience(context);
-  const all = await Promise.all(versions.map((version) => ofVersion(client, view, version, signal)));
+  const signal = logTimeoutSignal(context);
+  const all = await Promise.all(versions.map((version) => outputOfVersion(client, view, version, signal)));
   return all.map((words) => (words === "" ? "" : `\n${words}`)).join("");
 }
 
-async function ofVersion(
+async function outputOfVersion(
   client: MusterClient,
   view: DeploymentView,
   version: number | undefined,
@@ -99,7 +99,11 @@ async function ofVersion(
   return text === "" ? "" : `last output of version ${version} of ${deploymentName(view)}:\n${text}`;
 }
 
-async function ofReplica(client: MusterClient, view: DeploymentView, signal: AbortSignal): Promise<string> {
+async function outputOfReplica(
+  client: MusterClient,
+  view: DeploymentView,
+  signal: AbortSignal,
+): Promise<string> {
   const failed = view.replicas
     .flatMap(({ replica, containers }) => containers.map((container) => ({ replica, container })))
     .find(({ container }) => (container.exitCode ?? 0) !== 0);

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { runAgainst, type Ran } from "../testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 let folder: string;
@@ -27,7 +27,7 @@ async function file(name: string, text: string): Promise<string> {
   return path;
 }
 
-const muster = (...words: readonly string[]): Promise<Ran> => runAgainst(node.socketPath, words);
+const muster = (...words: readonly string[]): Promise<CliResult> => runAgainst(node.socketPath, words);
 
 test("a Compose project's name is the namespace unless -n is given", async () => {
   const path = await file("compose.yaml", compose);

@@ -53,15 +53,15 @@ export async function writeManifests(
   await showManifests(context, flags, declarations);
   if (flags.json === true) return;
   for (const spec of deploymentsIn(declarations))
-    for (const path of untoldFiles(spec))
-      await context.console.complain(
+    for (const path of omittedSecretPaths(spec))
+      await context.console.writeError(
         withoutUnseen(
           `note: ${deploymentName(spec)}: the content of ${path} is secret and is omitted; applying this manifest keeps the current content, and muster manifest --seal includes it encrypted\n`,
         ),
       );
 }
 
-function untoldFiles({ template }: DeploymentSpec): readonly string[] {
+function omittedSecretPaths({ template }: DeploymentSpec): readonly string[] {
   return [...template.initContainers, ...template.containers].flatMap(({ files }) =>
     files.filter((file) => file.content !== toldContent(file)).map(({ path }) => path),
   );

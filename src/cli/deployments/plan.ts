@@ -17,7 +17,7 @@ import {
   pullOption,
   readChosen,
 } from "./applying-flags.ts";
-import { noteWords, tellLeftOver } from "./applying-words.ts";
+import { noteWords, printOrphanNotes } from "./applying-words.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program
@@ -46,7 +46,7 @@ export function registerPlan(program: Program, context: CliContext): void {
         context,
       );
       const { changes, left, refusals } = await plan(connect(flags, context), declared, options);
-      await tellLeftOver(context, flags, left);
+      await printOrphanNotes(context, flags, left);
       await show(context, flags, changes.map(jsonOf), () => formatChanges(changes));
       if (refusals.length > 0) throw new SeveralFailures(refusals);
       if (changes.some(({ action }) => action !== "none")) context.exitCode = exitCodes.changes;
@@ -79,7 +79,7 @@ function portLine({ port, holder }: { readonly port: string; readonly holder: st
 function lineOf({ path, before, after }: Difference): string {
   if (before === after) return `  ${path}: changes\n`;
   if (before?.includes("\n") === true || after?.includes("\n") === true)
-    return `  ${path}: ${textWords(before)} -> ${textWords(after)}${firstOther(before, after)}\n`;
+    return `  ${path}: ${textWords(before)} -> ${textWords(after)}${formatFirstDifference(before, after)}\n`;
   return `  ${path}: ${valueWords(before)} -> ${valueWords(after)}\n`;
 }
 
@@ -97,7 +97,7 @@ function textWords(text: string | undefined): string {
   return lines === 1 ? "1 line" : `${lines} lines`;
 }
 
-function firstOther(before: string | undefined, after: string | undefined): string {
+function formatFirstDifference(before: string | undefined, after: string | undefined): string {
   if (before === undefined || after === undefined) return "";
   const old = before.split("\n");
   const recent = after.split("\n");

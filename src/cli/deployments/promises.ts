@@ -16,7 +16,7 @@ export function registerPromises(program: Program, context: CliContext): void {
       const answer = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
       await show(context, flags, answer, formatPromises);
       if (flags.json !== true && answer.unreachable.length > 0)
-        await context.console.complain(`skipped unreachable nodes: ${answer.unreachable.join(", ")}\n`);
+        await context.console.writeError(`skipped unreachable nodes: ${answer.unreachable.join(", ")}\n`);
     });
 }
 

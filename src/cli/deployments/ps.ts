@@ -29,7 +29,7 @@ export function registerPs(program: Program, context: CliContext): void {
         formatDeployments,
       );
       if (views.length === 0 && namespace !== undefined && flags.json !== true)
-        await tellOthers(context, client, namespace);
+        await printOtherNamespaces(context, client, namespace);
     });
 }
 
@@ -40,12 +40,16 @@ const namedMax = 5;
  * Names the namespaces that have deployments. A Compose project gets its own namespace, so users often look
  * for its services in the wrong one.
  */
-async function tellOthers({ console }: CliContext, client: MusterClient, namespace: string): Promise<void> {
+async function printOtherNamespaces(
+  { console }: CliContext,
+  client: MusterClient,
+  namespace: string,
+): Promise<void> {
   const others = [...new Set((await client.deployments(undefined)).map((view) => view.namespace))].toSorted();
   const [first] = others;
   if (first === undefined) return;
   const named = `${others.slice(0, namedMax).join(", ")}${others.length > namedMax ? " and others" : ""}`;
-  await console.complain(
+  await console.writeError(
     `note: the namespace ${namespace} is empty, but there are deployments in ${named}: use -n ${first}, or -A for all namespaces\n`,
   );
 }
@@ -73,7 +77,7 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
       view.name,
       `${view.running}/${view.desired}`,
       ...(hasScale ? [scaleCell(view)] : []),
-      heldImages(view).join(","),
+      runningImages(view).join(","),
       [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),
@@ -88,9 +92,9 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
  * in use, without the cause.
  */
 function statusCell(view: JudgedDeployment): string {
-  const isTold = view.troubles.some(({ kind }) => kind === "version-failed");
+  const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
   const stays = stayWords(view.spec.template, formatReason).map((words) =>
-    isTold ? words.replace(/:.*/s, "") : words,
+    isFailureShown ? words.replace(/:.*/s, "") : words,
   );
   return [statusWords(view, view.troubles), ...stays].join("; ");
 }
@@ -109,7 +113,7 @@ function scaleCell({ scale }: DeploymentView): string {
  * Returns the images that the replicas run, with the declared image last. Without replicas, returns only the
  * declared image.
  */
-function heldImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
+function runningImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
   const held = new Set(replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash));
   const former = (rollout?.former ?? [])
     .filter((one) => held.has(one.templateHash))

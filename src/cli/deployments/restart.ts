@@ -26,7 +26,7 @@ import { replicaTarget, type Target } from "../terminal/target.ts";
 import { waitUntilRestarted } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
 import { pullOption } from "./applying-flags.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 
 interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
@@ -48,7 +48,7 @@ export function registerRestart(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);
       if (name === undefined) {
-        if (flags.container !== undefined) throw containerAlone();
+        if (flags.container !== undefined) throw containerWithoutReplicaError();
         await restartNamespace(context, flags);
         return;
       }
@@ -60,7 +60,7 @@ export function registerRestart(program: Program, context: CliContext): void {
         );
       if (replica !== undefined) await restartOne(context, { key, replica }, flags);
       else if (flags.container === undefined) await restartAll(context, key, flags);
-      else throw containerAlone();
+      else throw containerWithoutReplicaError();
     });
 }
 
@@ -85,15 +85,15 @@ async function warnOfUnnamedData(
     unnamedDataProblem(
       "the restart",
       promises.filter((one) => names.has(deploymentName(one))),
-    ) ?? uncheckedDataProblem("the restart", await silentHosts(client, keys, unreachable));
+    ) ?? uncheckedDataProblem("the restart", await unresponsiveHosts(client, keys, unreachable));
   if (loss === undefined) return;
   const warning = harmless(`${loss.message}; muster restart NAME/REPLICA keeps them`);
-  if (console.terminal === undefined) await console.complain(`note: ${warning}\n`);
+  if (console.terminal === undefined) await console.writeError(`note: ${warning}\n`);
   else await confirm(console, warning, discardOption[0]);
 }
 
 /** Returns the names of the live machines among `unreachable` that have replicas of these deployments. */
-async function silentHosts(
+async function unresponsiveHosts(
   client: MusterClient,
   keys: readonly Target["key"][],
   unreachable: readonly string[],
@@ -108,7 +108,7 @@ async function silentHosts(
   return silent.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
 }
 
-function containerAlone(): Error {
+function containerWithoutReplicaError(): Error {
   return usageFailure("--container needs a replica", "specify one as NAME/REPLICA");
 }
 
@@ -118,10 +118,10 @@ async function restartNamespace(
 ): Promise<void> {
   const client = connect(flags, context);
   const all = allKnown(await allOf(client, flags.namespace), "nothing was restarted");
-  const ended = all.filter(hasEndedWell);
+  const ended = all.filter(hasSucceeded);
   if (flags.json !== true)
     for (const name of ended.map(deploymentName))
-      await context.console.complain(
+      await context.console.writeError(
         `note: ${name} has completed and was skipped; muster restart ${name} runs it again\n`,
       );
   const others = all.filter((view) => !ended.includes(view));
@@ -135,7 +135,7 @@ async function restartNamespace(
  * Returns whether the deployment has completed successfully. `restart --all` skips these: a migration would
  * run a second time, while its database is also restarting.
  */
-function hasEndedWell({ desired, replicas, spec, job }: DeploymentView): boolean {
+function hasSucceeded({ desired, replicas, spec, job }: DeploymentView): boolean {
   if (spec.job !== undefined)
     return spec.job.schedule === undefined && job?.working === undefined && job?.last?.result === "ok";
   return (
@@ -158,7 +158,7 @@ async function restartOne(
   const before = view.replicas.find((one) => one.replica === replica)?.restarts ?? 0;
   await client.restartReplica(key, replica, flags.container);
   if (flags.wait === true)
-    await watchedWait(context, flags.timeout, (options) =>
+    await waitWithProgress(context, flags.timeout, (options) =>
       waitUntilRestarted(client, key, { replica, before }, options),
     );
   const done = { ...key, replica, restarted: true };

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
-import { runAgainst, type Ran } from "../testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 
@@ -11,7 +11,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function muster(words: string, input = ""): Promise<Ran> {
+function muster(words: string, input = ""): Promise<CliResult> {
   return runAgainst(node.socketPath, words.split(" "), input);
 }
 

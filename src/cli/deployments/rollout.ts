@@ -29,7 +29,7 @@ const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 
 export function registerRollout(program: Program, context: CliContext): void {
   const rollout = program.command("rollout").helpCommand(false);
-  const look = async (
+  const showRollout = async (
     name: string,
     flags: Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true },
     format: (view: DeploymentView, rollout: RolloutView) => string,
@@ -42,7 +42,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     const words = flags.json === true ? "" : await failedVersionWords(context, client, view, failed?.(known));
     await show(context, flags, known, () => format(view, known) + words);
   };
-  const steer = async (
+  const changeRollout = async (
     name: string,
     flags: Parameters<typeof connect>[0] & WriteFlags & { readonly namespace: string },
     change: RolloutChange,
@@ -69,13 +69,13 @@ export function registerRollout(program: Program, context: CliContext): void {
     .command("status")
     .description("show the progress of the current rollout, the replicas it waits for, and failures")
     .argument(...nameWords)
-    .action((name, _options, command) => look(name, command.optsWithGlobals(), formatStatus));
+    .action((name, _options, command) => showRollout(name, command.optsWithGlobals(), formatStatus));
   rollout
     .command("history")
     .description("list the versions with their declaration time and outcome")
     .argument(...nameWords)
     .action((name, _options, command) =>
-      look(name, command.optsWithGlobals(), formatHistory, failedVersions),
+      showRollout(name, command.optsWithGlobals(), formatHistory, failedVersions),
     );
   rollout
     .command("undo")
@@ -89,7 +89,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .option("--wait", "wait until all replicas run that version")
     .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action((name, { to }, command) =>
-      steer(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
+      changeRollout(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
     );
   rollout
     .command("pause")
@@ -112,7 +112,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .argument(...nameWords)
     .option("--wait", "wait until all replicas run the declared version")
     .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
-    .action((name, _options, command) => steer(name, command.optsWithGlobals(), { kind: "resume" }));
+    .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
 }
 
 /** Returns a note for each secret or config whose newest version the deployment has declined. */
@@ -223,8 +223,8 @@ function formatHistory(
   };
   // Former versions can be out of order: a cancelled update is added to them before the version that it was
   // going to replace.
-  const told = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
-  const all = [...told.toSorted((a, b) => a.version - b.version), current];
+  const formerVersions = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
+  const all = [...formerVersions.toSorted((a, b) => a.version - b.version), current];
   return formatTable(
     ["VERSION", "DECLARED", "IMAGE", "OUTCOME"],
     all.map((one) => [

@@ -130,7 +130,7 @@ export function typedIn(command: { getOptionValue(name: string): unknown }): Typ
 }
 
 /** Like `typedIn`, but ignores default values. */
-export function reallyTypedIn(
+export function explicitlyTypedIn(
   command: Parameters<typeof typedIn>[0] & { getOptionValueSource(name: string): unknown },
 ): Typed {
   return (one) =>

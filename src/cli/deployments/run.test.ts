@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { runAgainst, type Ran } from "../testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 let directory: string;
@@ -16,7 +16,7 @@ afterAll(() => node.close());
 function muster(
   args: readonly string[],
   { input = "", socket = node.socketPath }: { readonly input?: string; readonly socket?: string } = {},
-): Promise<Ran> {
+): Promise<CliResult> {
   return runAgainst(socket, args, input);
 }
 

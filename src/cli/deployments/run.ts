@@ -5,7 +5,7 @@ import { scrapeNotes } from "../../applying/deployments/scrape-notes.ts";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
-import { reallyTypedIn, runCommand, typedIn } from "./run-flags.ts";
+import { explicitlyTypedIn, runCommand, typedIn } from "./run-flags.ts";
 import { specOfRun } from "./run-manifest.ts";
 import { showWrites } from "./writes.ts";
 import { parseImage } from "../../manifest/fields.ts";
@@ -17,7 +17,7 @@ export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
     const given = command.optsWithGlobals();
     const note = async (text: string): Promise<void> => {
-      if (given.json !== true) await context.console.complain(`note: ${text}\n`);
+      if (given.json !== true) await context.console.writeError(`note: ${text}\n`);
     };
     const { from, container, rm, timeout } = options;
     if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
@@ -27,7 +27,7 @@ export function registerRun(program: Program, context: CliContext): void {
       const words = image === undefined ? args : [image, ...args];
       const origin =
         from === undefined ? { image: imageOf(image), command: args } : { from, container, command: words };
-      const line = { ...origin, namespace: given.namespace, typed: reallyTypedIn(command), note };
+      const line = { ...origin, namespace: given.namespace, typed: explicitlyTypedIn(command), note };
       // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
       try {

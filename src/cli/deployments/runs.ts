@@ -18,7 +18,7 @@ import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { printRunCrashOutput } from "./last-words.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 
 const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 const timeoutOption = [
@@ -49,8 +49,8 @@ export function registerRuns(program: Program, context: CliContext): void {
       const [listed, view] = await Promise.all([client.runs(key), client.inspect(key)]);
       await show(context, flags, listed, () => formatRuns(listed, zoneOf(view)));
     });
-  const over = (client: MusterClient, key: DeploymentKey, run: number, timeoutMs = Infinity) =>
-    watchedWait(context, timeoutMs, (wait) => waitUntilOver(client, key, run, wait));
+  const waitForRun = (client: MusterClient, key: DeploymentKey, run: number, timeoutMs = Infinity) =>
+    waitWithProgress(context, timeoutMs, (wait) => waitUntilOver(client, key, run, wait));
   runs
     .command("begin")
     .description("start a run now, in addition to the scheduled runs")
@@ -68,7 +68,7 @@ export function registerRuns(program: Program, context: CliContext): void {
         await show(context, flags, { ...key, ...answer }, () => `${about} begins\n`);
         return;
       }
-      const run = await over(client, key, number, options.timeout);
+      const run = await waitForRun(client, key, number, options.timeout);
       if (run.result !== "ok") {
         if (flags.json !== true) await printRunCrashOutput(context, client, key, run.number);
         throw runFailure(key, run);
@@ -87,7 +87,7 @@ export function registerRuns(program: Program, context: CliContext): void {
       const key = deploymentTarget(name, flags.namespace);
       const answer = await client.endRun(key);
       const number = defined(answer.run, "the number of the run");
-      if (options.wait === true) await over(client, key, number, options.timeout);
+      if (options.wait === true) await waitForRun(client, key, number, options.timeout);
       const words = `${deploymentName(key)}: run ${number} ${options.wait === true ? "has ended" : "ends"}\n`;
       await show(context, flags, { ...key, ...answer }, () => words);
     });

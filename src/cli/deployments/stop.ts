@@ -9,7 +9,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilWhole } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerStop(program: Program, context: CliContext): void {
@@ -40,7 +40,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const answer = await client.scale(key, 0);
       await noteGitops([{ key, answer }]);
       if (options.wait === true)
-        await watchedWait(context, options.timeout, (wait) => waitUntilWhole(client, key, answer, wait));
+        await waitWithProgress(context, options.timeout, (wait) => waitUntilWhole(client, key, answer, wait));
       const stopped = { ...key, ...answer, replicasBefore: desired };
       await show(context, flags, stopped, () => stopLine({ key, answer }, desired, options.wait === true));
     });

@@ -9,5 +9,7 @@ export async function noteUnknown(
 ): Promise<void> {
   const names = listed.filter((one) => !isKnown(one)).map(deploymentName);
   if (names.length > 0)
-    await console.complain(`note: this list may be incomplete: no leader of ${names.join(", ")} responds\n`);
+    await console.writeError(
+      `note: this list may be incomplete: no leader of ${names.join(", ")} responds\n`,
+    );
 }

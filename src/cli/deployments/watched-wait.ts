@@ -3,7 +3,7 @@ import { ProgressLine } from "../terminal/progress-line.ts";
 import type { WaitOptions } from "../../client/waiting/wait.ts";
 
 /** Runs a wait while showing its progress on one terminal line, and clears the line afterwards. */
-export async function watchedWait<T>(
+export async function waitWithProgress<T>(
   context: CliContext,
   timeoutMs: number,
   wait: (options: WaitOptions) => Promise<T>,

@@ -11,7 +11,7 @@ import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";
 import { noteWords, stayingWords } from "./applying-words.ts";
 import { printCrashOutput } from "./last-words.ts";
-import { watchedWait } from "./watched-wait.ts";
+import { waitWithProgress } from "./watched-wait.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -37,11 +37,11 @@ export async function showWrites(
   if (flags.json !== true)
     for (const write of writes)
       for (const note of write.end === undefined ? notesOf(write) : [])
-        await context.console.complain(withoutUnseen(`note: ${deploymentName(write.key)}: ${note}\n`));
+        await context.console.writeError(withoutUnseen(`note: ${deploymentName(write.key)}: ${note}\n`));
   const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
   const { arrived, missed }: Waited =
     flags.wait === true && !isCutOff
-      ? await watchedWait(context, flags.timeout, (options) =>
+      ? await waitWithProgress(context, flags.timeout, (options) =>
           waitForAll(client, writes, { ...options, ...work }),
         )
       : { arrived: writes.map((write) => ({ write, reached: "accepted" })), missed: [] };
@@ -52,9 +52,9 @@ export async function showWrites(
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
     for (const { write } of arrived.filter(isUpdated))
-      await context.console.complain(withoutUnseen(`note: ${stayingWords(write)}\n`));
+      await context.console.writeError(withoutUnseen(`note: ${stayingWords(write)}\n`));
   if (flags.json !== true && untried.length > 0)
-    await context.console.complain(withoutUnseen(`note: skipped: ${someOf(untried)}\n`));
+    await context.console.writeError(withoutUnseen(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
   if (failures.length === 1) throw failures[0];
 }

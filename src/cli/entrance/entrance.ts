@@ -13,7 +13,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { groups } from "../words/groups.ts";
 import { ingressParent, registerCertificate } from "./certificate.ts";
-import { formatHost, formatNames, type Shown } from "./names.ts";
+import { formatHost, formatNames, type IngressReport } from "./names.ts";
 import { registerPassword } from "./password.ts";
 import { registerRelease } from "./release.ts";
 
@@ -34,7 +34,7 @@ function registerIngress(program: Program, context: CliContext): void {
     .action(async (host, _options, command) => {
       const flags = command.optsWithGlobals();
       const namespace = givenNamespace(command, flags, context);
-      const shown = await lookAt(connect(flags, context), namespace, host);
+      const shown = await readStatus(connect(flags, context), namespace, host);
       await show(context, flags, shown, () =>
         host === undefined ? formatNames(shown, namespace, Date.now()) : formatHost(shown, Date.now()),
       );
@@ -52,11 +52,11 @@ function parseHost(text: string): Outcome<string, string> {
   return host.ok ? host : refused("is not a host name such as shop.example.org");
 }
 
-async function lookAt(
+async function readStatus(
   client: MusterClient,
   namespace: string | undefined,
   host: string | undefined,
-): Promise<Shown> {
+): Promise<IngressReport> {
   const ingressControllers = new IngressControllers(client);
   const [deployments, reading] = await Promise.all([
     client.deployments(namespace),
@@ -99,9 +99,10 @@ function rowsOfHost(
   namespace: string | undefined,
 ): readonly NameRow[] {
   const own = all.filter((row) => row.host === host);
-  const isWhole = own.some(({ name }) => name === host);
+  const coversAllPaths = own.some(({ name }) => name === host);
   const wildcard = host.replace(/^[^.]+/, "*");
-  const rows = isWhole || wildcard === host ? own : [...own, ...all.filter((row) => row.host === wildcard)];
+  const rows =
+    coversAllPaths || wildcard === host ? own : [...own, ...all.filter((row) => row.host === wildcard)];
   if (rows.length > 0) return rows;
   throw new ProblemError({
     code: "not-found",

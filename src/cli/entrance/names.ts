@@ -17,15 +17,15 @@ import { addingHelp, type IngressProblem } from "../../client/entrance/troubles.
 import { formatFacts, formatTable } from "../terminal/table.ts";
 
 /** The output of `--json`. */
-export interface Shown {
+export interface IngressReport {
   readonly entrance: IngressReading["kind"];
   readonly names: readonly NameRow[];
-  readonly machines: readonly ShownMachine[];
+  readonly machines: readonly MachineReport[];
   readonly troubles: readonly IngressProblem[];
   readonly notes: readonly string[];
 }
 
-export interface ShownMachine {
+export interface MachineReport {
   readonly node: string;
   readonly isOrdering?: boolean;
   readonly countedMs?: number;
@@ -34,20 +34,20 @@ export interface ShownMachine {
 
 const upper = (title: string): string => title.toUpperCase();
 
-export function formatNames(shown: Shown, namespace: string | undefined, nowMs: number): string {
+export function formatNames(shown: IngressReport, namespace: string | undefined, nowMs: number): string {
   if (shown.names.length === 0) {
     const none = `no deployment${namespace === undefined ? "" : ` in the namespace ${namespace}`} has a host name`;
     const how = "next: add a host name to a manifest, such as hosts: [shop.example.org]\n";
     const absent = `note: the ingress is not installed\nnext: ${addingHelp.next}\n`;
     const hidden = shown.entrance === "read" ? { ...shown, notes: [] } : shown;
-    return `${none}\n${how}${shown.entrance === "absent" ? absent : ""}${below(hidden)}`;
+    return `${none}\n${how}${shown.entrance === "absent" ? absent : ""}${formatFooter(hidden)}`;
   }
   const { titles, figureTitles, rows } = namesTable(shown.names, nowMs);
   const cells = rows.map(({ words, figures }) => [...words, ...figures]);
-  return formatTable([...titles, ...figureTitles].map(upper), cells) + below(shown);
+  return formatTable([...titles, ...figureTitles].map(upper), cells) + formatFooter(shown);
 }
 
-export function formatHost(shown: Shown, nowMs: number): string {
+export function formatHost(shown: IngressReport, nowMs: number): string {
   const orderer = shown.machines.find(({ isOrdering }) => isOrdering)?.node;
   const parts = shown.names.map((row) => {
     const { served } = row.certificate ?? {};
@@ -59,20 +59,20 @@ export function formatHost(shown: Shown, nowMs: number): string {
       ["valid", served ? [served.notBeforeMs, served.notAfterMs].map(momentWords).join(" to ") : ""],
       ["requested by", row.certificate === undefined || served?.isOwn ? "" : (orderer ?? "")],
     ];
-    const said = formatFacts(facts.filter(([, value]) => value !== ""));
-    const leads = row.takenBy === undefined && row.kind !== "closed";
-    return shown.machines.length === 0 || !leads
-      ? said
-      : `${said}\n${machinesTable(row, shown.machines, nowMs)}${backendsTable(row)}`;
+    const summary = formatFacts(facts.filter(([, value]) => value !== ""));
+    const isRouted = row.takenBy === undefined && row.kind !== "closed";
+    return shown.machines.length === 0 || !isRouted
+      ? summary
+      : `${summary}\n${machinesTable(row, shown.machines, nowMs)}${backendsTable(row)}`;
   });
-  return parts.join("\n") + below(shown);
+  return parts.join("\n") + formatFooter(shown);
 }
 
 function momentWords(atMs: number): string {
   return new Date(atMs).toISOString().replace(/\.\d+Z$/, "Z");
 }
 
-function machinesTable(row: NameRow, machines: readonly ShownMachine[], nowMs: number): string {
+function machinesTable(row: NameRow, machines: readonly MachineReport[], nowMs: number): string {
   const rows = machines.map(({ node, silence }) => {
     const one = row.machines.find((other) => other.node === node);
     if (one === undefined)
@@ -119,7 +119,7 @@ function backendsTable({ machines }: NameRow): string {
     : `\n${formatTable(["REPLICA", "MACHINE", "ADDRESS", "STATE", "SEEN FROM"], rows)}`;
 }
 
-function below({ notes, troubles: problems }: Shown): string {
+function formatFooter({ notes, troubles: problems }: IngressReport): string {
   const lines = [
     ...notes.map((note) => `note: ${note}\n`),
     // Consecutive problems with the same hint print it only once.

@@ -2,7 +2,7 @@
  * `muster ingress password`: prints an entry for the `users` field of a host. It does not contact an agent.
  */
 import { userPattern } from "../../model/entrance/site-values.ts";
-import { givenContent, onlyLineOf } from "../configs/given-content.ts";
+import { readContent, onlyLineOf } from "../configs/given-content.ts";
 import { show } from "../root.ts";
 import type { ingressParent } from "./certificate.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -31,7 +31,7 @@ export function registerPassword(ingress: ReturnType<typeof ingressParent>, cont
           "do not pass the password as an argument: the command prompts for it",
         );
       const name = `${user}'s password`;
-      const password = await givenContent(context.console, {
+      const password = await readContent(context.console, {
         kind: "secret",
         name,
         file: undefined,

@@ -60,7 +60,7 @@ function registerSave(image: ImageCommand, context: CliContext): void {
         for await (const piece of pieces) await context.console.write(piece);
         return;
       }
-      const bytes = await written(output, pieces, signal);
+      const bytes = await writeAtomically(output, pieces, signal);
       await show(context, flags, { path: resolve(output), bytes }, () => `${output}: ${formatSize(bytes)}\n`);
     });
 }
@@ -85,7 +85,7 @@ function registerPush(image: ImageCommand, context: CliContext): void {
  * Writes the file atomically and returns its length. An existing file stays until the new one is complete. A
  * pipe or device is written directly.
  */
-async function written(
+async function writeAtomically(
   path: string,
   pieces: AsyncIterable<Uint8Array>,
   interrupted: AbortSignal,
@@ -96,7 +96,7 @@ async function written(
   const real = known === undefined ? path : realpathSync(path);
   const target = isFile ? `${real}.${Bun.randomUUIDv7()}.part` : path;
   try {
-    const bytes = await writtenTo(target, isFile ? "wx" : "w", pieces);
+    const bytes = await writeChunks(target, isFile ? "wx" : "w", pieces);
     if (isFile) renameSync(target, real);
     return bytes;
   } catch (error) {
@@ -108,7 +108,7 @@ async function written(
   }
 }
 
-async function writtenTo(
+async function writeChunks(
   path: string,
   flags: "w" | "wx",
   pieces: AsyncIterable<Uint8Array>,

@@ -36,7 +36,7 @@ async function image(args: readonly string[], isTerminal = false): Promise<Ran> 
     exitCode: 0,
     console: {
       write: async (data) => void (out += text(data)),
-      complain: async (data) => void (errors += text(data)),
+      writeError: async (data) => void (errors += text(data)),
       input: async function* () {},
       interrupted: new AbortController().signal,
       terminal: isTerminal ? terminal : undefined,

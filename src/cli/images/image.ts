@@ -11,13 +11,13 @@ import { formatAge } from "../../format/duration.ts";
 
 export function registerImage(program: Program, context: CliContext): void {
   const image = createImageCommand(program);
-  registerLooks(image, context);
+  registerQueries(image, context);
   registerImagePull(image, context);
   registerImageArchives(image, context);
   registerRemovals(image, context);
 }
 
-function registerLooks(image: ImageCommand, context: CliContext): void {
+function registerQueries(image: ImageCommand, context: CliContext): void {
   image
     .command("ls")
     .description("list the images on this node")

@@ -76,7 +76,10 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
             "specify only the volume name, without a replica or --from",
           );
         await mover.move({ namespace: key.namespace, volume: key.name });
-      } else await mover.telling(mover.moveReplicas(view, chosen(view, replica, options)));
+      } else
+        await mover.reportCompletedOnFailure(
+          mover.moveReplicas(view, selectReplicas(view, replica, options)),
+        );
       const nothing = `${deploymentName(key)}: the data is already on ${options.to}\n`;
       await show(
         context,
@@ -107,18 +110,18 @@ async function deploymentUnlessShared(
   }
 }
 
-type Home = NonNullable<DeploymentView["homes"]>[number];
+type DataLocation = NonNullable<DeploymentView["homes"]>[number];
 
 /**
  * Selects the replicas whose data should move. If no node has data, the request is still sent so that the
  * agent can explain why.
  */
-function chosen(
+function selectReplicas(
   view: DeploymentView,
   replica: number | undefined,
   { from, to }: { readonly from?: string; readonly to?: string },
 ): readonly { readonly replica?: number }[] {
-  const isAt = ({ node, nodeName }: Home, wanted: string): boolean =>
+  const isAt = ({ node, nodeName }: DataLocation, wanted: string): boolean =>
     isSameName(nodeName, wanted) || (wanted.length >= 4 && node.startsWith(wanted));
   const all = (view.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
   if (all.length === 0) return [replica === undefined ? {} : { replica }];
@@ -156,7 +159,7 @@ export class Mover {
     const tried = new Set<string>();
     const attempt = (work: Promise<void>): Promise<void> =>
       work.catch((error: unknown) => {
-        if (error instanceof Stayed || (error instanceof ProblemError && isOfOneMove(error.problem)))
+        if (error instanceof Stayed || (error instanceof ProblemError && affectsOnlyOneMove(error.problem)))
           stayed.push(error.problem);
         // Ignore not-found: the deployment was deleted in the meantime, or this machine's copy was abandoned.
         else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
@@ -193,18 +196,18 @@ export class Mover {
    * Awaits `work`. If it fails, prints the moves that completed earlier before rethrowing; they are not
    * rolled back.
    */
-  async telling(work: Promise<void>): Promise<void> {
+  async reportCompletedOnFailure(work: Promise<void>): Promise<void> {
     try {
       await work;
     } catch (error) {
-      await this.#context.console.complain(this.moved.map(movedWords).join(""));
+      await this.#context.console.writeError(this.moved.map(movedWords).join(""));
       throw error;
     }
   }
 
   async moveReplicas(
     { namespace, name }: DeploymentView,
-    homes: ReturnType<typeof chosen>,
+    homes: ReturnType<typeof selectReplicas>,
     from?: string,
   ): Promise<void> {
     for (const { replica } of homes) {
@@ -223,22 +226,22 @@ export class Mover {
     }
   }
 
-  async move(whose: MoveRequest): Promise<void> {
+  async move(target: MoveRequest): Promise<void> {
     const { console } = this.#context;
     const { to, within, timeout, discardUnnamed } = this.#options;
     const line = new ProgressLine(this.#context);
-    const said = new Set<string>();
+    const printed = new Set<string>();
     const onView = async (view: MoveView): Promise<void> => {
-      const news = [...(said.size === 0 ? [beginningWords(view)] : []), ...newsOf(view)];
-      for (const words of news.filter((one) => !said.has(one))) {
-        said.add(words);
+      const news = [...(printed.size === 0 ? [beginningWords(view)] : []), ...statusMessagesOf(view)];
+      for (const words of news.filter((one) => !printed.has(one))) {
+        printed.add(words);
         await line.clear();
-        await console.complain(`${words}\n`);
+        await console.writeError(`${words}\n`);
       }
       await line.show(progressWords(view));
     };
     const request = {
-      ...whose,
+      ...target,
       ...(to === undefined ? {} : { to }),
       ...(discardUnnamed === true ? { discardUnnamed } : {}),
       ...(within === undefined ? {} : { withinMs: within }),
@@ -258,7 +261,7 @@ export class Mover {
 }
 
 /** Returns whether the problem affects only one move, so that the next may still succeed. */
-function isOfOneMove({ code }: Problem): boolean {
+function affectsOnlyOneMove({ code }: Problem): boolean {
   return code === "unplaceable" || code === "conflict" || code === "no-steward";
 }
 
@@ -272,7 +275,7 @@ function beginningWords(view: MoveView): string {
 }
 
 /** Returns the status messages for the move's current state. The caller prints each only once. */
-function newsOf(view: MoveView): readonly string[] {
+function statusMessagesOf(view: MoveView): readonly string[] {
   const { deployments, stage, passMs, reason } = view;
   const who = joined(deployments.map(({ name }) => name));
   const news: string[] = [];

@@ -47,7 +47,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       if (options.old === true) await show(context, flags, old, formatVolumes);
       else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
       if (unreachable.length > 0)
-        await context.console.complain(
+        await context.console.writeError(
           `note: this list may be incomplete: no response from ${unreachable.join(", ")}\n`,
         );
     });

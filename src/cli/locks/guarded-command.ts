@@ -5,7 +5,7 @@ import { dieBy } from "../../linux/inheritance.ts";
 import type { HeldLock } from "../../client/locks/with-lock.ts";
 import { childCommand } from "../machine/self-command.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { passedSignals, type GuardOrder } from "./lock-guard.ts";
+import { passedSignals, type GuardMessage } from "./lock-guard.ts";
 
 export class GuardedCommand {
   #until = 0;
@@ -13,13 +13,13 @@ export class GuardedCommand {
   #guard: Bun.Subprocess | undefined;
 
   /** Extends the lease. `until` is on the `sinceBootMs` clock. */
-  leased(until: number): void {
+  extendLease(until: number): void {
     this.#until = until;
-    this.#order({ until });
+    this.#send({ until });
   }
 
   /** Runs the command, and resolves with its exit code once all of its processes have exited. */
-  async run(words: readonly string[], held: HeldLock, context: CliContext): Promise<number> {
+  async run(args: readonly string[], held: HeldLock, context: CliContext): Promise<number> {
     const { env, console, inherited = { ignored: [], fds: [] } } = context;
     const isIgnored = (signal: NodeJS.Signals): boolean =>
       inherited.ignored.includes(constants.signals[signal]);
@@ -27,13 +27,13 @@ export class GuardedCommand {
     const pass = (signal: NodeJS.Signals): void => {
       if (isIgnored(signal)) return;
       // In the foreground, the terminal has already sent SIGINT and SIGQUIT to the command.
-      if (!((signal === "SIGINT" || signal === "SIGQUIT") && isInForeground())) this.#order({ signal });
+      if (!((signal === "SIGINT" || signal === "SIGQUIT") && isInForeground())) this.#send({ signal });
       else if (signal === "SIGINT") this.#sawControlC = true;
     };
     const others = passedSignals.filter((one) => one !== "SIGINT" && one !== "SIGTERM" && !isIgnored(one));
     const startGuard = () =>
       (this.#guard = Bun.spawn(
-        [...childCommand(), "internal-lock", String(this.#until), JSON.stringify(inherited), ...words],
+        [...childCommand(), "internal-lock", String(this.#until), JSON.stringify(inherited), ...args],
         {
           env: { ...env, MUSTER_LOCK: held.lock, MUSTER_LOCK_FENCE: String(held.fence) },
           stdio: ["inherit", "inherit", "inherit", ...inherited.fds],
@@ -44,7 +44,7 @@ export class GuardedCommand {
     let guard = startGuard();
     const undivert = console.divertSignals?.(pass);
     for (const signal of others) process.on(signal, pass);
-    held.signal.addEventListener("abort", () => this.#order("end"));
+    held.signal.addEventListener("abort", () => this.#send("end"));
     let code = await guard.exited;
     // The guard ignores these signals before it starts the command. If one killed the guard, the command has
     // not run yet, so a retry is safe.
@@ -63,13 +63,13 @@ export class GuardedCommand {
    * If Ctrl-C stopped the command, kills this process with SIGINT too. A shell aborts its script only in that
    * case.
    */
-  endIfInterrupted(code: number): void {
+  exitIfInterrupted(code: number): void {
     if (this.#sawControlC && code === 128 + constants.signals.SIGINT) dieBy("SIGINT");
   }
 
-  #order(order: GuardOrder): void {
+  #send(send: GuardMessage): void {
     try {
-      this.#guard?.send(order);
+      this.#guard?.send(send);
     } catch {
       // The guard has exited, and `run` will notice that next.
     }

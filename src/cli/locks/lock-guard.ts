@@ -15,12 +15,12 @@ import { lockGraceMs } from "../../client/locks/with-lock.ts";
  * A message to the guard. `until` is the lease expiry on the `sinceBootMs` clock, and `end` means that the
  * lock is lost.
  */
-export type GuardOrder = { readonly until: number } | { readonly signal: NodeJS.Signals } | "end";
+export type GuardMessage = { readonly until: number } | { readonly signal: NodeJS.Signals } | "end";
 
 export const passedSignals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"] as const;
 /** EX_TEMPFAIL from sysexits.h. */
 export const lostExitCode = 75;
-const lookMs = 100;
+const pollIntervalMs = 100;
 /** Time between SIGKILL and the lease expiry. */
 const marginMs = 300;
 /** Once the exit code is known, the command is reaped like any other descendant. */
@@ -34,7 +34,7 @@ export async function lockGuardMain([first = "", json = "", ...command]: readonl
   // Rename the process so that killing `muster` by name does not kill the guard.
   writeFileSync("/proc/self/comm", "lock-guard");
   const { ignored, fds } = JSON.parse(json) as Inheritance;
-  // The command receives terminal signals directly, and all others through a `GuardOrder`.
+  // The command receives terminal signals directly, and all others through a `GuardMessage`.
   for (const signal of [...passedSignals, "SIGTSTP", "SIGTTIN", "SIGTTOU"] as const)
     if (!ignored.includes(constants.signals[signal])) process.on(signal, () => {});
   ignoreSignals(ignored);
@@ -48,16 +48,16 @@ export async function lockGuardMain([first = "", json = "", ...command]: readonl
   const child = start(command, fds);
   if (typeof child === "number") return child;
   process.on("disconnect", () => (isLost = true));
-  process.on("message", (order: GuardOrder) => {
-    if (order === "end") isLost = true;
-    else if ("signal" in order) child.kill(order.signal);
-    else if (!isDue()) until = order.until;
+  process.on("message", (message: GuardMessage) => {
+    if (message === "end") isLost = true;
+    else if ("signal" in message) child.kill(message.signal);
+    else if (!isDue()) until = message.until;
   });
-  for (let looks = 1; child.poll() === undefined && !isDue(); looks++) {
+  for (let polls = 1; child.poll() === undefined && !isDue(); polls++) {
     wake = Promise.withResolvers();
-    await Promise.race([wake.promise, Bun.sleep(lookMs)]);
+    await Promise.race([wake.promise, Bun.sleep(pollIntervalMs)]);
     // Reap orphans that have exited.
-    if (looks % 50 === 0) descendants.signal(0, child.pid);
+    if (polls % 50 === 0) descendants.signal(0, child.pid);
   }
   const code = child.poll() ?? lostExitCode;
   const killAt = Math.min(sinceBootMs() + lockGraceMs, until - marginMs);

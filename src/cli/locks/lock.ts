@@ -14,7 +14,7 @@ import { GuardedCommand } from "./guarded-command.ts";
 import { lostExitCode } from "./lock-guard.ts";
 
 /** The default store for locks that users name without a store. */
-const commonStore = "locks";
+const defaultStore = "locks";
 
 export function registerLock(program: Program, context: CliContext): void {
   program
@@ -27,7 +27,7 @@ export function registerLock(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const target = await lockTarget(name, flags.namespace, client);
-      const whole = `${target.store.namespace}/${target.store.name}/${target.lock}`;
+      const fullName = `${target.store.namespace}/${target.store.name}/${target.lock}`;
       const waiting = new AbortController();
       const isTimed = timeout !== undefined && timeout > 0;
       const timer = isTimed ? setTimeout(() => waiting.abort(), Math.min(timeout, 2 ** 31 - 1)) : undefined;
@@ -38,16 +38,16 @@ export function registerLock(program: Program, context: CliContext): void {
         const how = holder === undefined ? "unavailable" : `held by ${holder}`;
         return new CommandFailure({
           code: "timeout",
-          message: `the lock ${whole} is ${how}${within}; the command did not run`,
+          message: `the lock ${fullName} is ${how}${within}; the command did not run`,
         });
       };
       const onWaiting = (by: string | undefined): void => {
-        const isNews = holder === undefined && by !== undefined;
+        const isFirstHolder = holder === undefined && by !== undefined;
         holder = by ?? holder;
         if (!wait || timeout === 0) throw notHeld();
-        if (isNews && context.console.terminal !== undefined)
-          void context.console.complain(
-            formatProblem({ code: "conflict", message: `waiting for ${whole}, held by ${by}` }),
+        if (isFirstHolder && context.console.terminal !== undefined)
+          void context.console.writeError(
+            formatProblem({ code: "conflict", message: `waiting for ${fullName}, held by ${by}` }),
           );
       };
       const signal = AbortSignal.any([context.console.interrupted, waiting.signal]);
@@ -55,22 +55,22 @@ export function registerLock(program: Program, context: CliContext): void {
         signal,
         onWaiting,
         now: sinceBootMs,
-        onLease: (until: number) => guarded.leased(until),
+        onLease: (until: number) => guarded.extendLease(until),
       };
       try {
         context.exitCode = await withLock(client.stores, target, options, (held) => {
           clearTimeout(timer);
           return guarded.run(words, held, context);
         });
-        guarded.endIfInterrupted(context.exitCode);
+        guarded.exitIfInterrupted(context.exitCode);
       } catch (error) {
         if (error instanceof Interrupted && waiting.signal.aborted) throw notHeld();
         if (!(error instanceof LockLost)) throw error;
         const problem = {
           code: "unreachable",
-          message: `the lock ${whole} was lost, so the command was stopped: ${error.message}`,
+          message: `the lock ${fullName} was lost, so the command was stopped: ${error.message}`,
         } as const;
-        await context.console.complain(
+        await context.console.writeError(
           flags.json === true ? `${JSON.stringify({ problem })}\n` : formatProblem(problem),
         );
         context.exitCode = lostExitCode;
@@ -81,17 +81,17 @@ export function registerLock(program: Program, context: CliContext): void {
 }
 
 /**
- * Parses a lock name. A bare name refers to the calling deployment's own store, or to `commonStore` if the
+ * Parses a lock name. A bare name refers to the calling deployment's own store, or to `defaultStore` if the
  * caller is a user.
  */
 async function lockTarget(text: string, given: string, client: MusterClient) {
   const [lock = "", store, namespace = given, ...more] = text.split("/").toReversed();
-  const areNames = [store ?? commonStore, namespace].every((name) => namePattern.test(name));
+  const areNames = [store ?? defaultStore, namespace].every((name) => namePattern.test(name));
   if (more.length > 0 || !areNames || !lockNamePattern.test(lock))
     throw usageFailure(
       `${JSON.stringify(text)} is not a valid lock name`,
       `use LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK; LOCK has ${lockNameWords}`,
     );
-  const name = store ?? (await client.self()).deployment?.split("/")[1] ?? commonStore;
+  const name = store ?? (await client.self()).deployment?.split("/")[1] ?? defaultStore;
   return { store: { namespace, name }, lock };
 }

@@ -48,7 +48,7 @@ export function registerAccess(program: Program, context: CliContext): void {
       });
       // Standard output contains only the token, so that it can be piped.
       await show(context, flags, change, () => (token ? `${change.token}\n` : changeWords(change)));
-      if (token && flags.json !== true) await context.console.complain(changeWords(change));
+      if (token && flags.json !== true) await context.console.writeError(changeWords(change));
       await noteUnreached(context, change);
     });
   access
@@ -125,7 +125,7 @@ function tokenChangeWords({ grant, before, token }: AccessChange): string {
 
 async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
   if (unreachable.length === 0) return;
-  await context.console.complain(
+  await context.console.writeError(
     `note: not reached: ${unreachable.join(", ")}. The previous access may still apply there until ${formatSpan(withinMs)} after the machine is back\n`,
   );
 }

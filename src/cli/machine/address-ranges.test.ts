@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { clashOfRanges, parseReplicaRange } from "./address-ranges.ts";
+import { rangeConflict, parseReplicaRange } from "./address-ranges.ts";
 
 test.each([
   ["172.20.0.0", "is not a range"],
@@ -14,6 +14,6 @@ test.each([
 
 test("the service range may cover part of the replica range, but not all of it", () => {
   expect(parseReplicaRange("100.64.0.0/10").ok).toBe(true);
-  expect(clashOfRanges("172.20.0.0/14", "172.20.0.0/16")).toBeUndefined();
-  expect(clashOfRanges("172.20.0.0/16", "172.20.0.0/16")).toContain("covers all");
+  expect(rangeConflict("172.20.0.0/14", "172.20.0.0/16")).toBeUndefined();
+  expect(rangeConflict("172.20.0.0/16", "172.20.0.0/16")).toContain("covers all");
 });

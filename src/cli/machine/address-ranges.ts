@@ -32,7 +32,7 @@ export function parseServiceRange(text: string): Outcome<string, string> {
 }
 
 /** Returns why the two ranges conflict, or undefined if they do not. */
-export function clashOfRanges(replicaRange: string, serviceRange: string): string | undefined {
+export function rangeConflict(replicaRange: string, serviceRange: string): string | undefined {
   const [replicas, services] = [parseIpv4Range(replicaRange), parseIpv4Range(serviceRange)];
   if (replicas === undefined || services === undefined) return undefined;
   // A smaller service range is fine, because replica address blocks are allocated around it.

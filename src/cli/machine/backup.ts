@@ -33,10 +33,10 @@ import { savedStores } from "../../backup/saved-stores.ts";
  * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
  * operator's attention.
  */
-const patienceMs = 5_000;
-const pauseMs = 200;
+const leaderTimeoutMs = 5_000;
+const pollIntervalMs = 200;
 
-export interface BackupAnswer {
+export interface BackupResult {
   readonly path: string;
   readonly bytes: number;
   readonly deployments: number;
@@ -75,7 +75,7 @@ export function registerBackup(program: Program, context: CliContext): void {
           "refusing to write private keys to a terminal",
           "specify a file, or pipe the output to another command",
         );
-      if (!isStream) refusePlace(file, options.force === true);
+      if (!isStream) checkOutputPath(file, options.force === true);
       const passphrase =
         options.passphraseFile === undefined
           ? undefined
@@ -83,31 +83,31 @@ export function registerBackup(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const fleet = await (context.remote === undefined
         ? keysOf(client, dataDirectoryOf(flags, context))
-        : farKeysOf(context.remote));
-      const told = await withStores(client, options.partial === true);
+        : remoteKeysOf(context.remote));
+      const content = await withStores(client, options.partial === true);
       const members = (await client.nodes())
         .filter(({ status }) => status !== "left")
         .map(({ name, addresses }) => ({ name, addresses }));
       const users = await usersOf(client);
       const bytes = writeBackup(
-        { fleet, members, ...told, ...(users && { people: users }) },
+        { fleet, members, ...content, ...(users && { people: users }) },
         passphrase,
         Date.now(),
       );
       if (isStream) await context.console.write(bytes);
-      else writeWhole(file, bytes);
-      const answer: BackupAnswer = {
+      else writeAtomically(file, bytes);
+      const result: BackupResult = {
         path: isStream ? file : resolve(file),
         bytes: bytes.byteLength,
-        deployments: told.deployments.length,
-        ...(told.stores && { stores: told.stores.length }),
+        deployments: content.deployments.length,
+        ...(content.stores && { stores: content.stores.length }),
         ...(users && { people: users.access.length }),
         encrypted: passphrase !== undefined,
-        stale: told.stale,
-        missing: told.missing,
+        stale: content.stale,
+        missing: content.missing,
       };
-      if (isStream) await context.console.complain(answerWords(answer));
-      else await show(context, flags, answer, answerWords);
+      if (isStream) await context.console.writeError(answerWords(result));
+      else await show(context, flags, result, answerWords);
     });
 }
 
@@ -119,7 +119,7 @@ function answerWords({
   encrypted,
   stale,
   missing,
-}: BackupAnswer): string {
+}: BackupResult): string {
   const count = deployments === 1 ? "1 deployment" : `${deployments} deployments`;
   const lines = [
     `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
@@ -157,17 +157,17 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
  * Extracts the keys from a backup that `muster` takes on the remote machine. The passphrase and the output
  * file stay on this computer.
  */
-async function farKeysOf(remote: Remote): Promise<FleetKeys> {
+async function remoteKeysOf(remote: Remote): Promise<FleetKeys> {
   // Connect first, so that the keys come from the same agent as the rest of the backup.
   const { host } = await remote.client.way();
-  return remote.ask({
+  return remote.run({
     words: ["backup", "-", "--partial"],
     bySudo: "backup - > FILE",
     read: (out) => readBackup(out, `the backup that ${host} sent`, undefined).fleet,
   });
 }
 
-interface Told {
+interface BackupContent {
   readonly deployments: readonly SavedDeployment[];
   readonly stale: readonly string[];
   readonly missing: readonly string[];
@@ -175,13 +175,13 @@ interface Told {
   readonly stores?: readonly SavedStore[];
 }
 
-async function withStores(client: MusterClient, isPartial: boolean): Promise<Told> {
-  const told = await declarations(client, isPartial);
+async function withStores(client: MusterClient, isPartial: boolean): Promise<BackupContent> {
+  const content = await collectSpecs(client, isPartial);
   const { stores, stale, missing } = await savedStores(client.stores, isPartial);
   return {
-    ...told,
-    stale: [...told.stale, ...stale],
-    missing: [...told.missing, ...missing],
+    ...content,
+    stale: [...content.stale, ...stale],
+    missing: [...content.missing, ...missing],
     ...(stores.length === 0 ? {} : { stores }),
   };
 }
@@ -190,15 +190,15 @@ async function withStores(client: MusterClient, isPartial: boolean): Promise<Tol
  * Collects the specs and quotas. Throws ProblemError if a deployment's leader does not respond, unless
  * `isPartial` is set.
  */
-async function declarations(client: MusterClient, isPartial: boolean): Promise<Told> {
+async function collectSpecs(client: MusterClient, isPartial: boolean): Promise<BackupContent> {
   const views = (await client.deployments(undefined)).filter(isWanted);
-  const giveUpAt = performance.now() + patienceMs;
-  const answers = await Promise.all(views.map((view) => untilTold(client, view, giveUpAt)));
-  const living = answers.filter((view) => view !== undefined);
+  const deadline = performance.now() + leaderTimeoutMs;
+  const results = await Promise.all(views.map((view) => waitForLeaderView(client, view, deadline)));
+  const living = results.filter((view) => view !== undefined);
   const stale = living.filter(({ freshness }) => freshness.source === "member");
   const missing = living.filter((view) => !isKnown(view));
   if (!isPartial && stale.length + missing.length > 0)
-    throw new ProblemError(silence([...stale, ...missing]));
+    throw new ProblemError(noLeaderProblem([...stale, ...missing]));
   const namespaces = await client.namespaces();
   const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
   const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
@@ -242,14 +242,14 @@ function isWanted({ status }: ListedDeployment): boolean {
  * Polls until the deployment's leader responds, and returns the last known view on timeout. Returns undefined
  * if the deployment was deleted in the meantime.
  */
-async function untilTold(
+async function waitForLeaderView(
   client: MusterClient,
   first: ListedDeployment,
-  giveUpAt: number,
+  deadline: number,
 ): Promise<ListedDeployment | undefined> {
   let view = first;
-  while (view.freshness.source !== "steward" && performance.now() < giveUpAt) {
-    await Bun.sleep(pauseMs);
+  while (view.freshness.source !== "steward" && performance.now() < deadline) {
+    await Bun.sleep(pollIntervalMs);
     try {
       view = await client.find(view);
     } catch (error) {
@@ -260,7 +260,7 @@ async function untilTold(
   return isWanted(view) ? view : undefined;
 }
 
-function silence(views: readonly ListedDeployment[]): Problem {
+function noLeaderProblem(views: readonly ListedDeployment[]): Problem {
   return {
     code: "no-steward",
     message: `no backup was written: ${views.length === 1 ? "a deployment" : `${views.length} deployments`} cannot be read, because no leader responds`,
@@ -276,7 +276,7 @@ function nameOf({ namespace, name }: ListedDeployment): string {
   return `${namespace}/${name}`;
 }
 
-function refusePlace(path: string, isToReplace: boolean): void {
+function checkOutputPath(path: string, isToReplace: boolean): void {
   const known = statSync(path, { throwIfNoEntry: false });
   if (known === undefined) return;
   if (!known.isFile())
@@ -292,7 +292,7 @@ function refusePlace(path: string, isToReplace: boolean): void {
 /**
  * Writes the file with mode 0600, atomically and durably, so that a power loss cannot leave a partial file.
  */
-function writeWhole(name: string, bytes: Uint8Array): void {
+function writeAtomically(name: string, bytes: Uint8Array): void {
   // Resolve a symlink so that the rename does not replace it.
   const path = existsSync(name) ? realpathSync(name) : resolve(name);
   const staged = `${path}.${Bun.randomUUIDv7()}.part`;

@@ -13,7 +13,7 @@ import { joinedLine } from "./status.ts";
 const readyTimeoutMs = 30_000;
 /** When restoring, the agent recreates all deployments, possibly thousands, before it responds. */
 const restoredTimeoutMs = 600_000;
-const pauseMs = 5;
+const pollIntervalMs = 5;
 /** How much of the log is shown if the agent exits during startup. */
 const logTailChars = 2000;
 
@@ -37,8 +37,8 @@ export async function startDetached(
   await log.close();
   child.unref();
   const client = new MusterClient(socketPath);
-  const patienceMs = flags.restore === undefined ? readyTimeoutMs : restoredTimeoutMs;
-  const giveUpAt = performance.now() + patienceMs;
+  const timeoutMs = flags.restore === undefined ? readyTimeoutMs : restoredTimeoutMs;
+  const deadline = performance.now() + timeoutMs;
   for (;;) {
     try {
       const status = await client.status();
@@ -54,29 +54,29 @@ export async function startDetached(
       if (!(error instanceof AgentUnreachable)) throw error;
     }
     if (child.exitCode !== null || child.signalCode !== null) {
-      const whole = await readFile(logPath);
+      const logBytes = await readFile(logPath);
       // If the log is shorter than before, it has been rotated or truncated.
-      const said = whole.subarray(whole.length < earlierBytes ? 0 : earlierBytes).toString();
+      const output = logBytes.subarray(logBytes.length < earlierBytes ? 0 : earlierBytes).toString();
       throw new CommandFailure({
         code: "internal",
-        ...(said === ""
+        ...(output === ""
           ? {
               message: `the agent exited during startup and could not write to ${logPath}`,
               next: "check whether that disk is full; run muster up without --detach to see the error",
             }
           : {
-              message: `the agent exited during startup:\n${said.slice(-logTailChars).trimEnd()}`,
+              message: `the agent exited during startup:\n${output.slice(-logTailChars).trimEnd()}`,
               next: `see the full log in ${logPath}`,
             }),
       });
     }
-    if (performance.now() > giveUpAt)
+    if (performance.now() > deadline)
       throw new CommandFailure({
         code: "timeout",
-        message: `the agent (pid ${child.pid}) did not respond within ${patienceMs / 1000} s`,
+        message: `the agent (pid ${child.pid}) did not respond within ${timeoutMs / 1000} s`,
         next: `check ${logPath}`,
       });
-    await Bun.sleep(pauseMs);
+    await Bun.sleep(pollIntervalMs);
   }
 }
 

@@ -41,7 +41,7 @@ export function registerDoctor(program: Program, context: CliContext): void {
     )
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
-      const examination = await (context.remote?.ask(farDoctor(flags)) ?? examineHere(flags, context));
+      const examination = await (context.remote?.run(remoteDoctor(flags)) ?? examineHere(flags, context));
       await show(context, flags, examination, formatExamination);
       if (!examination.ok) context.exitCode = exitCodes.refused;
     });
@@ -51,7 +51,7 @@ async function examineHere(flags: DoctorFlags, context: CliContext): Promise<Exa
   const facts = await gatherFacts({
     dataDirectory: dataDirectoryOf(flags, context),
     port: await portOf(flags, context),
-    ...(await askAgent(socketOf(flags, context))),
+    ...(await queryAgent(socketOf(flags, context))),
   });
   const findings = examine(facts);
   return { ok: findings.every(({ status }) => status !== "failed"), findings };
@@ -77,7 +77,7 @@ const examinationSchema = v.pipe(
  * Builds the remote `doctor` command. The `--config` path refers to the remote machine, as it does for that
  * machine's agent.
  */
-function farDoctor({ config, listen }: DoctorFlags): FarCommand<Examination> {
+function remoteDoctor({ config, listen }: DoctorFlags): FarCommand<Examination> {
   return {
     words: [
       "doctor",
@@ -99,11 +99,11 @@ async function portOf(flags: DoctorFlags, context: CliContext): Promise<number> 
   return Number(/:(\d+)$/.exec(config.listen ?? "")?.[1] ?? defaultPort);
 }
 
-async function askAgent(socketPath: string): Promise<Pick<MachineFacts, "agentPid" | "network">> {
-  const ask = <T>(question: (client: MusterClient) => Promise<T>): Promise<T | undefined> =>
-    question(new MusterClient(socketPath, AbortSignal.timeout(agentTimeoutMs))).catch(() => undefined);
-  const agent = await ask((client) => client.status());
-  const network = agent && (await ask((client) => client.network("node")));
+async function queryAgent(socketPath: string): Promise<Pick<MachineFacts, "agentPid" | "network">> {
+  const query = <T>(request: (client: MusterClient) => Promise<T>): Promise<T | undefined> =>
+    request(new MusterClient(socketPath, AbortSignal.timeout(agentTimeoutMs))).catch(() => undefined);
+  const agent = await query((client) => client.status());
+  const network = agent && (await query((client) => client.network("node")));
   return { agentPid: agent?.pid, network: network?.nodes[0] };
 }
 

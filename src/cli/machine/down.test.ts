@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { foundFleet } from "../../node/identity/found.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { Ran } from "../testing/cli-harness.ts";
+import type { CliResult } from "../testing/cli-harness.ts";
 
 const web = { namespace: "default", name: "web" };
 
@@ -15,7 +15,7 @@ const keysStay =
 /**
  * Runs the command on a node with one replica, and returns its output and the number of remaining replicas.
  */
-async function down(words: string): Promise<readonly [Ran, number]> {
+async function down(words: string): Promise<readonly [CliResult, number]> {
   const node = await createMemoryNode();
   try {
     await node.muster("run web --wait");
@@ -61,7 +61,7 @@ test("down --forget removes the keys of a stopped agent, unless containers remai
     mkdirSync(join(directory, "volumes"));
     const left = join(directory, "containers/containers/web-0");
     mkdirSync(left, { recursive: true });
-    const forget = (): Promise<Ran> => node.muster(`--data-dir ${directory} down --forget`);
+    const forget = (): Promise<CliResult> => node.muster(`--data-dir ${directory} down --forget`);
     expect(await forget()).toMatchObject({
       code: 1,
       errors: expect.stringContaining("run muster up, and then"),

@@ -46,7 +46,7 @@ export function registerDown(program: Program, context: CliContext): void {
         throw error;
       });
       if (answers === undefined) {
-        await forgetLeft(directory);
+        await forgetStoppedAgent(directory);
         await show(context, flags, { forgotten: directory }, () => forgottenText(directory));
         return;
       }
@@ -55,7 +55,7 @@ export function registerDown(program: Program, context: CliContext): void {
       // If another machine is up, the agent itself transfers its votes or refuses to leave.
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
-      if (stores.length > 0 && isToForget && options.force !== true) throw lastCopy(name, stores);
+      if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
       try {
         await client.down(kept, options.force === true);
       } catch (error) {
@@ -70,15 +70,15 @@ export function registerDown(program: Program, context: CliContext): void {
       });
       if (kept) return;
       if (stores.length > 0 && !isToForget)
-        await context.console.complain(
+        await context.console.writeError(
           `note: no other machine took over ${storesWords(stores)}; the newest values are on this disk\n`,
         );
-      if (isUnheard(nodes))
-        await context.console.complain(
+      if (isNoPeerAlive(nodes))
+        await context.console.writeError(
           `note: no other machine could be notified; the others will show ${name} as dead instead of left\n`,
         );
       if (!isToForget)
-        await context.console.complain(
+        await context.console.writeError(
           "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n",
         );
     });
@@ -94,7 +94,7 @@ async function halt(context: CliContext, flags: AgentFlags & { readonly json?: t
   await show(context, flags, { node: id, name, halted: true }, () => words);
 }
 
-function lastCopy(machine: string, stores: readonly string[]): ProblemError {
+function lastCopyError(machine: string, stores: readonly string[]): ProblemError {
   return new ProblemError({
     code: "conflict",
     message: `${machine} has not left: no other machine is up to take over ${storesWords(stores)}, and --forget removes the values`,
@@ -103,7 +103,7 @@ function lastCopy(machine: string, stores: readonly string[]): ProblemError {
 }
 
 /** Returns whether other members exist but none of them is alive to be notified. */
-function isUnheard(nodes: readonly NodeView[]): boolean {
+function isNoPeerAlive(nodes: readonly NodeView[]): boolean {
   const others = nodes.filter(({ self, status }) => !self && status !== "left");
   return others.length > 0 && others.every(({ status }) => status !== "alive");
 }
@@ -134,7 +134,7 @@ async function forget(directory: string): Promise<void> {
  * Removes the keys of a stopped agent. Throws if containers remain, because nothing would track them
  * afterwards.
  */
-async function forgetLeft(directory: string): Promise<void> {
+async function forgetStoppedAgent(directory: string): Promise<void> {
   const left = ["containers", "processes"].flatMap((runtime) => {
     const place = join(directory, runtime, "containers");
     return existsSync(place) ? readdirSync(place) : [];

@@ -4,7 +4,7 @@ import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 const handoverMs = 5_000;
-const lookMs = 200;
+const pollIntervalMs = 200;
 
 /** Waits until no store needs the machine for its quorum. On timeout, prints the stores that still do. */
 export async function awaitStores(
@@ -15,11 +15,11 @@ export async function awaitStores(
   const end = performance.now() + handoverMs;
   let stores = await storesNeeding(client, machine);
   while (stores.length > 0 && performance.now() < end && !console.interrupted.aborted) {
-    await Bun.sleep(lookMs);
+    await Bun.sleep(pollIntervalMs);
     stores = await storesNeeding(client, machine);
   }
   if (stores.length > 0)
-    await console.complain(
+    await console.writeError(
       `note: while ${machine} is off there is no quorum for ${storesWords(stores)}: no other machine has taken over its vote\n`,
     );
 }

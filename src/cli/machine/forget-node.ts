@@ -23,10 +23,10 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
       const nodes = await client.nodes();
       const found = calledSo(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
       const stores = found === undefined ? [] : await storesNeeding(client, found.name);
-      if (options.yes !== true) throw whatItMeans(found?.name ?? wanted, { found, nodes, stores });
+      if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });
       const answer = await client.forgetNode(wanted, options.force === true);
       await show(context, flags, answer, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
-      for (const note of notesOn(answer, stores)) await context.console.complain(`note: ${note}\n`);
+      for (const note of notesOn(answer, stores)) await context.console.writeError(`note: ${note}\n`);
     });
 }
 
@@ -37,7 +37,7 @@ interface Situation {
   readonly stores: readonly string[];
 }
 
-function whatItMeans(name: string, { found, nodes, stores }: Situation): Error {
+function confirmationError(name: string, { found, nodes, stores }: Situation): Error {
   const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${storesWords(stores)}`;
   const staying = nodes.filter((node) => node !== found && node.status !== "left");
   return usageFailure(

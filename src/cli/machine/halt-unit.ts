@@ -22,7 +22,7 @@ const timeoutMs = 30_000;
  * Registers the halt unit. Does nothing unless this is the main process of a systemd service. Rejects with
  * systemd's error message.
  */
-export async function askForHalt(options: HaltUnitOptions): Promise<void> {
+export async function registerHaltUnit(options: HaltUnitOptions): Promise<void> {
   if (!existsSync("/run/systemd/system")) return;
   const service = serviceIn(readFileSync("/proc/self/cgroup", "utf8"));
   if (service === undefined) return;

@@ -17,7 +17,7 @@ async function muster(...args: readonly string[]) {
     exitCode: 0,
     console: {
       write: async (data) => void (out += String(data)),
-      complain: async (data) => void (errors += String(data)),
+      writeError: async (data) => void (errors += String(data)),
       input: async function* () {},
       interrupted: new AbortController().signal,
       terminal: undefined,

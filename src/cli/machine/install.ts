@@ -18,7 +18,7 @@ const systemctlTimeoutMs = 60_000;
 /** Options of `muster up` that name files. */
 const pathFlags: ReadonlySet<string> = new Set(["config", "inviteFile", "cniNetwork"]);
 
-export interface ServiceAnswer {
+export interface ServiceResult {
   readonly unit: string;
   readonly changed: boolean;
   /** Whether systemd is running the service. Always false on a machine without systemd. */
@@ -95,13 +95,13 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
     );
   const quiet: CliContext = {
     ...context,
-    console: { ...context.console, write: async () => {}, complain: async () => {} },
+    console: { ...context.console, write: async () => {}, writeError: async () => {} },
   };
-  let complaint = "";
+  let errorOutput = "";
   const program = createRoot(context.env);
   program
     .exitOverride()
-    .configureOutput({ writeOut: () => {}, writeErr: (text: string) => (complaint += text) });
+    .configureOutput({ writeOut: () => {}, writeErr: (text: string) => (errorOutput += text) });
   registerUp(program, quiet);
   try {
     await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
@@ -117,10 +117,10 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
       if (pathFlags.has(flag) && typeof path === "string" && !isAbsolute(path))
         throw usageFailure(`a service cannot resolve the relative path ${path}`, "use an absolute path");
   } catch (error) {
-    if (complaint === "") throw error;
+    if (errorOutput === "") throw error;
     throw usageFailure(
       `muster up would refuse these flags: ${
-        complaint
+        errorOutput
           .trim()
           .replace(/^error: /, "")
           .split("\n")[0] ?? ""
@@ -130,7 +130,7 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
   }
 }
 
-async function install(unit: string, path: string, isToStart: boolean): Promise<ServiceAnswer> {
+async function install(unit: string, path: string, isToStart: boolean): Promise<ServiceResult> {
   const before = await unitAt(path);
   const changed = before !== unit;
   try {
@@ -160,7 +160,7 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
   return { unit: path, changed, started: true };
 }
 
-async function uninstall(path: string): Promise<ServiceAnswer> {
+async function uninstall(path: string): Promise<ServiceResult> {
   if ((await unitAt(path)) === undefined)
     return {
       unit: path,

@@ -18,7 +18,7 @@ export function registerInvite(program: Program, context: CliContext): void {
       const answer = await connect(flags, context).invites();
       await show(context, flags, answer.invites, formatInvites);
       if (answer.unreachable.length > 0)
-        await context.console.complain(`note: no response from ${answer.unreachable.join(", ")}\n`);
+        await context.console.writeError(`note: no response from ${answer.unreachable.join(", ")}\n`);
     });
   invite
     .command("rm")
@@ -29,7 +29,7 @@ export function registerInvite(program: Program, context: CliContext): void {
       const answer = await connect(flags, context).takeInviteBack(wanted);
       await show(context, flags, answer, ({ id }) => `${id.slice(0, shownDigits)}: revoked\n`);
       if (answer.unreachable.length > 0)
-        await context.console.complain(
+        await context.console.writeError(
           `note: could not notify ${answer.unreachable.join(", ")}; a node checks with the others before it accepts an invite\n`,
         );
     });

@@ -9,7 +9,7 @@ import { dataReason, heldOn, type HeldThere } from "../../client/waiting/drained
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
-import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { parseLabelChange, parseTaintChange } from "../../manifest/node-words.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import { connect, show, type AgentFlags, type Program } from "../root.ts";
@@ -52,10 +52,10 @@ export function registerNode(program: Program, context: CliContext): void {
       if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
       const mover = new Mover(client, context, options);
       const drained = await client.setAvailability(wanted, "draining");
-      if (options.moveData === true) await mover.telling(mover.moveAllOf(drained));
+      if (options.moveData === true) await mover.reportCompletedOnFailure(mover.moveAllOf(drained));
       const moves = options.moveData === true ? { moves: mover.moved } : {};
       const held = options.wait
-        ? await watchedWait(context, options.timeout, (wait) => waitUntilDrained(client, drained, wait))
+        ? await waitWithProgress(context, options.timeout, (wait) => waitUntilDrained(client, drained, wait))
         : undefined;
       if (options.wait) await awaitStores(client, context, drained.name);
       await show(

@@ -14,7 +14,7 @@ export function registerNodes(program: Program, context: CliContext): void {
     const nodes = await connect(flags, context).nodes();
     await show(context, flags, nodes, formatNodes);
     for (const { name } of nodes.filter(needsUpgrade))
-      await context.console.complain(withoutUnseen(`note: ${outdatedWords(name)}\n`));
+      await context.console.writeError(withoutUnseen(`note: ${outdatedWords(name)}\n`));
   });
 }
 

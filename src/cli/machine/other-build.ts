@@ -8,7 +8,7 @@ import { commit, version } from "../version.ts";
  * rejects one as malformed is from another release, typically because the binary was replaced and the agent
  * was not restarted.
  */
-export async function withOtherBuild(
+export async function withVersionMismatchHint(
   problem: ReportedProblem,
   client: MusterClient,
 ): Promise<ReportedProblem> {

@@ -17,7 +17,7 @@ export function completedPath(path: string | undefined): string | undefined {
  * Re-executes the process with a completed PATH if necessary, because program lookup uses the PATH that the
  * process started with.
  */
-export function reachSystemPrograms(command: readonly string[], env: NodeJS.ProcessEnv): void {
+export function ensureSystemPath(command: readonly string[], env: NodeJS.ProcessEnv): void {
   const path = completedPath(env["PATH"]);
   const program = command[0];
   if (path === undefined || program === undefined) return;

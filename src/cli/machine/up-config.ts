@@ -50,30 +50,32 @@ interface FlagWords {
 interface SettingWords extends Partial<FlagWords> {
   readonly isList: boolean;
   /** Returns a validation error for the value or list item, or undefined if it is valid. */
-  readonly faultOf: (text: string) => string | undefined;
+  readonly validate: (text: string) => string | undefined;
 }
 
-function wordsOf(
+function defineSetting(
   parse: (text: string) => Outcome<unknown, string>,
   isList: boolean,
   flag?: FlagWords,
 ): SettingWords {
-  const faultOf = (text: string): string | undefined => {
+  const validate = (text: string): string | undefined => {
     const outcome = parse(text);
     return outcome.ok ? undefined : outcome.error;
   };
-  return { ...flag, isList, faultOf };
+  return { ...flag, isList, validate };
 }
 
 function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
-  return v.exactOptional(v.pipe(parsedText(what, parse), v.metadata({ words: wordsOf(parse, false, flag) })));
+  return v.exactOptional(
+    v.pipe(parsedText(what, parse), v.metadata({ words: defineSetting(parse, false, flag) })),
+  );
 }
 
 function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
   return v.exactOptional(
     v.pipe(
       listOf(`a list of ${what}`, parsedText(what, parse)),
-      v.metadata({ words: wordsOf(parse, true, flag) }),
+      v.metadata({ words: defineSetting(parse, true, flag) }),
     ),
   );
 }
@@ -229,7 +231,7 @@ export type SettingName = keyof typeof entries;
 
 export const settingNames: readonly SettingName[] = Object.keys(entries).filter(isSettingName);
 
-export function wordsOfSetting(name: SettingName): SettingWords {
+export function definitionOf(name: SettingName): SettingWords {
   return v.getMetadata(entries[name].wrapped).words;
 }
 
@@ -288,7 +290,7 @@ export function environmentConfig(
     if (!variable.startsWith("MUSTER_") || text === undefined || text === "") continue;
     const name = variables.get(variable);
     if (name !== undefined)
-      given[name] = wordsOfSetting(name).isList ? text.split(",").map((item) => item.trim()) : text;
+      given[name] = definitionOf(name).isList ? text.split(",").map((item) => item.trim()) : text;
     else if (!otherVariables.has(variable))
       faults.push({ path: variable, message: unknownVariable(variable, [...variables.keys()]) });
   }

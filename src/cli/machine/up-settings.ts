@@ -12,7 +12,7 @@ import type { NodeOptions } from "../../node/options.ts";
 import { usersDirectoryDefault } from "../../api/socket-names.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
 import { readSetting } from "../terminal/input.ts";
-import { clashOfRanges } from "./address-ranges.ts";
+import { rangeConflict } from "./address-ranges.ts";
 import { childCommand } from "./self-command.ts";
 import { formatTable } from "../terminal/table.ts";
 import { settingNames, type SettingName, type UpConfig } from "./up-config.ts";
@@ -76,21 +76,21 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
       origins.set(name, adds && layer.config.labels?.length !== 0 ? `${before}, ${layer.name}` : layer.name);
     }
   }
-  const clash = clashOfRanges(config.replicaRange ?? formatIpv4Range(usualRange), config.serviceRange ?? "");
+  const clash = rangeConflict(config.replicaRange ?? formatIpv4Range(usualRange), config.serviceRange ?? "");
   if (clash !== undefined)
     throw new ProblemError({
       code: "invalid-request",
       message: clash,
       next: "choose ranges that do not overlap",
     });
-  return { config: withOrderedMarks(config, origins), origins };
+  return { config: withOrderedThresholds(config, origins), origins };
 }
 
 /**
  * Checks that imageDiskLow does not exceed imageDiskHigh after merging, since each layer may be valid on its
  * own. A default imageDiskLow is lowered to fit.
  */
-function withOrderedMarks(config: UpConfig, origins: ReadonlyMap<SettingName, string>): UpConfig {
+function withOrderedThresholds(config: UpConfig, origins: ReadonlyMap<SettingName, string>): UpConfig {
   const { imageDiskHigh = 100, imageDiskLow = 0 } = config;
   const from = origins.get("imageDiskLow");
   if (imageDiskLow <= imageDiskHigh) return config;

@@ -18,7 +18,7 @@ import { readSetting } from "../terminal/input.ts";
 import { listenAddressOf } from "../terminal/flags.ts";
 import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
 import { startDetached } from "./detach.ts";
-import { askForHalt } from "./halt-unit.ts";
+import { registerHaltUnit } from "./halt-unit.ts";
 import { selfCommand } from "./self-command.ts";
 import { restorable } from "./restore.ts";
 import { joinedLine } from "./status.ts";
@@ -26,7 +26,7 @@ import {
   environmentConfig,
   flagsConfig,
   settingNames,
-  wordsOfSetting,
+  definitionOf,
   type FlagTexts,
   type SettingName,
   type UpConfig,
@@ -91,7 +91,7 @@ export function registerUp(program: Program, context: CliContext): void {
  * environment value.
  */
 function optionOf(name: SettingName, texts: Map<string, string | readonly string[]>): Option | undefined {
-  const { flag, help, choices, conflicts, isList, faultOf } = wordsOfSetting(name);
+  const { flag, help, choices, conflicts, isList, validate } = definitionOf(name);
   if (flag === undefined) return undefined;
   const option = new Option(flag, help);
   if (choices !== undefined) option.choices(choices);
@@ -99,7 +99,7 @@ function optionOf(name: SettingName, texts: Map<string, string | readonly string
   return option.argParser((text: string) => {
     const items = isList ? text.split(",").map((item) => item.trim()) : [text];
     for (const item of items) {
-      const fault = faultOf(item);
+      const fault = validate(item);
       if (fault !== undefined) throw new InvalidArgumentError(`It ${fault}.`);
     }
     texts.set(name, isList ? [...(texts.get(name) ?? []), ...items] : text);
@@ -115,7 +115,7 @@ async function start(
 ): Promise<void> {
   const socketPath = socketOf(given, context);
   checkSocketPath(socketPath);
-  if (await isAnswering(socketPath)) throw await alreadyAnswering(socketPath);
+  if (await isAnswering(socketPath)) throw await socketInUseError(socketPath);
   if (process.getuid?.() !== 0)
     throw new ProblemError({
       code: "unsupported",
@@ -127,13 +127,13 @@ async function start(
   claimDataDirectory(dataDirectory);
   const isMember = hasIdentity(dataDirectory);
   const { config, origins } = settings;
-  const idle = [
+  const ignoredFlags = [
     origins.get("invite") === "flag" ? "--invite" : "",
     origins.get("inviteFile") === "flag" ? "--invite-file" : "",
   ].filter((name) => name !== "");
-  if (isMember && idle.length > 0)
-    await context.console.complain(
-      `note: this machine is already a member of a fleet (${dataDirectory}); ${idle.join(" and ")} ${idle.length === 1 ? "is" : "are"} ignored, unless the fleet's keys changed while it was offline\n`,
+  if (isMember && ignoredFlags.length > 0)
+    await context.console.writeError(
+      `note: this machine is already a member of a fleet (${dataDirectory}); ${ignoredFlags.join(" and ")} ${ignoredFlags.length === 1 ? "is" : "are"} ignored, unless the fleet's keys changed while it was offline\n`,
     );
   if (isDetached) {
     const invite = origins.get("invite") === "flag" ? config.invite : undefined;
@@ -161,7 +161,7 @@ async function restoredFleet(
 }
 
 /** Returns the error for a socket that is in use, identifying the agent on it if possible. */
-async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
+async function socketInUseError(socketPath: string): Promise<ProblemError> {
   const holder = await new MusterClient(socketPath).status().then(
     ({ name, pid, uptimeMs }) =>
       ` (${name}, pid ${pid}, since ${new Date(Date.now() - uptimeMs).toISOString().replace(/\.\d+Z$/, "Z")})`,
@@ -261,10 +261,11 @@ async function serve(
       (status) =>
         `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${joinedLine(status)}`,
     );
-    await askForHalt({ command: selfCommand(), socketPath: resolve(socketPath) }).catch((error: unknown) =>
-      context.console.complain(
-        `note: could not register the halt unit, so systemd will stop the containers itself at shutdown: ${String(error)}\n`,
-      ),
+    await registerHaltUnit({ command: selfCommand(), socketPath: resolve(socketPath) }).catch(
+      (error: unknown) =>
+        context.console.writeError(
+          `note: could not register the halt unit, so systemd will stop the containers itself at shutdown: ${String(error)}\n`,
+        ),
     );
     await Promise.race([node.closed, aborted(context.console.interrupted)]);
   } finally {

@@ -3,7 +3,7 @@ import { formatSpan } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { resourceWords } from "../../format/quota-words.ts";
 import { quotaResources } from "../../model/quota/quota.ts";
-import { parseAskedName } from "../terminal/target.ts";
+import { parseNameArgument } from "../terminal/target.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -24,20 +24,20 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .description(
       "isolate a namespace: others can reach only the ports it publishes and the deployments that allow them",
     )
-    .argument("<name>", "the namespace", flag(parseAskedName))
+    .argument("<name>", "the namespace", flag(parseNameArgument))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const change = await connect(flags, context).setNamespace(name, false);
       await show(context, flags, change, changeWords);
       if (change.alike !== undefined)
-        await context.console.complain(
+        await context.console.writeError(
           `note: ${change.alike.join(", ")} can still connect: packets of the two namespaces are indistinguishable, so move one of them to a namespace with another name\n`,
         );
     });
   namespace
     .command("open")
     .description("allow traffic between this namespace and all other open namespaces")
-    .argument("<name>", "the namespace", flag(parseAskedName))
+    .argument("<name>", "the namespace", flag(parseNameArgument))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       await show(context, flags, await connect(flags, context).setNamespace(name, true), changeWords);

@@ -24,7 +24,7 @@ test("local ports are forwarded to replicas on any node until the command is int
     let [out, errors] = ["", ""];
     const console = {
       write: async (data: string | Uint8Array) => void (out += String(data)),
-      complain: async (data: string | Uint8Array) => void (errors += String(data)),
+      writeError: async (data: string | Uint8Array) => void (errors += String(data)),
       input: async function* () {},
       interrupted: interruption.signal,
       terminal: undefined,

@@ -78,7 +78,7 @@ async function listen(
       .then((session) => join(socket, session))
       .catch((error: unknown) => {
         socket.destroy();
-        void console.complain(`port ${remote}: ${reportsOf(error)[0]?.problem.message}\n`);
+        void console.writeError(`port ${remote}: ${reportsOf(error)[0]?.problem.message}\n`);
       });
   });
   await new Promise<void>((resolve, reject) => {

@@ -19,7 +19,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
-import { parseAskedName } from "../terminal/target.ts";
+import { parseNameArgument } from "../terminal/target.ts";
 
 type Bounded = Pick<NamespaceView, "name" | "quota" | "use">;
 type Parent = Command<[], {}, ReturnType<Program["opts"]>>;
@@ -31,7 +31,7 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
     .description(
       "show or set the total resources that a namespace's deployments may request; omitted limits are unchanged",
     )
-    .argument("<name>", "the namespace; it does not need to have deployments yet", flag(parseAskedName))
+    .argument("<name>", "the namespace; it does not need to have deployments yet", flag(parseNameArgument))
     .option("--cpu <amount>", "CPU cores, such as 4 or 500m; none removes the limit", flag(orNone(parseCpu)))
     .option("--memory <amount>", "memory, such as 8Gi; none removes the limit", flag(orNone(parseMemory)))
     .option(
@@ -59,8 +59,8 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
         (await client.namespaces()).find((view) => view.name === name) ?? { name };
       if (none !== true && !isGiven) {
         const view = await current();
-        await show(context, flags, view, () => `${name}: ${quotaWords(view)}\n${useTable(view)}`);
-        return tellNotes(context, flags, useNotes(view));
+        await show(context, flags, view, () => `${name}: ${quotaWords(view)}\n${formatUsageTable(view)}`);
+        return printNotes(context, flags, usageNotes(view));
       }
       const change = await client.setQuota(
         name,
@@ -72,7 +72,7 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
         change,
         () => `${name}: ${quotaWords(change)}${change.changed ? "" : ", unchanged"}\n`,
       );
-      await tellNotes(context, flags, [...useNotes(change), ...untoldNotes(change)]);
+      await printNotes(context, flags, [...usageNotes(change), ...unreachableNotes(change)]);
     });
 }
 
@@ -136,7 +136,7 @@ function quotaWords(view: Bounded): string {
   return [...shares, ...wildcards].join(", ") || "no quota";
 }
 
-function useTable({ use }: Bounded): string {
+function formatUsageTable({ use }: Bounded): string {
   if (use === undefined || use.deployments.length === 0) return "";
   const cell = (one: DeploymentUse, resource: QuotaResource): string =>
     isUnlimited(one, resource) && one[resource] === 0
@@ -148,7 +148,7 @@ function useTable({ use }: Bounded): string {
   );
 }
 
-function useNotes({ name, quota = {}, use }: Bounded): readonly string[] {
+function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   if (use === undefined) return [];
   const above = quotaResources.filter((resource) => use[resource] > (quota[resource] ?? Infinity));
   const unlimited = use.deployments.filter((one) =>
@@ -164,17 +164,17 @@ function useNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   ].filter((note) => note !== false);
 }
 
-function untoldNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
+function unreachableNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
   if (unreachable.length === 0) return [];
   return [
     `not reached: ${unreachable.join(", ")}; a machine applies the change within ${formatSpan(withinMs)} after it is back`,
   ];
 }
 
-async function tellNotes(
+async function printNotes(
   { console }: CliContext,
   flags: { readonly json?: true },
   notes: readonly string[],
 ): Promise<void> {
-  if (flags.json !== true) for (const note of notes) await console.complain(`note: ${note}\n`);
+  if (flags.json !== true) for (const note of notes) await console.writeError(`note: ${note}\n`);
 }

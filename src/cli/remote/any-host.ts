@@ -16,7 +16,7 @@ export function isHttps(host: AnyHost): host is HttpsHost {
 }
 
 /** Returns why these hosts cannot form one context, or undefined if they can. */
-export function mixtureFault(hosts: readonly AnyHost[]): string | undefined {
+export function mixedHostsError(hosts: readonly AnyHost[]): string | undefined {
   return hosts.length > 1 && hosts.some(isHttps)
     ? "an https:// host must be the only host in its context; all addresses that its name resolves to are tried"
     : undefined;

@@ -10,24 +10,24 @@ import type { Ways } from "../../client/ways.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
-export function notByHttps(command: string, { url }: HttpsHost): Error {
+export function needsSshError(command: string, { url }: HttpsHost): Error {
   return usageFailure(
     `${command} needs a specific machine, but ${url} may reach any of them; nothing was changed`,
     "run it on the machine, or select one with --host ssh://MACHINE",
   );
 }
 
-export function remoteByHttps(
+export function httpsRemote(
   host: HttpsHost,
-  { isQuiet, isOfOne }: { readonly isQuiet: boolean; readonly isOfOne: boolean },
+  { isQuiet, isOfOne: isNodeSpecific }: { readonly isQuiet: boolean; readonly isOfOne: boolean },
   { env, console }: CliContext,
 ): Remote {
   const ended = new AbortController();
   const signal = AbortSignal.any([console.interrupted, ended.signal]);
-  let told = Promise.resolve();
-  let mayTell = !isQuiet;
+  let pendingNotes = Promise.resolve();
+  let mayPrint = !isQuiet;
   const note = (line: string): void => {
-    if (mayTell) told = told.then(() => console.complain(`${line}\n`)).catch(() => {});
+    if (mayPrint) pendingNotes = pendingNotes.then(() => console.writeError(`${line}\n`)).catch(() => {});
   };
   let made: HttpsWays | undefined;
   const ways: Ways = {
@@ -37,7 +37,7 @@ export function remoteByHttps(
     async open() {
       // Imported lazily, because other commands start faster without the TLS code.
       const loaded = await import("../../client/https/https-ways.ts");
-      if (made === undefined && isOfOne)
+      if (made === undefined && isNodeSpecific)
         note(
           `note: this applies to whichever machine ${host.url} reaches; select one with --host ssh://MACHINE`,
         );
@@ -50,12 +50,12 @@ export function remoteByHttps(
   };
   return {
     client: new MusterClient(ways, console.interrupted),
-    ask: ({ words }) => Promise.reject(notByHttps(words[0] ?? "this", host)),
+    run: ({ words }) => Promise.reject(needsSshError(words[0] ?? "this", host)),
     isOpen: () => made?.isOpen === true,
-    keepOffTerminal: () => void (mayTell = false),
+    keepOffTerminal: () => void (mayPrint = false),
     async close() {
       ended.abort();
-      await Promise.all([made?.close(), told]);
+      await Promise.all([made?.close(), pendingNotes]);
     },
   };
 }

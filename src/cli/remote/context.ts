@@ -4,7 +4,7 @@ import { show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { formatTable } from "../terminal/table.ts";
-import { anyHostForm, mixtureFault, parseAnyHost, type AnyHost } from "./any-host.ts";
+import { anyHostForm, mixedHostsError, parseAnyHost, type AnyHost } from "./any-host.ts";
 import { ContextFleet } from "./context-fleet.ts";
 import { contextHostsMax, contextNamePattern, ContextsFile, localContext } from "./contexts-file.ts";
 
@@ -65,7 +65,7 @@ export function registerContext(program: Program, context: CliContext): void {
           ]),
         ),
       );
-      await tellOverride(context, flags);
+      await warnIfOverridden(context, flags);
     });
   contexts
     .command("use")
@@ -77,7 +77,7 @@ export function registerContext(program: Program, context: CliContext): void {
       file.use(name);
       const flags = command.optsWithGlobals();
       await show(context, flags, { current: name }, () => `${name} is the current context\n`);
-      await tellOverride(context, flags);
+      await warnIfOverridden(context, flags);
     });
   contexts
     .command("rm")
@@ -103,7 +103,7 @@ function hostsOf(urls: readonly string[]): readonly AnyHost[] {
     if (urls.indexOf(url) !== at) throw usageFailure(`${url} is listed twice`);
     return host.value;
   });
-  const fault = mixtureFault(hosts);
+  const fault = mixedHostsError(hosts);
   if (fault !== undefined) throw usageFailure(fault);
   return hosts;
 }
@@ -119,10 +119,13 @@ function refuseUnknown({ contexts }: ContextsFile, name: string): void {
   throw new CommandFailure({ code: "not-found", message, next: "muster context ls lists them" });
 }
 
-async function tellOverride({ env, console }: CliContext, flags: { readonly json?: true }): Promise<void> {
+async function warnIfOverridden(
+  { env, console }: CliContext,
+  flags: { readonly json?: true },
+): Promise<void> {
   const variable = ["MUSTER_HOST", "MUSTER_CONTEXT", "MUSTER_SOCKET", "MUSTER_DATA_DIR"].find(
     (name) => env[name],
   );
   if (variable !== undefined && flags.json !== true)
-    await console.complain(`note: $${variable} is set and overrides the current context\n`);
+    await console.writeError(`note: $${variable} is set and overrides the current context\n`);
 }

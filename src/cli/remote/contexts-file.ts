@@ -22,7 +22,7 @@ import { readText } from "../../manifest/plain-text.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import { mixtureFault, parseAnyHost, type AnyHost } from "./any-host.ts";
+import { mixedHostsError, parseAnyHost, type AnyHost } from "./any-host.ts";
 
 /** The built-in context: the agent on this machine. */
 export const localContext = "local";
@@ -74,23 +74,24 @@ export class ContextsFile {
   readonly contexts = new Map<string, readonly AnyHost[]>();
   readonly #document: Document;
   readonly #lines = new LineCounter();
-  readonly #hasReturns: boolean;
+  readonly #usesCrlf: boolean;
 
   /** A missing file has no contexts. Throws CommandFailure with the position of any validation error. */
   constructor(env: CliContext["env"]) {
     this.path = userFile(env, "config", "contexts.yaml");
     const text = this.path === undefined ? "" : textIn(this.path);
-    this.#hasReturns = text.includes("\r\n");
+    this.#usesCrlf = text.includes("\r\n");
     // The failsafe schema reads every value as a string, because a context may be named 2024 or no.
     const options = { schema: "failsafe", lineCounter: this.#lines, prettyErrors: false };
     this.#document = parseDocument(text.replaceAll("\r\n", "\n"), options);
-    const [fault] = this.#document.errors;
-    if (fault !== undefined) throw this.#fault(fault.pos[0], fault.message);
+    const [validationError] = this.#document.errors;
+    if (validationError !== undefined)
+      throw this.#validationError(validationError.pos[0], validationError.message);
     for (const { name, key, value } of this.#entries(this.#document.contents, "current and contexts")) {
       if (name === "contexts") this.#readContexts(value);
       else if (name === "current") this.current = this.#text(value, "the name of a context") || undefined;
       else
-        throw this.#fault(
+        throw this.#validationError(
           key,
           `unknown key ${JSON.stringify(name)}; the valid keys are current and contexts`,
         );
@@ -125,35 +126,35 @@ export class ContextsFile {
   #readContexts(node: unknown): void {
     for (const { name, key, value } of this.#entries(node, "context names to hosts")) {
       if (!contextNamePattern.test(name) || name === localContext)
-        throw this.#fault(key, `${JSON.stringify(name)} is not a valid context name`);
-      const items = isSeq(value) ? value.items : isNothing(value) ? [] : [value];
+        throw this.#validationError(key, `${JSON.stringify(name)} is not a valid context name`);
+      const items = isSeq(value) ? value.items : isEmptyNode(value) ? [] : [value];
       if (items.length === 0 || items.length > contextHostsMax)
-        throw this.#fault(key, `expected 1 to ${contextHostsMax} hosts for ${name}`);
+        throw this.#validationError(key, `expected 1 to ${contextHostsMax} hosts for ${name}`);
       const hosts = items.map((item) => {
         const host = parseAnyHost(this.#text(item, "a host such as ssh://ann@n1"));
-        if (!host.ok) throw this.#fault(item, host.error);
+        if (!host.ok) throw this.#validationError(item, host.error);
         return host.value;
       });
-      const fault = mixtureFault(hosts);
-      if (fault !== undefined) throw this.#fault(key, fault);
+      const validationError = mixedHostsError(hosts);
+      if (validationError !== undefined) throw this.#validationError(key, validationError);
       this.contexts.set(name, hosts);
     }
   }
 
   #entries(node: unknown, what: string) {
-    if (isNothing(node)) return [];
-    if (!isMap(node)) throw this.#fault(node, `expected a map of ${what}`);
+    if (isEmptyNode(node)) return [];
+    if (!isMap(node)) throw this.#validationError(node, `expected a map of ${what}`);
     return node.items.map(({ key, value }) => ({ name: this.#text(key, "a name"), key, value }));
   }
 
   #text(node: unknown, what: string): string {
-    if (isNothing(node)) return "";
+    if (isEmptyNode(node)) return "";
     if (isScalar(node)) return String(node.value).trim();
-    throw this.#fault(node, `expected ${what}`);
+    throw this.#validationError(node, `expected ${what}`);
   }
 
   /** `at` is a YAML node or an offset in the text. */
-  #fault(at: unknown, message: string): CommandFailure {
+  #validationError(at: unknown, message: string): CommandFailure {
     const { line, col } = this.#lines.linePos(
       typeof at === "number" ? at : isNode(at) ? (at.range?.[0] ?? 0) : 0,
     );
@@ -170,7 +171,7 @@ export class ContextsFile {
       throw usageFailure("there is no home directory for the contexts file", "set HOME or XDG_CONFIG_HOME");
     const text = this.#document.toString({ lineWidth: 0 });
     try {
-      replaceFile(this.path, this.#hasReturns ? text.replaceAll("\n", "\r\n") : text);
+      replaceFile(this.path, this.#usesCrlf ? text.replaceAll("\n", "\r\n") : text);
     } catch (error) {
       throw new CommandFailure({
         code: "internal",
@@ -180,7 +181,7 @@ export class ContextsFile {
   }
 }
 
-function isNothing(node: unknown): boolean {
+function isEmptyNode(node: unknown): boolean {
   return node === null || (isScalar(node) && (node.value ?? "") === "");
 }
 

@@ -32,7 +32,7 @@ export interface Destination {
  * because a wrong guess could delete something.
  */
 export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destination {
-  const typed = chosen(env, {
+  const typed = destinationFromRank(env, {
     near: [
       ["--socket", flags.socket],
       ["--data-dir", flags.dataDir],
@@ -40,14 +40,14 @@ export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destin
     host: ["--host", flags.host],
     context: ["--context", flags.context],
   });
-  if (flags.host !== undefined && flags.context !== undefined) throw excluded("--host", "--context");
+  if (flags.host !== undefined && flags.context !== undefined) throw conflictError("--host", "--context");
   const value = flags.host ?? flags.context;
   if (typed !== undefined)
     return value === undefined
       ? typed
       : { ...typed, typed: `${typed.source} ${value.includes("[") ? `'${value}'` : value}` };
   const variable = (name: string): Setting => [`$${name}`, env[name] || undefined];
-  const inherited = chosen(env, {
+  const inherited = destinationFromRank(env, {
     near: [variable("MUSTER_SOCKET"), variable("MUSTER_DATA_DIR")],
     host: variable("MUSTER_HOST"),
     context: variable("MUSTER_CONTEXT"),
@@ -55,7 +55,7 @@ export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destin
   if (inherited !== undefined) return inherited;
   const file = new ContextsFile(env);
   const { current = localContext } = file;
-  return { ...named(current, `the current context ${current}`, () => file), isCurrent: true };
+  return { ...destinationOfContext(current, `the current context ${current}`, () => file), isCurrent: true };
 }
 
 type Setting = readonly [name: string, value: string | undefined];
@@ -66,22 +66,22 @@ interface Rank {
   readonly context: Setting;
 }
 
-function chosen(env: CliContext["env"], rank: Rank): Destination | undefined {
+function destinationFromRank(env: CliContext["env"], rank: Rank): Destination | undefined {
   const [near] = rank.near.find(([, value]) => value !== undefined) ?? [];
   const [hostSource, url] = rank.host;
   const [contextSource, name] = rank.context;
   if (url !== undefined) {
-    if (near !== undefined) throw excluded(hostSource, near);
+    if (near !== undefined) throw conflictError(hostSource, near);
     const host = parseAnyHost(url);
     if (!host.ok) throw usageFailure(`${hostSource}: ${host.error}`);
     return { hosts: [host.value], source: hostSource };
   }
   if (name === undefined) return near === undefined ? undefined : { hosts: [], source: near };
-  if (near !== undefined && name !== localContext) throw excluded(contextSource, near);
-  return named(name, contextSource, () => new ContextsFile(env));
+  if (near !== undefined && name !== localContext) throw conflictError(contextSource, near);
+  return destinationOfContext(name, contextSource, () => new ContextsFile(env));
 }
 
-function named(context: string, source: string, file: () => ContextsFile): Destination {
+function destinationOfContext(context: string, source: string, file: () => ContextsFile): Destination {
   if (context === localContext) return { hosts: [], source, context };
   const hosts = file().contexts.get(context);
   if (hosts !== undefined) return { hosts, source, context };
@@ -91,7 +91,7 @@ function named(context: string, source: string, file: () => ContextsFile): Desti
   );
 }
 
-function excluded(one: string, other: string): Error {
+function conflictError(one: string, other: string): Error {
   return usageFailure(
     `${one} and ${other} name different agents`,
     one.startsWith("$")

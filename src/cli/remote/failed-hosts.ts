@@ -32,7 +32,7 @@ export class FailedHosts {
     this.#write(this.#read().set(url, Date.now()));
   }
 
-  answered(url: string): void {
+  succeeded(url: string): void {
     const failed = this.#read();
     if (failed.delete(url)) this.#write(failed);
   }

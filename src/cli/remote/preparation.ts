@@ -15,7 +15,7 @@ const quoting: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--
 
 export function prepareRemote(program: Program, context: CliContext): void {
   program.hook("preAction", (_program, command) => {
-    const words = wordsOf(command);
+    const words = commandPathOf(command);
     const { remote, typed } = remoteFor(words, program.opts(), context);
     if (remote !== undefined) context.remote = remote;
     if (typed === undefined) return;
@@ -25,11 +25,13 @@ export function prepareRemote(program: Program, context: CliContext): void {
     const isQuoting = words.some((word) => quoting.has(word));
     context.aim = { advice, output: isQuoting ? (text) => inAdviceLines(text, advice) : advice };
   });
-  program.hook("preAction", (_program, command) => useGrantedNamespace(program, wordsOf(command), context));
+  program.hook("preAction", (_program, command) =>
+    useGrantedNamespace(program, commandPathOf(command), context),
+  );
 }
 
 /** Returns the command's path of names, followed by its own boolean flags that are set. */
-function wordsOf(command: CommandUnknownOpts): readonly string[] {
+function commandPathOf(command: CommandUnknownOpts): readonly string[] {
   const names: string[] = [];
   for (let one = command; one.parent !== null; one = one.parent) names.unshift(one.name());
   const flags = command.options.filter((option) => command.getOptionValue(option.attributeName()) === true);
@@ -46,8 +48,8 @@ export function withAimedNotes(given: CliContext): CliContext {
     ...given,
     console: {
       write: (data) => console.write(data),
-      complain: (data) =>
-        console.complain(
+      writeError: (data) =>
+        console.writeError(
           typeof data === "string" && context.aim !== undefined
             ? inAdviceLines(data, context.aim.advice)
             : data,

@@ -32,7 +32,7 @@ function consoleOf(tell: (text: string) => void): Console {
   const write = async (data: string | Uint8Array): Promise<void> => tell(String(data));
   return {
     write,
-    complain: write,
+    writeError: write,
     input: () => new Blob([]).stream(),
     interrupted: signal,
     terminal: undefined,
@@ -179,7 +179,7 @@ test("a failed machine is tried last until it responds", () => {
   const first = () => new FailedHosts(env).inOrder(destinationOf({}, env).hosts)[0]?.name;
   new FailedHosts(env).failed("ssh://n1");
   expect(first()).toBe("n2");
-  new FailedHosts(env).answered("ssh://n1");
+  new FailedHosts(env).succeeded("ssh://n1");
   expect(first()).toBe("n1");
 });
 

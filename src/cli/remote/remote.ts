@@ -13,7 +13,7 @@ import { withoutUnseen } from "../../model/unseen.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { isHttps, type AnyHost } from "./any-host.ts";
-import { notByHttps, remoteByHttps } from "./by-https.ts";
+import { needsSshError, httpsRemote } from "./by-https.ts";
 import { ContextFleet } from "./context-fleet.ts";
 import { localContext } from "./contexts-file.ts";
 import { destinationOf, type AgentFlags, type Destination } from "./destination.ts";
@@ -43,9 +43,9 @@ export function remoteFor(
   const { hosts, typed } = destination;
   const [first] = hosts;
   if (first === undefined) return { typed };
-  if (reach === "here") throw notFromHere(command, first, destination);
+  if (reach === "here") throw localOnlyError(command, first, destination);
   if (isHttps(first) && (reach === "named-machine" || words[0] === "backup" || words[0] === "doctor"))
-    throw notByHttps(command || "backup", first);
+    throw needsSshError(command || "backup", first);
   if (reach === "named-machine" && hosts.length > 1)
     throw usageFailure(
       `${command} applies to one machine, but the context ${destination.context} has ${hosts.length}; nothing was changed`,
@@ -60,13 +60,13 @@ export function remoteFor(
   // Completion runs on a key press in the middle of a line, so it must not prompt.
   const mayPrompt = words[0] !== "completion";
   const isQuiet = flags.json === true || !mayPrompt;
-  const manner = { mayPrompt, isQuiet, isOfOne: reach !== "fleet" };
-  if (isHttps(first)) return { typed, remote: remoteByHttps(first, manner, context) };
+  const remoteOptions = { mayPrompt, isQuiet, isOfOne: reach !== "fleet" };
+  if (isHttps(first)) return { typed, remote: httpsRemote(first, remoteOptions, context) };
   const machines = hosts.flatMap((host) => (isHttps(host) ? [] : [host]));
-  return { typed, remote: remoteTo(machines, destination.context, manner, context) };
+  return { typed, remote: sshRemote(machines, destination.context, remoteOptions, context) };
 }
 
-function notFromHere(command: string, host: AnyHost, { source, hosts }: Destination): Error {
+function localOnlyError(command: string, host: AnyHost, { source, hosts }: Destination): Error {
   const ssh = hosts.length === 1 && !isHttps(host) ? loginWords(host) : "ssh MACHINE";
   return usageFailure(
     `muster ${command} works on the computer that runs it, but ${source} selects another one; nothing was changed`,
@@ -74,7 +74,7 @@ function notFromHere(command: string, host: AnyHost, { source, hosts }: Destinat
   );
 }
 
-interface Manner {
+interface RemoteOptions {
   readonly mayPrompt: boolean;
   /** Suppresses notes, because a program reads standard error. */
   readonly isQuiet: boolean;
@@ -82,19 +82,19 @@ interface Manner {
   readonly isOfOne: boolean;
 }
 
-function remoteTo(
+function sshRemote(
   hosts: readonly Host[],
   name: string | undefined,
-  { mayPrompt, isQuiet, isOfOne }: Manner,
+  { mayPrompt, isQuiet, isOfOne }: RemoteOptions,
   { env, console }: CliContext,
 ): Remote {
   const ended = new AbortController();
   const signal = AbortSignal.any([console.interrupted, ended.signal]);
-  let told = Promise.resolve();
+  let pendingNotes = Promise.resolve();
   let hasTerminal = true;
   const tell = (line: string): void => {
     if (!hasTerminal) return;
-    told = told.then(() => console.complain(withoutUnseen(`${line}\n`))).catch(() => {});
+    pendingNotes = pendingNotes.then(() => console.writeError(withoutUnseen(`${line}\n`))).catch(() => {});
   };
   const note = isQuiet ? () => {} : tell;
   const hasOthers = hosts.length > 1;
@@ -115,7 +115,7 @@ function remoteTo(
       if (!signal.aborted) failedHosts?.failed(url);
     },
     onOpen(url, passed) {
-      failedHosts?.answered(url);
+      failedHosts?.succeeded(url);
       for (const { message } of passed) note(`note: ${message}; continuing with ${url}`);
       if (isOfOne && hasOthers)
         tell(`note: this applies to ${url}, one of the machines of ${name}; select another with --host`);
@@ -123,7 +123,7 @@ function remoteTo(
   });
   return {
     client: new MusterClient(ways, console.interrupted),
-    async ask(command) {
+    async run(command) {
       const [only] = hosts;
       if (only === undefined || hasOthers || ways.isOpen) {
         const forwarding = await ways.open();
@@ -140,7 +140,7 @@ function remoteTo(
     },
     async close() {
       ended.abort();
-      await Promise.all([ways.close(), told]);
+      await Promise.all([ways.close(), pendingNotes]);
     },
   };
 }

@@ -4,7 +4,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";
-import { attend, failAsBroken } from "./session-console.ts";
+import { attachConsole, failAsBroken } from "./session-console.ts";
 import { replicaTarget } from "../terminal/target.ts";
 
 /** Ctrl-P followed by Ctrl-Q. */
@@ -38,8 +38,8 @@ export function registerAttach(program: Program, context: CliContext): void {
       );
       const passesInput = container.stdin === true && options.stdin;
       if (terminal !== undefined && passesInput)
-        await context.console.complain("attached; press control-P control-Q to detach\n");
-      const end = await attend(session, context, {
+        await context.console.writeError("attached; press control-P control-Q to detach\n");
+      const end = await attachConsole(session, context, {
         terminal,
         passesInput,
         detachKeys: terminal === undefined ? [] : detachKeys,

@@ -87,7 +87,7 @@ async function muster(args: readonly string[], settings: Settings = {}) {
         chunks.push(Buffer.from(data));
         settings.printed?.(Buffer.concat(chunks).toString());
       },
-      complain: async (data) => void (errors += Buffer.from(data).toString()),
+      writeError: async (data) => void (errors += Buffer.from(data).toString()),
       input: async function* () {
         for (const piece of settings.input ?? []) yield Buffer.from(piece);
       },

@@ -3,7 +3,7 @@ import type { Target } from "../terminal/target.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { replicaTarget } from "../terminal/target.ts";
 
-export type CopyPlace =
+export type CopyEndpoint =
   | { readonly kind: "container"; readonly target: Target; readonly path: string }
   | { readonly kind: "local"; readonly path: string }
   /** An archive on standard input or output. */
@@ -13,7 +13,7 @@ export type CopyPlace =
  * Parses `NAME[/REPLICA]:PATH`, a local path, or `-`. A local path that contains a colon must start with `/`
  * or `.`.
  */
-export function parseCopyPlace(text: string, namespace: string): CopyPlace {
+export function parseCopyEndpoint(text: string, namespace: string): CopyEndpoint {
   if (text === "-") return { kind: "archive" };
   const colon = text.indexOf(":");
   if (colon <= 0 || text.startsWith("/") || text.startsWith(".")) return { kind: "local", path: text };

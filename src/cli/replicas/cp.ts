@@ -4,7 +4,7 @@ import { deploymentName } from "../../model/spec.ts";
 import { parseName } from "../../manifest/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { parseCopyPlace, type CopyPlace } from "./copy-place.ts";
+import { parseCopyEndpoint, type CopyEndpoint } from "./copy-place.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { untilInterrupted } from "../../client/bounded-input.ts";
@@ -12,7 +12,7 @@ import { isReset } from "../../client/responses.ts";
 import { packLocal, unpackLocal } from "./local-archive.ts";
 import { connect, show, type Program } from "../root.ts";
 
-type InContainer = Extract<CopyPlace, { kind: "container" }>;
+type InContainer = Extract<CopyEndpoint, { kind: "container" }>;
 
 export function registerCp(program: Program, context: CliContext): void {
   program
@@ -22,8 +22,8 @@ export function registerCp(program: Program, context: CliContext): void {
     .option("-c, --container <name>", "container of the replica (default: the first)", flag(parseName))
     .action(async (source, target, options, command) => {
       const given = command.optsWithGlobals();
-      const from = parseCopyPlace(source, given.namespace);
-      const to = parseCopyPlace(target, given.namespace);
+      const from = parseCopyEndpoint(source, given.namespace);
+      const to = parseCopyEndpoint(target, given.namespace);
       const client = connect(given, context);
       const choiceOf = ({ target: { replica } }: InContainer): ContainerChoice => ({
         ...(replica === undefined ? {} : { replica }),
@@ -57,23 +57,23 @@ function failIfBroken(error: unknown): never {
 
 async function copyOut(
   client: MusterClient,
-  { from, to, choice }: { from: InContainer; to: CopyPlace; choice: ContainerChoice },
+  { from, to, choice }: { from: InContainer; to: CopyEndpoint; choice: ContainerChoice },
   { console }: CliContext,
 ): Promise<number> {
   const archive = await client.copyOut(from.target.key, choice, from.path);
   if (to.kind === "local") {
     const {
-      leftOut,
+      skipped,
       setIdCleared: withoutPermissions,
       bytes,
     } = await unpackLocal(archive, to.path, {
       isContents: from.path.endsWith("/."),
     });
-    const tell = async (what: string, names: readonly string[]): Promise<void> => {
-      if (names.length > 0) await console.complain(`note: ${what}: ${listed(names)}\n`);
+    const printNote = async (what: string, names: readonly string[]): Promise<void> => {
+      if (names.length > 0) await console.writeError(`note: ${what}: ${listed(names)}\n`);
     };
-    await tell("devices and pipes are not copied", leftOut);
-    await tell("copied without set-user-id and set-group-id", withoutPermissions);
+    await printNote("devices and pipes are not copied", skipped);
+    await printNote("copied without set-user-id and set-group-id", withoutPermissions);
     return bytes;
   }
   let bytes = 0;
@@ -93,7 +93,7 @@ function listed(names: readonly string[]): string {
 
 async function copyIn(
   client: MusterClient,
-  { from, to, choice }: { from: CopyPlace; to: InContainer; choice: ContainerChoice },
+  { from, to, choice }: { from: CopyEndpoint; to: InContainer; choice: ContainerChoice },
   { console }: CliContext,
 ): Promise<number> {
   const counted = { bytes: 0 };

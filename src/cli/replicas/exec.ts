@@ -2,7 +2,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { exitCodes, usageFailure } from "../terminal/failure.ts";
 import { flags } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";
-import { attend, failAsBroken } from "./session-console.ts";
+import { attachConsole, failAsBroken } from "./session-console.ts";
 import { replicaTarget } from "../terminal/target.ts";
 import { parseVariable } from "../terminal/variables.ts";
 
@@ -39,7 +39,7 @@ export function registerExec(program: Program, context: CliContext): void {
         ...(options.user === undefined ? {} : { user: options.user }),
         ...(options.workdir === undefined ? {} : { workingDirectory: options.workdir }),
       });
-      const end = await attend(session, context, {
+      const end = await attachConsole(session, context, {
         terminal,
         passesInput: options.interactive === true,
         detachKeys: [],

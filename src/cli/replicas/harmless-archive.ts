@@ -7,20 +7,20 @@ import { tarEnd, tarHeader, tarPadding } from "../../linux/tar-writer.ts";
 import { CommandFailure } from "../../client/failures.ts";
 
 /** The affected entries, with names formatted for display. */
-export interface Disarmed {
-  readonly leftOut: string[];
+export interface SanitizeReport {
+  readonly skipped: string[];
   readonly setIdCleared: string[];
 }
 
 /** The setuid and setgid bits. On a directory, setgid only sets the group of new files. */
 const setIdBits = 0o6000;
 
-/** Returns the sanitized archive. `disarmed` is filled in as the archive is read. */
-export async function* disarm(
+/** Returns the sanitized archive. `report` is filled in as the archive is read. */
+export async function* sanitize(
   archive: AsyncIterable<Uint8Array>,
-  disarmed: Disarmed,
+  report: SanitizeReport,
 ): AsyncGenerator<Uint8Array> {
-  const filter = new Filter(disarmed);
+  const filter = new Filter(report);
   const reader = new TarReader(filter);
   for await (const chunk of archive) {
     orRefuse(() => reader.push(chunk));
@@ -44,14 +44,14 @@ function orRefuse(read: () => void): void {
 }
 
 class Filter implements TarSink {
-  readonly #disarmed: Disarmed;
+  readonly #report: SanitizeReport;
   /** The raw paths of skipped entries. Later hard links refer to these, and are skipped too. */
-  readonly #leftOut = new Set<string>();
+  readonly #skipped = new Set<string>();
   readonly #chunks: Uint8Array[] = [];
   #sizeBytes = 0;
 
-  constructor(disarmed: Disarmed) {
-    this.#disarmed = disarmed;
+  constructor(report: SanitizeReport) {
+    this.#report = report;
   }
 
   /** Returns the output since the last call as one chunk, because headers are small. */
@@ -62,13 +62,13 @@ class Filter implements TarSink {
   entry(entry: TarEntry): void {
     this.#sizeBytes = entry.sizeBytes;
     const isSpecial = ["character-device", "block-device", "fifo"].includes(entry.kind);
-    if (isSpecial || (entry.kind === "hard-link" && this.#leftOut.has(entry.linkPath))) {
-      this.#leftOut.add(entry.path);
-      this.#disarmed.leftOut.push(displayName(entry.path));
+    if (isSpecial || (entry.kind === "hard-link" && this.#skipped.has(entry.linkPath))) {
+      this.#skipped.add(entry.path);
+      this.#report.skipped.push(displayName(entry.path));
       return;
     }
     const hasSetId = entry.kind === "file" && (entry.mode & setIdBits) !== 0;
-    if (hasSetId) this.#disarmed.setIdCleared.push(displayName(entry.path));
+    if (hasSetId) this.#report.setIdCleared.push(displayName(entry.path));
     const mode = hasSetId ? entry.mode & ~setIdBits : entry.mode;
     this.#chunks.push(tarHeader({ ...entry, mode, mtimeMs: Number(entry.mtimeNs / 1_000_000n) }));
   }

@@ -12,8 +12,8 @@ import {
 import { basename, dirname, join, resolve } from "node:path";
 import { runProgram } from "../../linux/run-program.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { disarm, type Disarmed } from "./harmless-archive.ts";
-import { inDirectory, withoutLinksAbove } from "./typed-path.ts";
+import { sanitize, type SanitizeReport } from "./harmless-archive.ts";
+import { inDirectory, resolveParentLinks } from "./typed-path.ts";
 
 /**
  * Packs a local file or directory into an archive with one top-level entry. `DIR/.` packs only the
@@ -22,20 +22,20 @@ import { inDirectory, withoutLinksAbove } from "./typed-path.ts";
 export function packLocal(path: string): ReadableStream<Uint8Array> {
   const isContents = path === "." || path.endsWith("/.");
   if (!existsSync(path)) throw failure(`there is no ${path}`);
-  const whole = resolve(withoutLinksAbove(path));
+  const whole = resolve(resolveParentLinks(path));
   const [directory, name] = isContents ? [whole, "."] : [dirname(whole), basename(whole)];
   const child = Bun.spawn(
     ["tar", "--create", "--file=-", "--numeric-owner", `--directory=${directory}`, "--", name],
     { stdio: ["ignore", "pipe", "pipe"] },
   );
-  const complaint = new Response(child.stderr).text();
+  const errorOutput = new Response(child.stderr).text();
   const reader = child.stdout.getReader();
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
       const { done, value } = await reader.read();
       if (!done) controller.enqueue(value);
       else if ((await child.exited) === 0) controller.close();
-      else controller.error(failure(`tar could not read all of ${path}: ${(await complaint).trim()}`));
+      else controller.error(failure(`tar could not read all of ${path}: ${(await errorOutput).trim()}`));
     },
     cancel() {
       child.kill("SIGKILL");
@@ -43,7 +43,7 @@ export function packLocal(path: string): ReadableStream<Uint8Array> {
   });
 }
 
-export interface Unpacked extends Disarmed {
+export interface Unpacked extends SanitizeReport {
   /** The size of the received archive. */
   readonly bytes: number;
 }
@@ -60,7 +60,7 @@ export async function unpackLocal(
   path: string,
   { isContents }: { readonly isContents: boolean },
 ): Promise<Unpacked> {
-  const place = withoutLinksAbove(path);
+  const place = resolveParentLinks(path);
   const isDirectory = isDirectoryAt(place);
   if (!isDirectory && path.endsWith("/")) throw failure(`there is no directory ${path}`);
   // With a trailing slash, lstat reports the directory instead of the symlink.
@@ -72,28 +72,28 @@ export async function unpackLocal(
     });
   const parent = isDirectory ? place : dirname(place);
   if (!isDirectoryAt(parent)) throw failure(`there is no directory ${parent}`);
-  const disarmed: Disarmed = { leftOut: [], setIdCleared: [] };
+  const report: SanitizeReport = { skipped: [], setIdCleared: [] };
   const counted = { bytes: 0 };
   await inDirectory(
     parent,
     async (directory) => {
-      const aside = mkdtempSync(join(directory, ".muster-cp-"));
+      const staging = mkdtempSync(join(directory, ".muster-cp-"));
       try {
-        await unpackInto(disarm(count(archive, counted), disarmed), aside);
-        const [name, ...others] = readdirSync(aside, { encoding: "buffer" });
+        await unpackInto(sanitize(count(archive, counted), report), staging);
+        const [name, ...others] = readdirSync(staging, { encoding: "buffer" });
         if (others.length > 0) throw failure("the archive has more than one top-level entry");
-        if (name === undefined && disarmed.leftOut.length === 0) throw failure("the archive is empty");
+        if (name === undefined && report.skipped.length === 0) throw failure("the archive is empty");
         if (name === undefined) return;
-        const from = below(aside, name);
+        const from = below(staging, name);
         if (isDirectory && isContents) await merge(from, directory, path);
-        else await settle(from, directory, isDirectory ? name : Buffer.from(basename(place)));
+        else await moveIntoPlace(from, directory, isDirectory ? name : Buffer.from(basename(place)));
       } finally {
-        rmSync(aside, { recursive: true, force: true });
+        rmSync(staging, { recursive: true, force: true });
       }
     },
     isDirectory,
   );
-  return { ...disarmed, ...counted };
+  return { ...report, ...counted };
 }
 
 async function* count(
@@ -110,13 +110,13 @@ async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string)
   const child = Bun.spawn(["tar", "--extract", "--file=-", "--numeric-owner", `--directory=${directory}`], {
     stdio: ["pipe", "ignore", "pipe"],
   });
-  const complaint = new Response(child.stderr).text();
+  const errorOutput = new Response(child.stderr).text();
   for await (const chunk of archive) {
     child.stdin.write(chunk);
     await child.stdin.flush();
   }
   await child.stdin.end();
-  if ((await child.exited) !== 0) throw failure(`tar could not unpack: ${(await complaint).trim()}`);
+  if ((await child.exited) !== 0) throw failure(`tar could not unpack: ${(await errorOutput).trim()}`);
 }
 
 /**
@@ -124,7 +124,7 @@ async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string)
  * contents are merged into it. Anything else, especially a symlink, is replaced. Names are bytes and need not
  * be UTF-8.
  */
-async function settle(from: Buffer, directory: string, name: Buffer): Promise<void> {
+async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Promise<void> {
   const to = below(directory, name);
   const there = lstatSync(to, { throwIfNoEntry: false });
   if (there?.isDirectory() === true) return inDirectory(to, (inner) => merge(from, inner, name.toString()));
@@ -135,7 +135,7 @@ async function settle(from: Buffer, directory: string, name: Buffer): Promise<vo
     // EXDEV means that another file system is mounted there, so copy instead.
     if (!(error instanceof Error && "code" in error && error.code === "EXDEV")) throw error;
     rmSync(to, { force: true });
-    await copyWhole(from.toString(), to.toString());
+    await copyRecursively(from.toString(), to.toString());
   }
 }
 
@@ -143,10 +143,10 @@ async function settle(from: Buffer, directory: string, name: Buffer): Promise<vo
 async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
   if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, but the source is not`);
   for (const name of readdirSync(from, { encoding: "buffer" }))
-    await settle(below(from, name), directory, name);
+    await moveIntoPlace(below(from, name), directory, name);
 }
 
-async function copyWhole(from: string, to: string): Promise<void> {
+async function copyRecursively(from: string, to: string): Promise<void> {
   const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
   if (exitCode !== 0) throw failure(stderr.trim());
 }

@@ -11,7 +11,7 @@ import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { connect, type AgentFlags, type Program } from "../root.ts";
 import { parseSince } from "./since.ts";
-import { GatheredOutput } from "../terminal/gathered-output.ts";
+import { BufferedOutput } from "../terminal/gathered-output.ts";
 import { replicaTarget } from "../terminal/target.ts";
 
 interface LogFlags extends AgentFlags {
@@ -83,12 +83,12 @@ async function showOne(
     ...(flags.ofVersion === undefined ? {} : { version: flags.ofVersion }),
     ...(flags.run === undefined ? {} : { run: flags.run }),
   };
-  const output = new GatheredOutput(context.console);
+  const output = new BufferedOutput(context.console);
   try {
     for await (const line of connect(flags, context).logs(key, which))
       if (line.isNote === true && flags.json !== true) {
         await output.end();
-        await context.console.complain(`note: ${withoutUnseen(line.text)}\n`);
+        await context.console.writeError(`note: ${withoutUnseen(line.text)}\n`);
       } else
         await output.add(
           flags.json === true
@@ -96,7 +96,7 @@ async function showOne(
             : textOf(line, flags, replica === undefined ? key : undefined),
         );
   } catch (error) {
-    throw withDockersMeaning(error, flags.namespace);
+    throw withTailHint(error, flags.namespace);
   }
   await output.end();
 }
@@ -105,7 +105,7 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
   if (flags.container !== undefined)
     throw usageFailure("--container needs a deployment", "specify a deployment instead of --all");
   const client = connect(flags, context);
-  const output = new GatheredOutput(context.console);
+  const output = new BufferedOutput(context.console);
   const tell = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>
     output.add(
       flags.json === true
@@ -123,20 +123,20 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
 }
 
 /**
- * Formats a log line. `whose` is the deployment to prefix it with, if the command does not identify a single
+ * Formats a log line. `deployment` is the deployment to prefix it with, if the command does not identify a single
  * replica.
  */
 function textOf(
   { atMs, replica, text }: ReplicaLogLine,
   { timestamps }: LogFlags,
-  whose: DeploymentKey | undefined,
+  deployment: DeploymentKey | undefined,
 ): string {
   const time = timestamps === true ? `${new Date(atMs).toISOString()} ` : "";
-  return `${time}${whose === undefined ? "" : `${whose.name}/${replica} | `}${text}\n`;
+  return `${time}${deployment === undefined ? "" : `${deployment.name}/${replica} | `}${text}\n`;
 }
 
 /** Adds a hint for users who typed `-n 20` for a line count, as in Docker. Here `-n` selects a namespace. */
-function withDockersMeaning(error: unknown, namespace: string): unknown {
+function withTailHint(error: unknown, namespace: string): unknown {
   if (!(error instanceof ProblemError) || error.problem.code !== "not-found" || !/^\d+$/.test(namespace))
     return error;
   const next = `-n is the namespace here; --tail ${namespace} shows the last lines`;

@@ -5,7 +5,7 @@ import { ProblemError } from "../../model/problem.ts";
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 
-export interface Attendance {
+export interface AttachOptions {
   /** Undefined if the process or the user has no terminal. */
   readonly terminal: ConsoleTerminal | undefined;
   readonly passesInput: boolean;
@@ -15,16 +15,16 @@ export interface Attendance {
   readonly onInputEnd?: () => void;
 }
 
-export type Departure =
+export type SessionEnd =
   | { readonly kind: "ended"; readonly exitCode: number }
   | { readonly kind: "detached" }
   | { readonly kind: "interrupted" };
 
-export async function attend(
+export async function attachConsole(
   session: ExecSession,
   { console }: CliContext,
-  { terminal, passesInput, detachKeys, onInputEnd }: Attendance,
-): Promise<Departure> {
+  { terminal, passesInput, detachKeys, onInputEnd }: AttachOptions,
+): Promise<SessionEnd> {
   const undo: (() => void)[] = [];
   const left: { isDetached: boolean; inputFailure?: Error } = { isDetached: false };
   const interrupt = (): void => session.kill();
@@ -55,7 +55,7 @@ export async function attend(
       passInput(session, beforeKeys(console.input(), detachKeys, detach)).then(onInputEnd, abortInput);
     else await session.closeInput();
     for await (const { stream, data } of session.output)
-      await (stream === "stdout" ? console.write(data) : console.complain(data));
+      await (stream === "stdout" ? console.write(data) : console.writeError(data));
     return { kind: "ended", exitCode: await session.exitCode };
   } catch (error) {
     if (left.isDetached) return { kind: "detached" };

@@ -12,7 +12,7 @@ import { CommandFailure } from "../../client/failures.ts";
 /**
  * Resolves the symlinks in all but the last path component. That component and any trailing slash are kept.
  */
-export function withoutLinksAbove(typed: string): string {
+export function resolveParentLinks(typed: string): string {
   const parts = typed.split("/").filter((part) => part !== "" && part !== ".");
   const last = parts.at(-1) === ".." ? undefined : parts.pop();
   let here = typed.startsWith("/") ? "/" : realpathSync(".");
@@ -24,7 +24,7 @@ export function withoutLinksAbove(typed: string): string {
 function followed(typed: string, directory: string, name: string): string {
   const path = join(directory, name);
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path;
-  const end = leadsTo(path);
+  const end = linkTarget(path);
   if (end === undefined || directory === "/" || end.startsWith(`${directory}/`)) return end ?? path;
   throw new CommandFailure({
     code: "conflict",
@@ -34,7 +34,7 @@ function followed(typed: string, directory: string, name: string): string {
 }
 
 /** Returns the symlink's target, or undefined if the target does not exist. */
-function leadsTo(link: string): string | undefined {
+function linkTarget(link: string): string | undefined {
   try {
     return realpathSync(link);
   } catch {
@@ -47,14 +47,14 @@ const pathOnly = 0o10000000;
 
 /**
  * Runs `work` with a path that stays bound to this directory, even if a container that shares it swaps in a
- * symlink meanwhile. `isLinkMeant` allows `directory` itself to be a symlink.
+ * symlink meanwhile. `followLink` allows `directory` itself to be a symlink.
  */
 export async function inDirectory<T>(
   directory: string | Buffer,
   work: (path: string) => Promise<T>,
-  isLinkMeant = false,
+  followLink = false,
 ): Promise<T> {
-  const noLink = isLinkMeant ? 0 : constants.O_NOFOLLOW;
+  const noLink = followLink ? 0 : constants.O_NOFOLLOW;
   const fd = openSync(directory, pathOnly | constants.O_DIRECTORY | noLink);
   try {
     // Unlike /proc/self, this path also works in child processes.

@@ -73,7 +73,7 @@ test("a secret is printed to a terminal only with --reveal, and too many writes 
     let out = "";
     const write = async (data: string | Uint8Array): Promise<void> => void (out += String(data));
     const console = {
-      ...{ write, complain: write, input: async function* () {}, isOutputTerminal: true },
+      ...{ write, writeError: write, input: async function* () {}, isOutputTerminal: true },
       ...{ interrupted: new AbortController().signal, terminal: undefined },
     };
     await runCli(words.split(" "), { env: { MUSTER_SOCKET: node.socketPath }, exitCode: 0, console });

@@ -95,7 +95,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
       }
       const view = await stores.values(storeTarget(name, flags.namespace), { prefix, stale });
       await show(context, flags, view, formatValues);
-      if (view.freshness.source === "member") await context.console.complain(staleNote);
+      if (view.freshness.source === "member") await context.console.writeError(staleNote);
     });
   store
     .command("get")
@@ -123,7 +123,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
           `${what} is secret, and this is a terminal`,
           "pipe the output to another command, or print it with --reveal",
         );
-      if (value.isStale) await console.complain(staleNote);
+      if (value.isStale) await console.writeError(staleNote);
       const { bytes, ...rest } = value;
       if (flags.json === true)
         return show(

@@ -11,7 +11,7 @@ const answerLengthMax = 100;
  */
 export async function confirm(console: Console, warning: string, skipFlag = "--yes"): Promise<void> {
   if (console.terminal === undefined) return;
-  await console.complain(`${warning}\nContinue? [y/N] `);
+  await console.writeError(`${warning}\nContinue? [y/N] `);
   let answer = "";
   for await (const chunk of untilInterrupted(console.input(), console.interrupted)) {
     answer += Buffer.from(chunk).toString();

@@ -6,7 +6,7 @@ export interface Console {
   /** Writes to standard output. Rejects if the reader has closed the pipe. */
   write(data: string | Uint8Array): Promise<void>;
   /** Writes to standard error. */
-  complain(data: string | Uint8Array): Promise<void>;
+  writeError(data: string | Uint8Array): Promise<void>;
   input(): AsyncIterable<Uint8Array>;
   /** Aborts at the first SIGINT or SIGTERM. */
   readonly interrupted: AbortSignal;
@@ -54,7 +54,7 @@ export interface CliContext {
 export interface Remote {
   readonly client: MusterClient;
   /** Runs the `muster` binary on the remote machine. */
-  ask<T>(command: FarCommand<T>): Promise<T>;
+  run<T>(command: FarCommand<T>): Promise<T>;
   /** Returns whether a request can be sent without a new login. */
   isOpen(): boolean;
   /** Stops later logins from prompting or printing. Full-screen commands call this. */

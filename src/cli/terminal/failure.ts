@@ -78,7 +78,7 @@ export function exitCodeOf(reports: readonly FailureReport[]): number {
  * Converts an open question to an error that names the flag that answers it, because the CLI does not prompt
  * here.
  */
-function asked({ question, message }: OpenQuestion): Error {
+function errorForQuestion({ question, message }: OpenQuestion): Error {
   switch (question.kind) {
     case "is-whole":
       return usageFailure(
@@ -102,7 +102,7 @@ function reportOf(error: unknown): FailureReport {
     const isKept = report.exitCode === exitCodes.usage || report.exitCode === exitCodes.interrupted;
     return isKept ? report : { ...report, exitCode: exitCodes.notRun };
   }
-  if (error instanceof OpenQuestion) return reportOf(asked(error));
+  if (error instanceof OpenQuestion) return reportOf(errorForQuestion(error));
   if (error instanceof AgentUnreachable) return { problem: error.problem, exitCode: exitCodes.unreachable };
   if (error instanceof Interrupted) {
     const next = "the request may still have been applied; check with muster ps";

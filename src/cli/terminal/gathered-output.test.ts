@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { GatheredOutput } from "./gathered-output.ts";
+import { BufferedOutput } from "./gathered-output.ts";
 
 test("chunks from one event loop turn are written together, and all chunks stay in order", async () => {
   const written: string[] = [];
-  const output = new GatheredOutput({ write: async (data) => void written.push(String(data)) });
+  const output = new BufferedOutput({ write: async (data) => void written.push(String(data)) });
   for (const piece of ["a", "b", "c"]) await output.add(piece);
   await output.end();
   await output.add("d");
@@ -13,7 +13,7 @@ test("chunks from one event loop turn are written together, and all chunks stay 
 
 test("add waits when the buffer is full", async () => {
   const written: number[] = [];
-  const output = new GatheredOutput({ write: async (data) => void written.push(data.length) });
+  const output = new BufferedOutput({ write: async (data) => void written.push(data.length) });
   for (let i = 0; i < 5; i++) await output.add("x".repeat(40_000));
   expect(written).toEqual([80_000, 80_000]);
   await output.end();
@@ -21,7 +21,7 @@ test("add waits when the buffer is full", async () => {
 });
 
 test("a failed write rejects both end and the next add", async () => {
-  const output = new GatheredOutput({ write: () => Promise.reject(new Error("EPIPE")) });
+  const output = new BufferedOutput({ write: () => Promise.reject(new Error("EPIPE")) });
   await output.add("a");
   await expect(output.end()).rejects.toThrow("EPIPE");
   await output.end().catch(() => undefined);

@@ -2,9 +2,9 @@
 import type { Console } from "./console.ts";
 
 /** Buffer size at which `add` waits for the write to finish. */
-const heldMax = 64 * 1024;
+const bufferLengthMax = 64 * 1024;
 
-export class GatheredOutput {
+export class BufferedOutput {
   readonly #console: Pick<Console, "write">;
   #text = "";
   #writing: Promise<void> | undefined;
@@ -19,7 +19,7 @@ export class GatheredOutput {
     this.#refuseAfterFailure();
     this.#text += text;
     this.#writing ??= this.#write();
-    if (this.#text.length >= heldMax) await this.end();
+    if (this.#text.length >= bufferLengthMax) await this.end();
   }
 
   /** Resolves when all buffered text is written. */

@@ -8,7 +8,7 @@ async function* endless(piece: Uint8Array): AsyncGenerator<Uint8Array> {
 }
 
 function consoleOf(input: Console["input"], interrupted = new AbortController().signal): Console {
-  return { write: async () => {}, complain: async () => {}, input, interrupted, terminal: undefined };
+  return { write: async () => {}, writeError: async () => {}, input, interrupted, terminal: undefined };
 }
 
 test.each(["apply -f -", "plan -f -", "image load -"])(

@@ -16,7 +16,7 @@ export function processConsole(): Console {
   for (const signal of signals) process.on(signal, interrupt);
   return {
     write: (data) => writeOut(out, data),
-    complain: (data) => writeOut(errors, data),
+    writeError: (data) => writeOut(errors, data),
     input: () => Bun.stdin.stream(),
     interrupted: interruption.signal,
     divertSignals(listener) {

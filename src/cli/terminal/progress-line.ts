@@ -17,12 +17,12 @@ export class ProgressLine {
     if (terminal === undefined) return;
     this.#isShown = true;
     const line = text.replace(unseenPattern, " ").slice(0, terminal.size().columns - 1);
-    await this.#context.console.complain(`\r${line}${clearToEnd}`);
+    await this.#context.console.writeError(`\r${line}${clearToEnd}`);
   }
 
   async clear(): Promise<void> {
     if (!this.#isShown) return;
     this.#isShown = false;
-    await this.#context.console.complain(`\r${clearToEnd}`);
+    await this.#context.console.writeError(`\r${clearToEnd}`);
   }
 }

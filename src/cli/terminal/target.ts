@@ -20,7 +20,7 @@ export function asDeclared(text: string): string {
 }
 
 /** Parses a name, and also accepts its Compose spelling. */
-export function parseAskedName(text: string): Outcome<string, string> {
+export function parseNameArgument(text: string): Outcome<string, string> {
   return parseName(asDeclared(text));
 }
 

@@ -10,7 +10,7 @@ const retryMs = 10;
  * output shares its file flags with the shell. Returns undefined if reopening is not permitted, for example
  * after `su`.
  */
-export function unblockedWriter(): Console["write"] | undefined {
+export function nonBlockingWriter(): Console["write"] | undefined {
   let descriptor: number;
   try {
     descriptor = openSync("/dev/stdout", constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);

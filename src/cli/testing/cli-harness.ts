@@ -4,7 +4,7 @@
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { runCli } from "../run-cli.ts";
 
-export interface Ran {
+export interface CliResult {
   readonly code: number;
   readonly out: string;
   readonly errors: string;
@@ -29,7 +29,7 @@ export async function runAgainst(
     readonly interrupted?: AbortSignal;
     readonly wrote?: (out: string) => void;
   } = {},
-): Promise<Ran> {
+): Promise<CliResult> {
   let out = "";
   let errors = "";
   const text = (data: string | Uint8Array): string =>
@@ -42,7 +42,7 @@ export async function runAgainst(
         out += text(data);
         wrote?.(out);
       },
-      complain: async (data) => void (errors += text(data)),
+      writeError: async (data) => void (errors += text(data)),
       input: async function* () {
         yield Buffer.from(input);
       },

@@ -12,13 +12,13 @@ import {
   type Advice,
 } from "../../model/advice.ts";
 import { createProgram } from "../program.ts";
-import { separated } from "./own-words.ts";
+import { insertCommandSeparator } from "./own-words.ts";
 
 /** Returns the real command tree, with actions that do nothing. */
 function inertProgram() {
   const ignore = async (): Promise<void> => {};
   const console = {
-    ...{ write: ignore, complain: ignore, input: async function* () {} },
+    ...{ write: ignore, writeError: ignore, input: async function* () {} },
     ...{ interrupted: new AbortController().signal, terminal: undefined },
   };
   const program = createProgram({ env: {}, exitCode: 0, console }, { out: ignore, error: ignore });
@@ -34,7 +34,7 @@ function inertProgram() {
 async function parseError(line: string): Promise<string | undefined> {
   const program = inertProgram();
   try {
-    await program.parseAsync(separated(line.split(" ").slice(1), program), { from: "user" });
+    await program.parseAsync(insertCommandSeparator(line.split(" ").slice(1), program), { from: "user" });
     return undefined;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;

@@ -10,7 +10,7 @@ const namedMax = 3;
  * Adds a hint if a missing deployment exists in another namespace. Users often forget that a Compose project
  * has its own namespace.
  */
-export async function withElsewhere(
+export async function withNamespaceHint(
   problem: ReportedProblem,
   client: MusterClient,
 ): Promise<ReportedProblem> {

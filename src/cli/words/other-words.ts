@@ -122,7 +122,7 @@ const retag =
 const logins = "Muster has no login of its own: agents use the credentials that docker login saves";
 
 /** Commands of other tools that have no Muster equivalent, with the reason. */
-export const noCommands: ReadonlyMap<string, string> = new Map([
+export const unsupportedCommands: ReadonlyMap<string, string> = new Map([
   ["commit", "Muster does not build images: use docker build or buildah"],
   ["image tag", retag],
   ["login", logins],
@@ -155,7 +155,7 @@ const oneOrAll = (command: string): string =>
 const none = "not supported";
 
 /** Hints for commands that get more arguments than they accept. */
-export const otherArguments: ReadonlyMap<string, string> = new Map([
+export const excessArgumentHints: ReadonlyMap<string, string> = new Map([
   ["delete", oneOrAll("delete")],
   ["down", downIsTheMachine],
   ["logs", oneOrAll("logs")],
@@ -167,13 +167,13 @@ export const otherArguments: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Hints that show the typical usage of commands when an argument is missing. */
-export const wholeCommands: ReadonlyMap<string, string> = new Map([
+export const missingArgumentHints: ReadonlyMap<string, string> = new Map([
   ["exec", "muster exec -it NAME -- sh"],
   ["scale", "muster scale NAME N"],
 ]);
 
-const forPrograms = (command: string): string => `muster ${command} --json prints machine-readable output`;
-const asksNothing = "omit the flag: the command does not prompt";
+const jsonHint = (command: string): string => `muster ${command} --json prints machine-readable output`;
+const noPromptHint = "omit the flag: the command does not prompt";
 
 /** Hints for the options of `docker run` that correspond to manifest fields. */
 const runOptions = [
@@ -199,8 +199,8 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["cp --archive", "omit the flag: owners, modes and times are always preserved"],
   ["delete -f", "muster delete NAME"],
   ["events --all", "omit the flag: without a name, the command shows all deployments"],
-  ["events --filter", forPrograms("events")],
-  ["events --format", forPrograms("events")],
+  ["events --filter", jsonHint("events")],
+  ["events --format", jsonHint("events")],
   ["exec -d", "muster exec NAME -- sh -c 'COMMAND >/dev/null 2>&1 &'"],
   ["delete --force", "omit the flag: muster delete NAME does not prompt"],
   ["delete -v", "muster volume rm NAME/VOLUME, once the deployment is gone"],
@@ -212,21 +212,21 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["image ls -a", "omit the flag: every image is listed"],
   ["image ls --all", "omit the flag: every image is listed"],
   ["image ls --digests", "omit the flag: digests are shown"],
-  ["image ls -q", forPrograms("image ls")],
-  ["image ls --quiet", forPrograms("image ls")],
-  ["image ls --filter", forPrograms("image ls")],
-  ["image ls --format", forPrograms("image ls")],
+  ["image ls -q", jsonHint("image ls")],
+  ["image ls --quiet", jsonHint("image ls")],
+  ["image ls --filter", jsonHint("image ls")],
+  ["image ls --format", jsonHint("image ls")],
   ["image load -i", "muster image load ARCHIVE"],
   ["image load --input", "muster image load ARCHIVE"],
   ["image prune -a", "--all"],
-  ["image prune -f", asksNothing],
-  ["image prune --force", asksNothing],
+  ["image prune -f", noPromptHint],
+  ["image prune --force", noPromptHint],
   ["image pull --platform", `${none}: each node pulls the image for its own architecture`],
   ["logs --tail all", "omit the flag: all retained lines are shown by default"],
-  ["nodes -q", forPrograms("nodes")],
-  ["nodes --quiet", forPrograms("nodes")],
-  ["nodes --filter", forPrograms("nodes")],
-  ["nodes --format", forPrograms("nodes")],
+  ["nodes -q", jsonHint("nodes")],
+  ["nodes --quiet", jsonHint("nodes")],
+  ["nodes --filter", jsonHint("nodes")],
+  ["nodes --format", jsonHint("nodes")],
   ["scale --replicas", "muster scale NAME N"],
   ["ps -a", "omit the flag: every deployment is listed; -A lists those of all namespaces"],
   ["ps --all", "omit the flag: every deployment is listed; -A lists those of all namespaces"],
@@ -251,7 +251,7 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["stats --no-stream", "omit the flag: muster stats prints once, and streams only with -f"],
   ["stats --all", "omit the flag: without a name, the command shows all deployments"],
   ["stats -a", "omit the flag: without a name, the command shows all deployments"],
-  ["stats --format", forPrograms("stats")],
+  ["stats --format", jsonHint("stats")],
   ["stop -t", "stopTimeout in a manifest, or --stop-timeout of muster run"],
   ["stop --time", "stopTimeout in a manifest, or --stop-timeout of muster run"],
   ["restart -t", "stopTimeout in a manifest, or --stop-timeout of muster run"],
@@ -263,10 +263,10 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["up --remove-orphans", upIsTheAgent],
   ["up --scale", upIsTheAgent],
   ["up --wait", upIsTheAgent],
-  ["volume ls -q", forPrograms("volume ls")],
-  ["volume ls --quiet", forPrograms("volume ls")],
-  ["volume ls --filter", forPrograms("volume ls")],
-  ["volume ls --format", forPrograms("volume ls")],
-  ["volume rm -f", asksNothing],
-  ["volume rm --force", asksNothing],
+  ["volume ls -q", jsonHint("volume ls")],
+  ["volume ls --quiet", jsonHint("volume ls")],
+  ["volume ls --filter", jsonHint("volume ls")],
+  ["volume ls --format", jsonHint("volume ls")],
+  ["volume rm -f", noPromptHint],
+  ["volume rm --force", noPromptHint],
 ]);

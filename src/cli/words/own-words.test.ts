@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { CliContext } from "../terminal/console.ts";
-import { separated } from "./own-words.ts";
+import { insertCommandSeparator } from "./own-words.ts";
 import { createProgram } from "../program.ts";
 
 const context: CliContext = {
@@ -8,7 +8,7 @@ const context: CliContext = {
   exitCode: 0,
   console: {
     write: async () => {},
-    complain: async () => {},
+    writeError: async () => {},
     input: async function* () {},
     interrupted: new AbortController().signal,
     terminal: undefined,
@@ -17,7 +17,7 @@ const context: CliContext = {
 const output = { out: () => {}, error: () => {} };
 const wordsOf = async (line: string): Promise<string> => {
   const argv = line.split(" ");
-  return separated(argv, await createProgram(context, output)).join(" ");
+  return insertCommandSeparator(argv, await createProgram(context, output)).join(" ");
 };
 
 test("arguments after the container's command are passed to it, including options", async () => {

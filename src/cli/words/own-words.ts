@@ -7,7 +7,7 @@ import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import type { Program } from "../root.ts";
 
-export function separated(argv: readonly string[], program: Program): readonly string[] {
+export function insertCommandSeparator(argv: readonly string[], program: Program): readonly string[] {
   let command: CommandUnknownOpts = program;
   let operands = 0;
   // `run --from` has no image argument.

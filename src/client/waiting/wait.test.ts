@@ -8,7 +8,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { knownReads } from "../../../test/known-reads.ts";
 import { createApi, type Api } from "../../server/server.ts";
 import { MusterClient } from "../muster-client.ts";
-import { runAgainst, type Ran } from "../../cli/testing/cli-harness.ts";
+import { runAgainst, type CliResult } from "../../cli/testing/cli-harness.ts";
 import { waitUntilWhole } from "./wait.ts";
 
 const web = { namespace: "default", name: "web" };
@@ -22,7 +22,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-function muster(words: string, input = ""): Promise<Ran> {
+function muster(words: string, input = ""): Promise<CliResult> {
   return runAgainst(node.socketPath, words.split(" "), input);
 }
 

@@ -7,7 +7,7 @@ import type { ReplicaView } from "../../../model/views.ts";
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { poll, waitUntilGone, type Aim } from "../../../client/waiting/wait.ts";
-import { attend } from "../../replicas/session-console.ts";
+import { attachConsole } from "../../replicas/session-console.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, usageFailure } from "../../terminal/failure.ts";
 import { copyLogs } from "./logged-output.ts";
@@ -18,12 +18,12 @@ import { withoutUnseen } from "../../../model/unseen.ts";
 
 const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
 /** Progress is printed only if the start takes longer than this. */
-const quietMs = 3_000;
+const progressDelayMs = 3_000;
 /** Interval for checking that the node of a running one-off is still alive. */
-const lookMs = 1_000;
+const pollIntervalMs = 1_000;
 /** How long the fleet may be unreachable before the command fails. This does not limit an image pull. */
-const patienceMs = 60_000;
-const goneMs = 5_000;
+const unreachableTimeoutMs = 60_000;
+const deleteTimeoutMs = 5_000;
 
 /** Runs the one-off and returns its exit code. */
 export async function runOneOff(
@@ -35,23 +35,23 @@ export async function runOneOff(
   if (stdin === true && terminal === true && context.console.terminal === undefined)
     throw usageFailure("-it requires a terminal on standard input and output", "omit -t in scripts");
   await waitForSourceVolumes(client, spec, { timeoutMs, signal: context.console.interrupted });
-  const run = new Attendance(client, context, spec);
+  const run = new OneOffRunner(client, context, spec);
   const undo = context.console.divertSignals?.((signal) => run.interrupt(signal));
   try {
     await client.declare(spec, { createOnly: true, pins });
-    return await run.toEnd(timeoutMs);
+    return await run.runToCompletion(timeoutMs);
   } finally {
     undo?.();
   }
 }
 
-class Attendance {
+class OneOffRunner {
   readonly #client: MusterClient;
   readonly #context: CliContext;
   readonly #spec: DeploymentSpec;
   readonly #aim: Aim;
   /** Aborted when the caller cancels the run. */
-  readonly #givenUp = new AbortController();
+  readonly #cancelled = new AbortController();
   #session: ExecSession | undefined;
   /** The stream that is incomplete because a connection broke. */
   #loss: "input" | "output" | undefined;
@@ -76,10 +76,10 @@ class Attendance {
     const isFirst = !this.#hasSignalled && this.#session !== undefined;
     this.#hasSignalled = true;
     this.#session?.signal?.(signalNumbers[isFirst ? signal : "SIGKILL"]);
-    if (!isFirst) this.#givenUp.abort();
+    if (!isFirst) this.#cancelled.abort();
   }
 
-  async toEnd(timeoutMs: number): Promise<number> {
+  async runToCompletion(timeoutMs: number): Promise<number> {
     let isOver = true;
     try {
       await this.#begin(timeoutMs);
@@ -90,7 +90,7 @@ class Attendance {
       if (this.#loss !== undefined) throw lossFailure(this.#aim.name, this.#loss, exitCode);
       return exitCode;
     } catch (error) {
-      if (this.#givenUp.signal.aborted) return exitCodes.interrupted;
+      if (this.#cancelled.signal.aborted) return exitCodes.interrupted;
       // The program may be running normally, so it is not killed just because this client lost its connection
       // to the fleet.
       isOver = !(error instanceof CommandFailure && error.problem.code === "unreachable");
@@ -105,10 +105,11 @@ class Attendance {
 
   async #begin(timeoutMs: number): Promise<void> {
     const beganMs = performance.now();
-    let told = "";
-    await poll(this.#aim, { timeoutMs, signal: this.#givenUp.signal }, async () => {
-      const { replica, state } = await this.#look(false);
-      if (state !== told && performance.now() > beganMs + quietMs) await this.#note((told = state));
+    let lastPrinted = "";
+    await poll(this.#aim, { timeoutMs, signal: this.#cancelled.signal }, async () => {
+      const { replica, state } = await this.#pollProgress(false);
+      if (state !== lastPrinted && performance.now() > beganMs + progressDelayMs)
+        await this.#note((lastPrinted = state));
       const phase = replica?.phase;
       if (this.#mayHaveStarted && (phase === "running" || phase === "completed")) this.#loss = "output";
       if (phase === "completed") return { done: true, state };
@@ -116,18 +117,19 @@ class Attendance {
       return {
         done: this.#session === undefined ? undefined : true,
         state,
-        againMs: this.#mayHaveStarted ? lookMs : 100,
+        againMs: this.#mayHaveStarted ? pollIntervalMs : 100,
       };
     });
   }
 
-  async #look(hasBegun: boolean): ReturnType<typeof progressOf> {
+  async #pollProgress(hasBegun: boolean): ReturnType<typeof progressOf> {
     try {
       const progress = await progressOf(this.#client, this.#spec, { hasBegun });
       this.#seenMs = performance.now();
       return progress;
     } catch (error) {
-      if (!(error instanceof AgentUnreachable) || performance.now() < this.#seenMs + patienceMs) throw error;
+      if (!(error instanceof AgentUnreachable) || performance.now() < this.#seenMs + unreachableTimeoutMs)
+        throw error;
       const { name } = this.#aim;
       throw new CommandFailure({
         code: "unreachable",
@@ -162,7 +164,7 @@ class Attendance {
     const passesInput = mainContainer(this.#spec.template).stdin === true;
     const input = { isComplete: !passesInput };
     const join = (session: ExecSession, isFirst: boolean): Promise<unknown> =>
-      attend(session, this.#context, {
+      attachConsole(session, this.#context, {
         terminal: this.#terminal,
         passesInput: passesInput && isFirst,
         detachKeys: [],
@@ -172,9 +174,9 @@ class Attendance {
         (error: unknown) => error,
       );
     let joined: Promise<unknown> | undefined = join(first, true);
-    const options = { timeoutMs: Infinity, signal: this.#givenUp.signal };
+    const options = { timeoutMs: Infinity, signal: this.#cancelled.signal };
     return poll(this.#aim, options, async () => {
-      const end = joined === undefined ? undefined : await within(joined, this.#givenUp.signal);
+      const end = joined === undefined ? undefined : await within(joined, this.#cancelled.signal);
       if (end !== undefined) joined = undefined;
       if (end?.value !== undefined) {
         if (!(end.value instanceof ProblemError)) throw end.value;
@@ -184,7 +186,7 @@ class Attendance {
           `the connection broke; ${input.isComplete ? "attaching again" : "killing the program"}`,
         );
       }
-      const { replica, state } = await this.#look(true);
+      const { replica, state } = await this.#pollProgress(true);
       if (this.#session === undefined && replica?.phase !== "completed") {
         this.#session = await this.#attach();
         // The agent on the program's node has already killed it, unless that agent runs 0.2.0.
@@ -200,8 +202,8 @@ class Attendance {
   }
 
   #followLog(): Promise<ReplicaView> {
-    const ended = poll(this.#aim, { timeoutMs: Infinity, signal: this.#givenUp.signal }, async () => {
-      const { replica, state } = await this.#look(true);
+    const ended = poll(this.#aim, { timeoutMs: Infinity, signal: this.#cancelled.signal }, async () => {
+      const { replica, state } = await this.#pollProgress(true);
       return { done: replica?.phase === "completed" ? replica : undefined, state };
     });
     return copyLogs(this.#client, this.#context.console, this.#spec, ended);
@@ -214,7 +216,7 @@ class Attendance {
     try {
       const write = await this.#client.delete(this.#spec);
       await waitUntilGone(this.#client, this.#spec, write, {
-        timeoutMs: goneMs,
+        timeoutMs: deleteTimeoutMs,
         signal: this.#context.console.interrupted,
       }).catch(() => undefined);
     } catch (error) {
@@ -225,7 +227,7 @@ class Attendance {
   }
 
   #note(words: string): Promise<void> {
-    return this.#context.console.complain(`${withoutUnseen(`muster: ${this.#aim.name}: ${words}`)}\n`);
+    return this.#context.console.writeError(`${withoutUnseen(`muster: ${this.#aim.name}: ${words}`)}\n`);
   }
 }
 
@@ -239,10 +241,13 @@ function lossFailure(name: string, loss: "input" | "output", exitCode: number): 
 }
 
 /** Waits for `work`. Returns undefined after one polling interval, or if the caller has cancelled. */
-async function within<T>(work: Promise<T>, givenUp: AbortSignal): Promise<{ readonly value: T } | undefined> {
-  if (givenUp.aborted) return undefined;
+async function within<T>(
+  work: Promise<T>,
+  cancelled: AbortSignal,
+): Promise<{ readonly value: T } | undefined> {
+  if (cancelled.aborted) return undefined;
   const late = Promise.withResolvers<undefined>();
-  const timer = setTimeout(late.resolve, lookMs);
+  const timer = setTimeout(late.resolve, pollIntervalMs);
   try {
     return await Promise.race([work.then((value) => ({ value })), late.promise]);
   } finally {

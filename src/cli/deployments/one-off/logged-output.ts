@@ -19,7 +19,7 @@ export async function copyLogs<End>(
     for await (const { stream, text } of client.logs(key, { follow, signal })) {
       if (++read <= written) continue;
       written = read;
-      await (stream === "stdout" ? console.write(`${text}\n`) : console.complain(`${text}\n`));
+      await (stream === "stdout" ? console.write(`${text}\n`) : console.writeError(`${text}\n`));
     }
   };
   const over = new AbortController();

@@ -8,7 +8,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../format/trouble-words.ts";
 
 /** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
-const hindrances: ReadonlySet<DeploymentProblem["kind"]> = new Set([
+const fatalProblems: ReadonlySet<DeploymentProblem["kind"]> = new Set([
   "cannot-start",
   "backoff",
   "no-place",
@@ -37,15 +37,15 @@ export async function progressOf(
   if (view.status !== "active")
     throw new ProblemError({ code: "conflict", message: `${name} was deleted before it finished` });
   if (replica !== undefined && (hasBegun || replica.phase === "starting"))
-    await refuseLost(client, name, replica);
+    await throwIfNodeLost(client, name, replica);
   const problems = problemsOf(view, { nowMs: Date.now() });
-  const hindrance = problems.find(
-    ({ kind }) => hindrances.has(kind) || (kind === "awaits" && view.awaitsInVain === true),
+  const fatalProblem = problems.find(
+    ({ kind }) => fatalProblems.has(kind) || (kind === "awaits" && view.awaitsInVain === true),
   );
-  if (hindrance !== undefined)
+  if (fatalProblem !== undefined)
     throw new ProblemError({
       code: "unplaceable",
-      message: `${name} could not be started: ${symptomWords(hindrance)}`,
+      message: `${name} could not be started: ${symptomWords(fatalProblem)}`,
     });
   return { replica, state: problems.map(symptomWords).join("; ") };
 }
@@ -54,7 +54,7 @@ export async function progressOf(
  * Throws if the replica's node is dead or has left. The deployment does not show this, because a one-off
  * keeps its promise when its node is lost.
  */
-async function refuseLost(
+async function throwIfNodeLost(
   client: MusterClient,
   name: string,
   { node, nodeName }: ReplicaView,

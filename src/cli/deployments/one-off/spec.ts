@@ -134,10 +134,10 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
   );
   // The container keeps its name, because secret files are looked up by container name.
   const named = spec.template.containers.map((one) => ({ ...one, name: chosen.name }));
-  const isAskedAnew = flags["pull"] === "always";
+  const shouldPull = flags["pull"] === "always";
   return {
     spec: { ...spec, template: { ...spec.template, containers: named } },
-    pins: isAskedAnew ? [] : (view.pins ?? []),
+    pins: shouldPull ? [] : (view.pins ?? []),
   };
 }
 
