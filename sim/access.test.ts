@@ -137,7 +137,7 @@ test("restoring a backup does not restore access that was revoked before or afte
   await world.startAgent(sleeper);
   await world.run(15_000);
   await remove(sleeper, "bob");
-  await world.settle(defined(fresh.agent, "an agent").fleet.lookAt([sleeper.address]), 5_000);
+  await world.settle(defined(fresh.agent, "an agent").fleet.addFormerAddresses([sleeper.address]), 5_000);
   await heal();
   expect(inForce()).toEqual(["cy viewer of all namespaces"]);
 });

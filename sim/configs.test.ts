@@ -10,7 +10,7 @@ import type { ContainerTemplate } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import { lookEveryMs } from "../src/node/configs/copy-watch.ts";
+import { configPollIntervalMs } from "../src/node/configs/copy-watch.ts";
 import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
@@ -80,7 +80,7 @@ test.each(seeds(2, 30))(
         .join();
     const ids = () => [...of("reader"), ...of("other")].map(({ spec }) => spec.id);
     const until = async (seen: () => string, wanted: string): Promise<void> => {
-      await world.until(() => seen() === wanted, lookEveryMs + 60_000, 500);
+      await world.until(() => seen() === wanted, configPollIntervalMs + 60_000, 500);
       expect(seen()).toBe(wanted);
     };
     /** Injects a fault before the change or while it is in progress. */
@@ -172,7 +172,7 @@ test("a leader that missed the notification finds a new version within ten minut
       .node(1)
       .machine.all()
       .map((one) => one.spec.env.at(-1));
-  await world.run(lookEveryMs - 30_000);
+  await world.run(configPollIntervalMs - 30_000);
   expect(seen()).toEqual(["PW=one"]);
   await world.run(60_000);
   expect(seen()).toEqual(["PW=two"]);

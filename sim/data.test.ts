@@ -174,7 +174,7 @@ test("a fleet restored at a new address finds an old node that powers on again, 
     const fresh = Object.assign(world.addNode(), { isApart: true } as const);
     await world.startAgent(fresh);
     await fleet.write((agent) => agent.deployments.restore({ epoch: 1, spec }));
-    await world.settle(defined(fresh.agent, "an agent").fleet.lookAt(addresses), 5_000);
+    await world.settle(defined(fresh.agent, "an agent").fleet.addFormerAddresses(addresses), 5_000);
     expect(await fleet.home()).toBe(fresh.name);
     world.powerOff(fresh);
     await world.startAgent(fresh);

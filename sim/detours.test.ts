@@ -8,7 +8,7 @@ import {
   type Transport,
   type TransportHandlers,
 } from "../src/ports/transport.ts";
-import { Detours } from "../src/node/peers/detours.ts";
+import { RelayTransport } from "../src/node/peers/detours.ts";
 
 const clock: Clock = {
   now: () => performance.now(),
@@ -44,7 +44,7 @@ async function cutApart(forgottenByC?: string) {
     },
   });
   const start = async (peer: PeerAddress | undefined, far: PeerAddress | undefined): Promise<Transport> => {
-    const transport = new Detours({
+    const transport = new RelayTransport({
       transport: network.transport(peer ?? { id: "", addresses: [] }),
       through: (id) => (id === far?.id ? b : undefined),
       keyring: { isForgotten: (id) => peer === c && id === forgottenByC },

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import type { Reach } from "../src/model/network/reach.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
-import { heardWithinMs } from "../src/node/fleet/namespaces.ts";
+import { propagationMs } from "../src/node/fleet/namespaces.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -27,7 +27,7 @@ const told = (world: World): readonly string[] => [
 
 /** Waits until all nodes have exactly these open namespaces. */
 async function heard(world: World, names: string): Promise<void> {
-  await world.until(() => told(world).join(" ") === names, heardWithinMs);
+  await world.until(() => told(world).join(" ") === names, propagationMs);
   expect(told(world)).toEqual([names]);
 }
 

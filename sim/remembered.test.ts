@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { MemoryDisk, MemoryStore } from "../src/adapters/stores/memory-store.ts";
 import { KnownBlocks } from "../src/node/network/known-blocks.ts";
 import { KnownReach } from "../src/node/network/known-reach.ts";
-import { Remembered } from "../src/node/turn/remembered.ts";
+import { PersistedRecord } from "../src/node/turn/remembered.ts";
 import type { Logger } from "../src/ports/logger.ts";
 import type { StoreWrite } from "../src/ports/store.ts";
 import { VirtualClock } from "./world/virtual-clock.ts";
@@ -71,11 +71,11 @@ test("a deployment's private flag is persisted once a full disk has space again"
     private: true,
   } as const;
   disk.isFull = true;
-  (await started()).heard({ deployment: id, endpoints, isFresh: true });
+  (await started()).update({ deployment: id, endpoints, isFresh: true });
   await run(10_000);
   disk.isFull = false;
   await run(10_000);
-  await (await started()).tell();
+  await (await started()).sync();
   expect(told).toEqual(["shop/db"]);
 });
 
@@ -83,30 +83,33 @@ const count = { key: "count", schema: v.number(), subject: "a count" };
 
 test("updates are batched, an unchanged value is not written again, and undefined deletes the record", async () => {
   const { disk, seen, run, ports } = machine();
-  const record = new Remembered(ports, { ...count, pauseMs: 500 });
-  for (const value of [0, 1]) record.note(() => value);
+  const record = new PersistedRecord(ports, { ...count, pauseMs: 500 });
+  for (const value of [0, 1]) record.saveInBackground(() => value);
   await run(1_000);
   // Every release must write exactly this byte, which is also how a newcomer is recorded.
   expect(disk.records.get("node")?.get("count")).toEqual(new Uint8Array([1]));
-  const next = new Remembered(ports, count);
+  const next = new PersistedRecord(ports, count);
   expect(await next.read()).toBe(1);
-  next.note(() => 1);
+  next.saveInBackground(() => 1);
   expect(seen.commits).toBe(1);
-  next.note(() => undefined);
+  next.saveInBackground(() => undefined);
   await run(1_000);
   expect(await next.read()).toBeUndefined();
 });
 
 test("after write failures the latest value is written, with one warning, and a closed record stops retrying", async () => {
   const { disk, seen, run, ports } = machine();
-  const [record, closed] = [new Remembered(ports, count), new Remembered(ports, { ...count, key: "closed" })];
+  const [record, closed] = [
+    new PersistedRecord(ports, count),
+    new PersistedRecord(ports, { ...count, key: "closed" }),
+  ];
   disk.isFull = true;
   for (const value of [1, 2]) {
-    record.note(() => value);
+    record.saveInBackground(() => value);
     await run(5_000);
   }
   expect(seen.warnings).toBe(1);
-  closed.note(() => 1);
+  closed.saveInBackground(() => 1);
   closed.close();
   await run(5_000);
   disk.isFull = false;
@@ -116,7 +119,7 @@ test("after write failures the latest value is written, with one warning, and a 
 
 test("a rejected save is not written later", async () => {
   const { disk, run, ports } = machine();
-  const record = new Remembered(ports, count);
+  const record = new PersistedRecord(ports, count);
   await record.save(1);
   disk.isFull = true;
   expect(await record.save(2).catch(() => "refused")).toBe("refused");
@@ -127,7 +130,7 @@ test("a rejected save is not written later", async () => {
 
 test("an unreadable record is treated as missing, with a warning", async () => {
   const { seen, ports } = machine();
-  await new Remembered(ports, { ...count, schema: v.string() }).save("one");
-  expect(await new Remembered(ports, count).read()).toBeUndefined();
+  await new PersistedRecord(ports, { ...count, schema: v.string() }).save("one");
+  expect(await new PersistedRecord(ports, count).read()).toBeUndefined();
   expect(seen.warnings).toBe(1);
 });

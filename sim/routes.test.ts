@@ -68,7 +68,7 @@ async function routedFleet(seed: number, shape: Shape) {
         proxy.route = "is" in line ? line.is : undefined;
         proxy.have = "is" in line ? { [line.route]: line.version } : {};
         if ("gone" in line) proxy.drops += 1;
-        watch.took(line.n, program);
+        watch.ack(line.n, program);
       }
   };
   const lead = (node: SimulatedNode, takesMs: number): Proxy => {

@@ -3,7 +3,7 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
-import { standstillGraceMs } from "../src/node/fleet/standstill.ts";
+import { stallGraceMs } from "../src/node/fleet/standstill.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -53,7 +53,7 @@ test.each([
       await world.run(5_000);
       const seen = witness.fleet.nodes().find(({ id }) => id === victim.id);
       expect(seen).toMatchObject({ status: "suspect", condition: "stalled" });
-      await world.run(standstillGraceMs + 5_000);
+      await world.run(stallGraceMs + 5_000);
       const holders = await held();
       expect(holders).toHaveLength(6);
       expect(holders).not.toContain(victim.id);

@@ -312,7 +312,7 @@ export class World {
             this.#invitesMade += 1;
             const id = this.#invitesMade.toString(16).padStart(4, "0").padEnd(32, "0");
             const made = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
-            return invites.note({ token: "simulated", expiresAtMs: made.expiresAtMs, made });
+            return invites.record({ token: "simulated", expiresAtMs: made.expiresAtMs, made });
           },
           book: invites,
         },

@@ -10,7 +10,7 @@ export interface NamespacesApi {
   list(): Promise<readonly NamespaceView[]>;
   /**
    * Opens the namespace to all other open namespaces, or closes it. Other nodes apply the change within
-   * `heardWithinMs`. Rejects with ProblemError.
+   * `propagationMs`. Rejects with ProblemError.
    */
   set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>>;
 }

@@ -32,5 +32,5 @@ export interface WatchApi {
    * Acknowledges the route line `n`. Returns false if no open stream of `program` (of any program, if
    * undefined) has sent that number.
    */
-  took(n: number, program: string | undefined): boolean;
+  ack(n: number, program: string | undefined): boolean;
 }

@@ -53,7 +53,7 @@ export async function gatherNetwork(
   agent: MachineFacts["network"],
 ): Promise<NetworkFacts> {
   const isRoot = process.getuid?.() === 0;
-  const { tunnelPorts, stoppingFirewalls } = await import("../node/compose.ts");
+  const { tunnelPorts, blockingFirewallChains } = await import("../node/compose.ts");
   const [packetFilter, linkPair, vxlan, wireguard, ruleset, uses, strangers] = await Promise.all([
     isRoot ? tryProgram(["nft", "--check", "--file", "-"], rulesToCheck) : undefined,
     isRoot ? tryLink("veth") : undefined,
@@ -89,7 +89,7 @@ export async function gatherNetwork(
     tunnel: { port: tunnelPorts.plain, uses: uses.filter(({ protocol }) => protocol === "udp"), strangers },
     closedPorts: closedPorts(ruleset, wanted),
     hasUfw: ruleset?.out.includes('"ufw-user-input"') === true,
-    stoppingChains: isRoot ? stoppingChains(stoppingFirewalls) : [],
+    stoppingChains: isRoot ? stoppingChains(blockingFirewallChains) : [],
   };
 }
 

@@ -12,7 +12,7 @@ import { memberRecordSchema } from "../wire/membership.ts";
 import { directoryChannel } from "./fleet/directory.ts";
 import { pushPullMethod } from "./fleet/membership.ts";
 import type { Group } from "./cohorts/group.ts";
-import { goDown, type Descent } from "./requests/leaving.ts";
+import { prepareShutdown, type ShutdownOptions } from "./requests/leaving.ts";
 import type { Requests } from "./requests/requests.ts";
 import { followingChannel } from "./following/following.ts";
 import type { NodeApi } from "./node-api.ts";
@@ -26,7 +26,7 @@ import { readableRecords } from "./turn/stored-records.ts";
  * them.
  */
 const seedsMax = 16;
-const lastWordMs = 100;
+const responseFlushMs = 100;
 
 export class Agent implements NodeApi {
   readonly deployments: Requests["deployments"];
@@ -51,14 +51,14 @@ export class Agent implements NodeApi {
   readonly #options: AgentOptions;
   #isFleetDirty = false;
   #isClosed = false;
-  readonly #ended = Promise.withResolvers<void>();
+  readonly #stopped = Promise.withResolvers<void>();
 
   constructor(ports: AgentPorts, options: AgentOptions) {
     const modules = new Modules(ports, options, {
       conditionChanged: () => this.#conditionChanged(),
       promiseTableChanged: () => this.#promisesChanged(),
-      fleetMoved: () => this.#fleetMoved(),
-      isCopy: (original) => void this.#endAsCopy(original),
+      scheduleFleetChanged: () => this.#scheduleFleetChanged(),
+      isCopy: (original) => void this.#stopAsClone(original),
       down: async (how) => this.#down(how),
     });
     this.#modules = modules;
@@ -105,7 +105,7 @@ export class Agent implements NodeApi {
       call: async (from, method, payload) => modules.peers.receive(from, method, payload),
       open: (from, method, header, stream) => modules.peers.receiveStream(from, method, header, stream),
     };
-    await modules.transport.start(modules.membership.outdated.turnAway(handlers, pushPullMethod));
+    await modules.transport.start(modules.membership.outdated.rejectOutdated(handlers, pushPullMethod));
     modules.membership.start();
     this.#keysChanged();
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
@@ -150,12 +150,12 @@ export class Agent implements NodeApi {
     await networkClosed;
     await this.#ports.fabric.close();
     await this.#ports.store.close();
-    this.#ended.resolve();
+    this.#stopped.resolve();
   }
 
   /** Resolves when the agent has stopped, after `close` or `down`. */
   get closed(): Promise<void> {
-    return this.#ended.promise;
+    return this.#stopped.promise;
   }
 
   /** Returns other live members, as seeds for a joining node. */
@@ -177,7 +177,7 @@ export class Agent implements NodeApi {
     return this.#modules.book.summary();
   }
 
-  async #down(how: Descent): Promise<void> {
+  async #down(how: ShutdownOptions): Promise<void> {
     const { book: promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
     const all = {
       ...this.#ports,
@@ -189,7 +189,7 @@ export class Agent implements NodeApi {
       network,
       peers,
     };
-    await goDown(all, this.#options.name, how);
+    await prepareShutdown(all, this.#options.name, how);
     await this.close();
   }
 
@@ -197,12 +197,12 @@ export class Agent implements NodeApi {
    * Shuts down a clone of another machine: stops sending under the shared identity, then stops the duplicate
    * replicas.
    */
-  async #endAsCopy(original: Address): Promise<void> {
+  async #stopAsClone(original: Address): Promise<void> {
     const { book: promiseTable, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
     // Leave time for the response to the other machine's identity check to be sent.
-    await pause(this.#ports.clock, lastWordMs);
+    await pause(this.#ports.clock, responseFlushMs);
     membership.close();
     groups.close();
     await transport.close();
@@ -214,13 +214,13 @@ export class Agent implements NodeApi {
   #keysChanged(): void {
     const { keyring } = this.#ports;
     if (keyring.forgotten.length === 0) return;
-    this.#modules.membership.shutOut(keyring.forgotten.map(({ id }) => id));
-    this.#modules.metaGossip.keysAre(keyring.mark);
+    this.#modules.membership.ban(keyring.forgotten.map(({ id }) => id));
+    this.#modules.metaGossip.setKeysMark(keyring.mark);
     this.#fleetChanged();
   }
 
   #conditionChanged(): void {
-    this.#modules.metaGossip.conditionIs(this.#modules.condition.told);
+    this.#modules.metaGossip.setCondition(this.#modules.condition.gossiped);
     this.#fleetChanged();
   }
 
@@ -243,7 +243,7 @@ export class Agent implements NodeApi {
   }
 
   #fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "self-elsewhere") void this.#modules.twins.ask(event.addresses);
+    if (event.kind === "self-elsewhere") void this.#modules.twins.check(event.addresses);
     if (
       event.kind === "self-elsewhere" ||
       event.kind === "message-rejected" ||
@@ -252,10 +252,10 @@ export class Agent implements NodeApi {
     )
       return;
     this.#modules.network?.fleetEvent(event);
-    this.#fleetMoved();
+    this.#scheduleFleetChanged();
   }
 
-  #fleetMoved(): void {
+  #scheduleFleetChanged(): void {
     if (this.#isFleetDirty) return;
     this.#isFleetDirty = true;
     queueMicrotask(() => {
@@ -268,9 +268,9 @@ export class Agent implements NodeApi {
     const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
-    const isOfWork = groups.news.isOfWork(snapshot);
+    const isOfWork = groups.news.isLoadOnly(snapshot);
     this.watch.fleetChanged(isOfWork);
-    if (isOfWork) return groups.news.workChanged(snapshot);
+    if (isOfWork) return groups.news.loadChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
     directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));

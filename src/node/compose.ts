@@ -42,16 +42,22 @@ import { protocolVersions } from "../model/protocol.ts";
 import { shortId } from "../model/ids.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { Resources } from "../model/spec.ts";
-import { setAsideSoon } from "./turn/store-reserve.ts";
+import { scheduleDiskReserve } from "./turn/store-reserve.ts";
 import { StoreError } from "../ports/store.ts";
 import type { Logger } from "../ports/logger.ts";
 import { Agent } from "./agent.ts";
 import type { AgentPorts } from "./agent-ports.ts";
-import { copyMessage, disownIdentity, fingerprintOf, forgetIdentity, issuerOf } from "./identity/identity.ts";
+import {
+  copyMessage,
+  markIdentityAsClone,
+  fingerprintOf,
+  deleteIdentity,
+  issuerOf,
+} from "./identity/identity.ts";
 import { createInvite } from "./identity/invite.ts";
 import { JoinService } from "./identity/join.ts";
 import { FileSeal } from "./identity/file-seal.ts";
-import { identityFor, type FleetInMaking, type OwnIdentity } from "./identity/own-identity.ts";
+import { identityFor, type PendingFleet, type OwnIdentity } from "./identity/own-identity.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import { openKeyring } from "./identity/own-keyring.ts";
 import { InviteStore } from "./identity/invite-book.ts";
@@ -87,7 +93,7 @@ const memoryShare = 0.9;
  * fleet.
  * Rejects with ProblemError.
  */
-export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Promise<RunningNode> {
+export async function startNode(options: NodeOptions, fleet?: PendingFleet): Promise<RunningNode> {
   const fault = options.encryption === "on" ? wireguardProblem() : undefined;
   if (fault !== undefined)
     throw new ProblemError({
@@ -115,9 +121,9 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
     });
     const { version, commit, dataDirectory } = options;
     const restored = readRestored(dataDirectory);
-    let isToForget = isFounder;
+    let shouldDeleteIdentity = isFounder;
     const forgetFleet = (): void => {
-      if (isToForget) forgetIdentity(dataDirectory);
+      if (shouldDeleteIdentity) deleteIdentity(dataDirectory);
     };
     try {
       await agent.start();
@@ -128,9 +134,14 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
     if (restored !== undefined) {
       // Deployments restored from here on keep running even if this start fails. Keep the identity, so that
       // the next start resumes the restore.
-      isToForget = false;
+      shouldDeleteIdentity = false;
       const restore = (one: SavedDeployment) => agent.deployments.restore(one);
-      const restoring = { clock, logger, restore, lookAt: (at: readonly string[]) => agent.fleet.lookAt(at) };
+      const restoring = {
+        clock,
+        logger,
+        restore,
+        lookAt: (at: readonly string[]) => agent.fleet.addFormerAddresses(at),
+      };
       await restoreFleet(
         { ...restoring, access: agent.access, quotas: agent.quotas, stores: agent.stores },
         restored,
@@ -141,9 +152,9 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
       });
     }
     logger.info("agent started", { version, commit, pid: process.pid, dataDirectory });
-    const forgetReserve = setAsideSoon({ clock, logger, store });
+    const cancelReserve = scheduleDiskReserve({ clock, logger, store });
     const close = async (): Promise<void> => {
-      forgetReserve();
+      cancelReserve();
       processMetrics.close();
       await agent.close();
       groups.close();
@@ -165,14 +176,14 @@ export async function forgetMembership(dataDirectory: string): Promise<void> {
   try {
     // Delete the keys last: without them, a retry would find nothing to delete.
     store.removeFiles();
-    forgetIdentity(dataDirectory);
+    deleteIdentity(dataDirectory);
   } finally {
     await store.close();
   }
 }
 
 /** Returns the firewall chains that block replica traffic, such as `ip filter FORWARD`. Requires root. */
-export function stoppingFirewalls(): readonly string[] {
+export function blockingFirewallChains(): readonly string[] {
   const libc = openNetworkCalls();
   const filter = new PacketFilter(libc);
   try {
@@ -238,7 +249,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       invites: {
         book: invites,
         create: (wanted) =>
-          invites.note(
+          invites.record(
             createInvite(issuerOf(identity, keyring.chain), {
               ...wanted,
               addresses: transport.addresses(),
@@ -248,7 +259,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       },
       disown: (original) => {
         logger.error(copyMessage(dataDirectory, original));
-        disownIdentity(dataDirectory, original);
+        markIdentityAsClone(dataDirectory, original);
       },
       residentBytes: () => process.memoryUsage.rss(),
       machineUsage: readMachineUsage,
@@ -322,7 +333,7 @@ function openTransport(
         ...(agentNow()?.livePeers() ?? []),
       ],
       book: invites,
-      isTakenBack: async (id) => (await agentNow()?.fleet.invites.isTakenBack(id)) ?? false,
+      isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
       chain: () => keyring.chain,
     },
     { identity, name: options.name },

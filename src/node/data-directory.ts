@@ -4,7 +4,7 @@ import { errorMessage } from "../model/error-message.ts";
 import { ProblemError } from "../model/problem.ts";
 
 /** Entries that an agent creates in its data directory, plus those of a new file system. */
-const own: ReadonlySet<string> = new Set([
+const knownNames: ReadonlySet<string> = new Set([
   "agent.log",
   "agent.log.1",
   "api-token",
@@ -33,11 +33,11 @@ export function claimDataDirectory(path: string): void {
   try {
     mkdirSync(path, { recursive: true, mode: 0o700 });
     const names = readdirSync(path);
-    const strangers = names.filter((name) => !own.has(name));
-    if (strangers.length === 0 || names.includes("muster.db")) return;
+    const unknownNames = names.filter((name) => !knownNames.has(name));
+    if (unknownNames.length === 0 || names.includes("muster.db")) return;
     throw new ProblemError({
       code: "conflict",
-      message: `${path} holds files that are not Muster's: ${strangers.sort().slice(0, 3).join(", ")}`,
+      message: `${path} holds files that are not Muster's: ${unknownNames.sort().slice(0, 3).join(", ")}`,
       next: "set --data-dir to a directory that is empty or does not exist yet",
     });
   } catch (error) {

@@ -13,10 +13,10 @@ import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/charter.ts";
 import { reportedProblemsSince } from "../model/protocol.ts";
 import type { Address } from "../ports/transport.ts";
-import { leaseQuestions } from "./promises/lease-questions.ts";
+import { leaseRequests } from "./promises/lease-questions.ts";
 import { PromiseTableDriver, type PromiseTableDriverPorts } from "./promises/book.ts";
 import { Access } from "./fleet/access.ts";
-import { Detours } from "./peers/detours.ts";
+import { RelayTransport } from "./peers/detours.ts";
 import { indexRefOf } from "./fleet/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory.ts";
 import { runPendingCall } from "./cohorts/errands.ts";
@@ -25,15 +25,15 @@ import type { Group } from "./cohorts/group.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/own-condition.ts";
-import { Twins, twinMethod } from "./fleet/twins.ts";
-import { fleetSnapshot, gossipedMeta, judged } from "./fleet/fleet-picture.ts";
+import { CloneDetector, cloneCheckMethod } from "./fleet/twins.ts";
+import { fleetSnapshot, gossipedMeta, withEffectiveStatus } from "./fleet/fleet-picture.ts";
 import { Recovery } from "./founding/recovery.ts";
 import { Following } from "./following/following.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
 import { NodeImages } from "./containers/node-images.ts";
-import { openData, type EnteredVolumes } from "./containers/entered-volumes.ts";
+import { openData, type RegisteredVolumes } from "./containers/entered-volumes.ts";
 import { MetaGossip } from "./fleet/meta-gossip.ts";
 import { Namespaces } from "./fleet/namespaces.ts";
 import { Quotas } from "./fleet/quotas.ts";
@@ -54,7 +54,7 @@ import { withFirstCopies } from "./configs/first-copies.ts";
 export interface ModuleEvents {
   readonly conditionChanged: () => void;
   readonly promiseTableChanged: () => void;
-  readonly fleetMoved: () => void;
+  readonly scheduleFleetChanged: () => void;
   /** Called when another machine has this node's identity and had it first. */
   readonly isCopy: (original: Address) => void;
   readonly down: FleetApi["down"];
@@ -66,13 +66,13 @@ export class Modules {
   readonly condition: OwnCondition;
   readonly turn: Turn;
   readonly membership: Membership;
-  readonly transport: Detours;
+  readonly transport: RelayTransport;
   readonly peers: Peers;
   readonly directory: Directory;
-  readonly enteredVolumes: EnteredVolumes;
+  readonly enteredVolumes: RegisteredVolumes;
   readonly book: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
-  readonly twins: Twins;
+  readonly twins: CloneDetector;
   readonly images: NodeImages;
   readonly reporter: Reporter;
   readonly following: Following;
@@ -108,15 +108,15 @@ export class Modules {
       seed: seed(),
       membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     });
-    const transport = (this.transport = new Detours({
+    const transport = (this.transport = new RelayTransport({
       ...ports,
       through: (id) => this.membership.through(id),
     }));
-    const ways = { transport, clock, fleet: this.membership };
-    const peers = (this.peers = new Peers(ways, { self: options.id }));
+    const peerPorts = { transport, clock, fleet: this.membership };
+    const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
-      member: (id) => judged(this.membership.remembered(id), options.id),
+      member: (id) => withEffectiveStatus(this.membership.remembered(id), options.id),
     };
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
@@ -175,7 +175,7 @@ export class Modules {
         network: this.network,
         reporter: this.reporter,
         recovery: this.recovery,
-        recover: (...of) => this.recovery.byWord(...of),
+        recover: (...of) => this.recovery.recoverManually(...of),
         otherMetrics: () => [...this.meters.families(), ...ports.processMetrics()],
         refuseMoving: (volume) => this.moving.refuseMoving(volume),
         down: agent.down,
@@ -186,13 +186,13 @@ export class Modules {
     this.moving = new Moving({ ...parts, deployments, change: (...asked) => deployments.change(...asked) });
     this.configs = new Configs({ ...founding, deployments, repository: store });
     this.watching = this.#createWatching(view);
-    peers.handleRaw(twinMethod, async (from, payload) => this.twins.answer(from, payload));
+    peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
   }
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
   fleetSnapshot(): Members {
-    const { willed: condition, marks } = this.condition;
+    const { requested: condition, marks } = this.condition;
     const { forgotten } = this.ports.keyring;
     const lastHeardMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
     const localState = { self: this.#options.id, condition, marks: marks.current, forgotten, lastHeardMs };
@@ -216,15 +216,15 @@ export class Modules {
         forwarded: (terms) => this.moving.fence.forwarded(terms),
         postponed: (terms) => this.moving.fence.postponed(terms),
         sharesPorts: () => this.network?.block !== undefined,
-        namesAt: async () => this.network?.namesAt(),
+        namesAt: async () => this.network?.dnsServerAddress(),
         hasEditor: (namespace) => this.access.hasEditor(namespace),
         mayReportProblems: () =>
           namesBehind(fleetOf(this.fleetSnapshot()), reportedProblemsSince).length === 0,
         isClosed: () => availability.current !== "open",
         marks: () => marks.current,
-        report: (report, cohort) => this.reporter.submit(this.meters.restarts.seen(report), cohort),
+        report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
         changed: this.#agent.promiseTableChanged,
-        askLeases: leaseQuestions({ ...this.ports, ...questions }),
+        askLeases: leaseRequests({ ...this.ports, ...questions }),
       },
       { ...this.#options, node: this.#options.id, supervisor: supervisorDefaults },
     );
@@ -271,7 +271,7 @@ export class Modules {
         marks: () => this.condition.marks.current,
         // Membership emits no event for this node's own changes, but the local cohorts depend on its load
         // too.
-        tell: (meta) => this.membership.updateMeta(meta, this.#agent.fleetMoved),
+        gossip: (meta) => this.membership.updateMeta(meta, this.#agent.scheduleFleetChanged),
         membership: this.membership,
       },
       this.#options,
@@ -311,13 +311,13 @@ export class Modules {
     return watching;
   }
 
-  #createTwins(): Twins {
-    return new Twins(
+  #createTwins(): CloneDetector {
+    return new CloneDetector(
       {
         ...this.ports,
         transport: this.transport,
         isCopy: this.#agent.isCopy,
-        isOriginal: () => this.book.reportAnew(),
+        isOriginal: () => this.book.renumberReports(),
       },
       this.#options,
     );

@@ -33,7 +33,7 @@ export function startProblem(
       { cause: error },
     );
   }
-  if (isForeignAddress(error)) {
+  if (isNonLocalAddress(error)) {
     return new ProblemError(
       {
         code: "invalid-request",
@@ -67,7 +67,7 @@ export function startProblem(
 }
 
 /** Returns whether listening failed because the address is not local, does not resolve, or is malformed. */
-function isForeignAddress(error: unknown): boolean {
+function isNonLocalAddress(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const code = "code" in error ? error.code : undefined;
   if (code === undefined) return error.message.startsWith("Failed to listen");

@@ -53,7 +53,7 @@ async function startMember(identity: Identity): Promise<TlsTransport> {
       wallMs: Date.now,
       members: () => [{ id: identity.id, addresses: transport.addresses() }],
       book: promiseTable,
-      isTakenBack: async (id) => (await promiseTable.takenBack()).some((one) => one.id === id),
+      isTakenBack: async (id) => (await promiseTable.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
     },
     { identity },
@@ -149,19 +149,19 @@ test("the invite book lists valid invites, and a revoked invite is rejected", as
   const promiseTable = defined(tables.get(first.id), "the member's book");
   const make = async (isSingle: boolean) => {
     const invite = createInvite(first, { ttlMs, addresses, nowMs, isSingle });
-    await promiseTable.note(invite);
+    await promiseTable.record(invite);
     return invite;
   };
   const [many, single] = [await make(false), await make(true)];
-  const good = async () => (await promiseTable.good(nowMs)).map(({ id }) => id);
+  const good = async () => (await promiseTable.listValid(nowMs)).map(({ id }) => id);
   expect(await good()).toEqual([many.made.id, single.made.id]);
-  expect(await promiseTable.good(nowMs + ttlMs + 1_000)).toEqual([]);
+  expect(await promiseTable.listValid(nowMs + ttlMs + 1_000)).toEqual([]);
 
   const join1 = (at: string, token: string) =>
     joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, at), addresses: [], token });
   await join1("second", single.token);
   expect(await good()).toEqual([many.made.id]);
-  await promiseTable.takeBack(many.made, nowMs);
+  await promiseTable.revoke(many.made, nowMs);
   expect(await good()).toEqual([]);
   await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
 });

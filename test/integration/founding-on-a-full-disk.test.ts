@@ -53,7 +53,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
   );
   disk.isFull = true;
   const snapshot = defined(bootstrapState([self], new Uint8Array()).snapshot, "a snapshot");
-  const outcome = groups.found(charter, snapshot, self).then(
+  const outcome = groups.bootstrap(charter, snapshot, self).then(
     () => "founded",
     (error: unknown) => String(error),
   );

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decode, encode } from "dns-packet";
 import { createRng } from "../../src/core/rng.ts";
-import { NameAnswers } from "../../src/node/names/name-answers.ts";
+import { DnsResponder } from "../../src/node/names/name-answers.ts";
 import type { NamedDeployment } from "../../src/node/names/name-directory.ts";
 import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -70,7 +70,7 @@ describe.if(canRun("names by several libraries", programs))(
        console.log(found.map(({ address }) => address).join("\\n"));`,
       );
       await run("musl-gcc", "-static", "-o", musl, join(import.meta.dir, "name-lookup.c"));
-      const answers = new NameAnswers({
+      const answers = new DnsResponder({
         directory: {
           namespaceAt: () => "shop",
           resolversAt: () => undefined,

@@ -7,12 +7,12 @@ import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/networ
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { createRng } from "../../src/core/rng.ts";
-import { NameAnswers } from "../../src/node/names/name-answers.ts";
+import { DnsResponder } from "../../src/node/names/name-answers.ts";
 import { quiet } from "./fabric-rig.ts";
 
 const [network = "", holderPath = "", file = "", port = ""] = process.argv.slice(2);
 const service = { ipv4: "10.223.0.7", ipv6: "fd12:3456:0:0:1:0:ffff:ffff" };
-const answers = new NameAnswers({
+const answers = new DnsResponder({
   directory: {
     namespaceAt: () => "shop",
     resolversAt: () => undefined,

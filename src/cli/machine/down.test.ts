@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import { foundFleet } from "../../node/identity/found.ts";
+import { bootstrapFleet } from "../../node/identity/found.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { CliResult } from "../testing/cli-harness.ts";
 
@@ -57,7 +57,7 @@ test("down --forget removes the keys of a stopped agent, unless containers remai
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {
-    await foundFleet(directory, { name: "muster", nowMs: Date.now() });
+    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
     mkdirSync(join(directory, "volumes"));
     const left = join(directory, "containers/containers/web-0");
     mkdirSync(left, { recursive: true });
@@ -83,7 +83,7 @@ test("down --forget changes nothing if the keys belong to another agent", async 
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {
-    await foundFleet(directory, { name: "muster", nowMs: Date.now() });
+    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
     const { code, errors } = await node.muster(
       `--socket ${node.socketPath} --data-dir ${directory} down --forget`,
     );

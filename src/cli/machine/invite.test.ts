@@ -20,8 +20,8 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
     expect((await muster("invite ls")).out).not.toContain("00010000");
     for (const { agent } of world.nodes) {
       const { invites } = defined(agent, "an agent").fleet;
-      expect(await invites.isTakenBack("0001".padEnd(32, "0"))).toBe(true);
-      expect(await invites.isTakenBack("0002".padEnd(32, "0"))).toBe(false);
+      expect(await invites.isRevoked("0001".padEnd(32, "0"))).toBe(true);
+      expect(await invites.isRevoked("0002".padEnd(32, "0"))).toBe(false);
     }
     expect((await muster("invite rm 0003")).errors).toContain("no invite begins with 0003");
     expect((await muster("invite rm web")).errors).toContain("is neither an invite token nor an invite id");
@@ -48,7 +48,7 @@ test("a member that was offline during a revocation learns of it before it accep
         ? true
         : undefined,
     );
-    expect(await fleet.invites.isTakenBack("0001".padEnd(32, "0"))).toBe(true);
+    expect(await fleet.invites.isRevoked("0001".padEnd(32, "0"))).toBe(true);
   } finally {
     await node.close();
   }

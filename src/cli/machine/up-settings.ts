@@ -7,7 +7,7 @@ import { formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { formatIpv4Range } from "../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { usualRange } from "../../node/network/blocks.ts";
+import { defaultRange } from "../../node/network/blocks.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import { usersDirectoryDefault } from "../../api/socket-names.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
@@ -76,7 +76,10 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
       origins.set(name, adds && layer.config.labels?.length !== 0 ? `${before}, ${layer.name}` : layer.name);
     }
   }
-  const clash = rangeConflict(config.replicaRange ?? formatIpv4Range(usualRange), config.serviceRange ?? "");
+  const clash = rangeConflict(
+    config.replicaRange ?? formatIpv4Range(defaultRange),
+    config.serviceRange ?? "",
+  );
   if (clash !== undefined)
     throw new ProblemError({
       code: "invalid-request",

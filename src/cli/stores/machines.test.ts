@@ -5,7 +5,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { WriteRate } from "../../core/cohort/store/write-rate.ts";
-import { foundFleet } from "../../node/identity/found.ts";
+import { bootstrapFleet } from "../../node/identity/found.ts";
 import { savedStores } from "../../backup/saved-stores.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runCli } from "../run-cli.ts";
@@ -23,7 +23,7 @@ test("the last machine lists its stores when it is drained and when it leaves", 
   await withStore(1);
   expect((await node.muster("node drain n1")).errors).toContain("no quorum for the store default/web");
   const data = join(node.directory, "data");
-  const { id } = await foundFleet(data, { name: "muster", nowMs: Date.now() });
+  const { id } = await bootstrapFleet(data, { name: "muster", nowMs: Date.now() });
   spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id });
   expect(await node.muster(`--socket ${node.socketPath} --data-dir ${data} down --forget`)).toMatchObject({
     code: 1,

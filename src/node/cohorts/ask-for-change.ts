@@ -9,7 +9,7 @@ import { TransportError } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { StewardAnswer } from "./steward-route.ts";
+import type { StewardResponse } from "./steward-route.ts";
 
 export interface ChangeRequest {
   readonly group: GroupId;
@@ -22,12 +22,12 @@ export interface ChangeRequest {
 /** Transport errors after which the other node may still have received the request. */
 const mayHaveArrived: ReadonlySet<TransportError["info"]["code"]> = new Set(["timeout", "closed"]);
 
-export async function askForChange(
+export async function requestChange(
   peers: Peers,
   node: NodeId,
   request: ChangeRequest,
   timeoutMs: number,
-): Promise<StewardAnswer<Outcome<WriteAnswer, Problem>>> {
+): Promise<StewardResponse<Outcome<WriteAnswer, Problem>>> {
   try {
     const answer = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
     switch (answer.kind) {
@@ -39,11 +39,11 @@ export async function askForChange(
         return answer;
     }
   } catch (error) {
-    return failedAsking(error);
+    return failedCall(error);
   }
 }
 
-export function failedAsking(error: unknown): Extract<StewardAnswer<never>, { readonly kind: "failed" }> {
+export function failedCall(error: unknown): Extract<StewardResponse<never>, { readonly kind: "failed" }> {
   const mayBeDone = error instanceof TransportError && mayHaveArrived.has(error.info.code);
   return { kind: "failed", reason: errorMessage(error), mayBeDone };
 }

@@ -5,19 +5,19 @@ import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { cohortViewSchema, deploymentViewSchema } from "../../wire/views.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { StewardAnswer } from "./steward-route.ts";
+import type { StewardResponse } from "./steward-route.ts";
 
 const schemas = { deployment: deploymentViewSchema, cohort: cohortViewSchema } as const;
 
 /** Rejects with the same errors as `Peers.call`. */
-export async function askForView<What extends keyof typeof schemas>(
+export async function requestView<What extends keyof typeof schemas>(
   peers: Peers,
   node: NodeId,
-  question: { readonly group: GroupId; readonly what: What },
+  request: { readonly group: GroupId; readonly what: What },
   timeoutMs: number,
-): Promise<StewardAnswer<v.InferOutput<(typeof schemas)[What]>>> {
-  const answer = await peers.call(node, methods.view, question, timeoutMs);
+): Promise<StewardResponse<v.InferOutput<(typeof schemas)[What]>>> {
+  const answer = await peers.call(node, methods.view, request, timeoutMs);
   return answer.kind === "view"
-    ? { kind: "done", value: jsonAs(schemas[question.what], answer.json) }
+    ? { kind: "done", value: jsonAs(schemas[request.what], answer.json) }
     : answer;
 }

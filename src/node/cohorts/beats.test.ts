@@ -3,7 +3,7 @@ import type { Message } from "../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
-import { Beats } from "./beats.ts";
+import { HeartbeatBatcher } from "./beats.ts";
 import { Peers } from "../peers/peers.ts";
 
 const hex = (digit: string): string => digit.repeat(32);
@@ -62,10 +62,10 @@ function rig() {
     void delivered.push({ from, group, message });
   const alone = {
     groups: { all: () => [] },
-    membership: { record: () => undefined, heardAt: () => undefined },
+    membership: { record: () => undefined, lastDatagramAt: () => undefined },
   };
-  const endOf = (id: NodeId): Beats =>
-    new Beats({
+  const endOf = (id: NodeId): HeartbeatBatcher =>
+    new HeartbeatBatcher({
       ...alone,
       peers: new Peers({ transport, clock, fleet: { peer: locate, leewayMs: () => 0 } }, { self: id }),
       clock,
@@ -91,7 +91,7 @@ function rig() {
 test("heartbeats of many groups are batched into one message soon after the shared tick", () => {
   const { sender, posts, delivered, advanceTo } = rig();
   advanceTo(1_300.5);
-  for (let n = 0; n < 40; n++) expect(sender.take(groupOf(n), beat(n))).toBe(true);
+  for (let n = 0; n < 40; n++) expect(sender.tryQueue(groupOf(n), beat(n))).toBe(true);
   advanceTo(1_304);
   expect(posts).toEqual([]);
   advanceTo(1_305);
@@ -102,9 +102,9 @@ test("heartbeats of many groups are batched into one message soon after the shar
 
 test("heartbeat responses are sent immediately, and only the newest one per group", () => {
   const { sender, posts, delivered, advanceTo } = rig();
-  sender.take(groupOf(1), answer(4));
-  sender.take(groupOf(1), answer(5));
-  sender.take(groupOf(2), answer(5));
+  sender.tryQueue(groupOf(1), answer(4));
+  sender.tryQueue(groupOf(1), answer(5));
+  sender.tryQueue(groupOf(2), answer(5));
   advanceTo(1_234);
   expect(posts.length).toBe(1);
   expect(delivered.map(({ group, message }) => [group, message.term])).toEqual([
@@ -115,17 +115,17 @@ test("heartbeat responses are sent immediately, and only the newest one per grou
 
 test("large batches are split, and messages other than heartbeats are not batched", () => {
   const { sender, posts, delivered, advanceTo } = rig();
-  for (let n = 0; n < 1_100; n++) sender.take(groupOf(n), beat(1));
+  for (let n = 0; n < 1_100; n++) sender.tryQueue(groupOf(n), beat(1));
   advanceTo(1_305);
   expect(posts.length).toBe(3);
   expect(new Set(delivered.map(({ group }) => group)).size).toBe(1_100);
-  expect(sender.take(groupOf(1), { kind: "timeout-now", from: self, to: peer, term: 1 })).toBe(false);
+  expect(sender.tryQueue(groupOf(1), { kind: "timeout-now", from: self, to: peer, term: 1 })).toBe(false);
 });
 
 test("close flushes pending responses and sends nothing afterwards", () => {
   const { sender, posts, delivered, timers, advanceTo } = rig();
-  sender.take(groupOf(1), beat(1));
-  sender.take(groupOf(1), answer(1));
+  sender.tryQueue(groupOf(1), beat(1));
+  sender.tryQueue(groupOf(1), answer(1));
   sender.close();
   expect(delivered.map(({ message }) => message.kind)).toEqual(["heartbeat-response"]);
   advanceTo(2_000);
@@ -135,10 +135,10 @@ test("close flushes pending responses and sends nothing afterwards", () => {
 
 test("the quiescence flag survives batching", () => {
   const { sender, delivered, advanceTo } = rig();
-  sender.take(groupOf(1), beat(1, rest));
-  sender.take(groupOf(2), beat(1));
-  sender.take(groupOf(1), answer(1, rest));
-  sender.take(groupOf(2), answer(1));
+  sender.tryQueue(groupOf(1), beat(1, rest));
+  sender.tryQueue(groupOf(2), beat(1));
+  sender.tryQueue(groupOf(1), answer(1, rest));
+  sender.tryQueue(groupOf(2), answer(1));
   advanceTo(1_305);
   const told = delivered.map(({ group, message }) => [message.kind, group, "rests" in message]);
   expect(told.toSorted()).toEqual([

@@ -11,37 +11,37 @@ const timeoutMs = 2_000;
 export class Confirmations {
   readonly #clock: Clock;
   readonly #confirm: (context: string) => void;
-  readonly #open = new Map<string, (isLeading: boolean) => void>();
+  readonly #pending = new Map<string, (isLeading: boolean) => void>();
   #next = 1;
 
-  /** `confirm` starts a ReadIndex request. The result arrives through `heard` with the same context. */
+  /** `confirm` starts a ReadIndex request. The result arrives through `onReadIndex` with the same context. */
   constructor(clock: Clock, confirm: (context: string) => void) {
     this.#clock = clock;
     this.#confirm = confirm;
   }
 
   /** Resolves to true if this member was the leader at some moment after the call. */
-  async ask(): Promise<boolean> {
+  async confirmLeadership(): Promise<boolean> {
     const context = `${prefix}${this.#next++}`;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const cancel = this.#clock.at(this.#clock.now() + timeoutMs, () => resolve(false));
-    this.#open.set(context, resolve);
+    this.#pending.set(context, resolve);
     this.#confirm(context);
     return promise.finally(() => {
       cancel();
-      this.#open.delete(context);
+      this.#pending.delete(context);
     });
   }
 
   /** Handles a ReadIndex result. Returns false if the request did not come from this class. */
-  heard({
+  onReadIndex({
     kind,
     context,
   }: {
     readonly kind: "read-ready" | "read-dropped";
     readonly context: string;
   }): boolean {
-    this.#open.get(context)?.(kind === "read-ready");
+    this.#pending.get(context)?.(kind === "read-ready");
     return context.startsWith(prefix);
   }
 }

@@ -40,7 +40,7 @@ export async function runPendingCall(
   pendingCall: PendingCall,
 ): Promise<void> {
   try {
-    await carryOut(ports, group, pendingCall);
+    await execute(ports, group, pendingCall);
   } catch (error) {
     ports.logger.debug("call to a peer failed", {
       errand: pendingCall.kind,
@@ -58,7 +58,7 @@ export async function runPendingCall(
   }
 }
 
-async function carryOut(
+async function execute(
   { peers, settled }: PendingCallPorts,
   group: Group,
   pendingCall: PendingCall,

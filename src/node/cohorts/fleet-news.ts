@@ -8,42 +8,42 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Group } from "./group.ts";
 
-const unevenPauseMs = 30_000;
+const imbalanceIntervalMs = 30_000;
 /** Minimum difference in promise count between nodes. Below it, no cohort rebalances. */
-const unevenMin = 3;
+const imbalanceMin = 3;
 
-export interface FleetNewsPorts {
+export interface FleetUpdatesPorts {
   readonly clock: Clock;
   readonly groups: () => Iterable<Group>;
 }
 
-export class FleetNews {
-  readonly #ports: FleetNewsPorts;
+export class FleetUpdates {
+  readonly #ports: FleetUpdatesPorts;
   #cancel: (() => void) | undefined;
   /** The membership that was last delivered to all cohorts, serialized without load. */
-  #told = "";
+  #delivered = "";
 
-  constructor(ports: FleetNewsPorts) {
+  constructor(ports: FleetUpdatesPorts) {
     this.#ports = ports;
   }
 
   /** Returns true if only node load has changed since the last delivery. */
-  isOfWork(fleet: Members): boolean {
-    return textWithoutWork(fleet) === this.#told;
+  isLoadOnly(fleet: Members): boolean {
+    return serializeWithoutLoad(fleet) === this.#delivered;
   }
 
   changed(fleet: Members): void {
-    this.#told = textWithoutWork(fleet);
+    this.#delivered = serializeWithoutLoad(fleet);
     for (const group of this.#ports.groups()) group.fleetChanged(fleet);
   }
 
-  workChanged(fleet: Members): void {
+  loadChanged(fleet: Members): void {
     const { clock, groups } = this.#ports;
-    for (const group of groups()) group.freeChanged(fleet);
-    if (!isUneven(fleet)) return this.close();
-    this.#cancel ??= clock.at(clock.now() + unevenPauseMs, () => {
+    for (const group of groups()) group.capacityChanged(fleet);
+    if (!isUnbalanced(fleet)) return this.close();
+    this.#cancel ??= clock.at(clock.now() + imbalanceIntervalMs, () => {
       this.#cancel = undefined;
-      for (const group of groups()) group.hearNews();
+      for (const group of groups()) group.flushFleetUpdate();
     });
   }
 
@@ -53,14 +53,14 @@ export class FleetNews {
   }
 }
 
-function isUneven({ alive }: Members): boolean {
+function isUnbalanced({ alive }: Members): boolean {
   const open = alive.filter(({ isLeaving, isClosed }) => isLeaving !== true && isClosed !== true);
   const counts = open.flatMap(({ promises }) => promises ?? []);
-  return Math.max(...counts) - Math.min(...counts) >= unevenMin || alive.some(isNearlyFull);
+  return Math.max(...counts) - Math.min(...counts) >= imbalanceMin || alive.some(isNearlyFull);
 }
 
 /** Serializes the members without their load fields. */
-function textWithoutWork(members: Members): string {
-  const isOfWork = (key: string): boolean => key === "free" || key === "promises";
-  return JSON.stringify(members, (key, value: unknown) => (isOfWork(key) ? undefined : value));
+function serializeWithoutLoad(members: Members): string {
+  const isLoadOnly = (key: string): boolean => key === "free" || key === "promises";
+  return JSON.stringify(members, (key, value: unknown) => (isLoadOnly(key) ? undefined : value));
 }

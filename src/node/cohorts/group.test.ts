@@ -87,7 +87,7 @@ function started(
       publishCharter: () => {},
       retire: () => {},
       stepped: () => {},
-      beginAnew: () => {},
+      resetMember: () => {},
       confirm,
     },
     {
@@ -230,7 +230,7 @@ describe("data written by a newer release", () => {
     await groups.load();
     await turn.idle();
     expect(groups.all().map(({ id, standing }) => [id, standing.kind])).toEqual([[group, "set-aside"]]);
-    expect(groups.enlist({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
+    expect(groups.addLearner({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
       "must not be recreated",
     );
     expect(writes).toEqual([]);

@@ -8,7 +8,7 @@
  * when such a release starts.
  */
 import { errorMessage } from "../../model/error-message.ts";
-import { LockAsks } from "./lock-asks.ts";
+import { LockClaims } from "./lock-asks.ts";
 import { CohortMachine } from "../../core/cohort/machine.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
@@ -39,13 +39,13 @@ import { logConsensus } from "./consensus-log.ts";
 import { EventHub } from "./event-hub.ts";
 import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./log-form.ts";
 import { MemberRole } from "./member-role.ts";
-import { isBeyondFounding, remainsOf, type Remains } from "./remains.ts";
+import { isBeyondFounding, survivingStateOf, type SurvivingState } from "./remains.ts";
 import type { LogOptions } from "../log-options.ts";
 import { GroupPeers } from "./mates.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { groupStatusOf, type GroupStatus } from "./group-status.ts";
-import { LeaseAsks } from "./lease-asks.ts";
+import { LeaseRequests } from "./lease-asks.ts";
 import { Snapshots } from "./snapshots.ts";
 import { WaitingRequests } from "./waiting-requests.ts";
 import { Confirmations } from "./confirmations.ts";
@@ -67,7 +67,7 @@ export interface GroupPorts {
    * Called when the local member has lost log entries that others rely on. If `isOverruled` is true, a
    * majority of the other voters lost entries instead.
    */
-  readonly beginAnew: (group: Group, isOverruled: boolean) => void;
+  readonly resetMember: (group: Group, isOverruled: boolean) => void;
   /**
    * Asks the directory nodes whether a member that was elected before the bootstrap was confirmed may lead.
    * Never rejects.
@@ -99,9 +99,9 @@ export class Group {
   readonly #cohort: CohortMachine;
   readonly #cohortLane: MachineLane<CohortInput, CohortEffect>;
   readonly #requests = new WaitingRequests();
-  readonly leases: LeaseAsks;
+  readonly leases: LeaseRequests;
   readonly confirmations: Confirmations;
-  readonly locks: LockAsks;
+  readonly locks: LockClaims;
   readonly events = new EventHub();
   #standing: Standing;
   #charter: Charter;
@@ -110,7 +110,7 @@ export class Group {
   readonly #snapshots: Snapshots;
   readonly peers: GroupPeers;
   /** The newest fleet state, if the cohort has not received it yet. */
-  #untold: Members | undefined;
+  #deferredFleet: Members | undefined;
 
   constructor(ports: GroupPorts, options: GroupOptions, stored: StoredState) {
     this.#ports = ports;
@@ -169,9 +169,9 @@ export class Group {
       { ...options.log, appliedIndex: stored.applied },
     );
     const confirm = (context: string): void => this.#consensusLane.feed({ kind: "read-index", context });
-    this.leases = new LeaseAsks(ports, { confirm, decide: (input) => this.feed(input) });
+    this.leases = new LeaseRequests(ports, { confirm, decide: (input) => this.feed(input) });
     this.confirmations = new Confirmations(ports.clock, confirm);
-    this.locks = new LockAsks(ports, { confirm, decide: (input) => this.feed(input) });
+    this.locks = new LockClaims(ports, { confirm, decide: (input) => this.feed(input) });
   }
 
   get id(): GroupId {
@@ -200,8 +200,8 @@ export class Group {
   }
 
   /** True if this member knows no leader, or the leader has been unresponsive for a long time. */
-  get isHeadless(): boolean {
-    return this.#role.leader === undefined || (!this.#role.isLeading && this.peers.isLeaderSilent);
+  get isLeaderless(): boolean {
+    return this.#role.leader === undefined || (!this.#role.isLeading && this.peers.isLeaderUnresponsive);
   }
 
   get isSteward(): boolean {
@@ -217,7 +217,7 @@ export class Group {
   }
 
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
-  get isBeingBriefed(): boolean {
+  get isAwaitingReports(): boolean {
     return this.#cohort.isBeingBriefed(this.#ports.clock.now());
   }
 
@@ -238,9 +238,9 @@ export class Group {
    * Returns the cohort data on this node, for recovery. Returns undefined if there is none or the group is
    * quarantined.
    */
-  remains(): Remains | undefined {
+  remains(): SurvivingState | undefined {
     const isWhole = this.state !== undefined && this.#standing.kind !== "set-aside";
-    return isWhole ? remainsOf(this.state, this.#consensus.newest()) : undefined;
+    return isWhole ? survivingStateOf(this.state, this.#consensus.newest()) : undefined;
   }
 
   start(): void {
@@ -254,14 +254,14 @@ export class Group {
   }
 
   close(): void {
-    this.#end();
+    this.#stop();
     this.events.end();
     this.#requests.fail("the cohort's member on this node has stopped");
     this.#ports.stepped(this);
   }
 
   /** Stops the member and notifies its peers, which may be quiescent and would not notice otherwise. */
-  #end(): void {
+  #stop(): void {
     this.#ports.send(this.id, this.#consensus.shutdownMessages());
     this.#role.end();
     this.#consensusLane.close();
@@ -275,7 +275,7 @@ export class Group {
   receive(from: NodeId, messages: readonly Message[]): void {
     for (const message of messages) {
       if (isFromLeader(message)) {
-        this.peers.leaderSpoke();
+        this.peers.recordLeaderContact();
         this.learn("vouched-for");
       }
       this.#consensusLane.feedWith(() =>
@@ -288,7 +288,7 @@ export class Group {
 
   /** Proposes a change. A member that is not the leader refuses with `no-steward`. */
   async change(requestId: string, change: UserChange, by?: string): Promise<Outcome<WriteReceipt, Problem>> {
-    const answered = this.#requests.answered(requestId);
+    const answered = this.#requests.waitFor(requestId);
     if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);
     else this.feed({ kind: "request", requestId, change, ...byField(by) });
     return answered;
@@ -300,7 +300,7 @@ export class Group {
   }
 
   feed(input: CohortInput): void {
-    this.hearNews();
+    this.flushFleetUpdate();
     this.#cohortLane.feed(input);
   }
 
@@ -312,19 +312,19 @@ export class Group {
    * Handles a change that affects only free capacity. Unless the cohort is scheduling, delivery is deferred
    * until its next input.
    */
-  freeChanged(fleet: Members): void {
+  capacityChanged(fleet: Members): void {
     if (this.#cohort.isSearching) this.fleetChanged(fleet);
-    else this.#untold = fleet;
+    else this.#deferredFleet = fleet;
   }
 
   /** Delivers the deferred fleet state, if any. */
-  hearNews(): void {
-    if (this.#untold !== undefined) this.fleetChanged(this.#untold);
+  flushFleetUpdate(): void {
+    if (this.#deferredFleet !== undefined) this.fleetChanged(this.#deferredFleet);
   }
 
   fleetChanged(fleet: Members): void {
     const { clock } = this.#ports;
-    this.#untold = undefined;
+    this.#deferredFleet = undefined;
     this.#cohortLane.feed({ kind: "wall-clock", offsetMs: clock.wallMs() - clock.now() });
     this.#cohortLane.feed({ kind: "members", ...fleet });
     // Both cases are certain enough to drop the leader lease: membership has already waited for a refutation,
@@ -350,7 +350,7 @@ export class Group {
    */
   async lead(): Promise<void> {
     this.#consensusLane.feed({ kind: this.#standing.kind === "founded-here" ? "founded" : "campaign" });
-    await this.#consensusLane.heard();
+    await this.#consensusLane.processed();
   }
 
   #consensusWork(effect: ConsensusEffect): Work {
@@ -362,10 +362,10 @@ export class Group {
         done: () => this.#consensusLane.feed({ kind: "persisted", upTo: effect.sequence }),
       };
     }
-    return this.#guarded(() => this.#carryOutConsensus(effect));
+    return this.#guarded(() => this.#runConsensusEffect(effect));
   }
 
-  #carryOutConsensus(effect: Exclude<ConsensusEffect, { kind: "persist" }>): void {
+  #runConsensusEffect(effect: Exclude<ConsensusEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "send":
         this.#ports.send(this.id, effect.messages);
@@ -382,31 +382,31 @@ export class Group {
         this.#configChanged(effect.snapshot.conf);
         return;
       case "soft-state":
-        this.#role.take(effect);
+        this.#role.onSoftState(effect);
         return;
       case "proposal-dropped":
         this.feed({ kind: "dropped", proposal: proposalOf(effect.proposal), reason: effect.reason });
         return;
       case "read-ready":
       case "read-dropped":
-        if (this.locks.heard(effect)) return;
-        return this.confirmations.heard(effect) ? undefined : this.leases.heard(effect);
+        if (this.locks.onReadIndex(effect)) return;
+        return this.confirmations.onReadIndex(effect) ? undefined : this.leases.onReadIndex(effect);
       case "snapshot-wanted":
         this.#snapshots.take();
         return;
       case "event":
-        return this.#takeEvent(effect.event);
+        return this.#handleEvent(effect.event);
       default:
         return;
     }
   }
 
-  #takeEvent(event: ConsensusEvent): void {
+  #handleEvent(event: ConsensusEvent): void {
     logConsensus(this.#ports.logger, this.#charter, event, this.#isResumed);
     if (event.kind === "conf-changed") this.#configChanged(event.conf);
     else if (event.kind === "voter-forgot") this.feed({ kind: "peer-forgot", node: event.member });
     else if (event.kind === "self-forgot" || event.kind === "self-overruled")
-      this.#ports.beginAnew(this, event.kind === "self-overruled");
+      this.#ports.resetMember(this, event.kind === "self-overruled");
   }
 
   #apply(entry: Entry): void {
@@ -427,10 +427,10 @@ export class Group {
   }
 
   #cohortWork(effect: CohortEffect): Work {
-    return this.#guarded(() => this.#carryOutCohort(effect));
+    return this.#guarded(() => this.#runCohortEffect(effect));
   }
 
-  #carryOutCohort(effect: CohortEffect): void {
+  #runCohortEffect(effect: CohortEffect): void {
     switch (effect.kind) {
       case "propose":
         this.#consensusLane.feed({ kind: "propose", data: encode(effect.command) });
@@ -480,7 +480,7 @@ export class Group {
     const cause = errorMessage(error);
     const reason = `the deployment's cohort is quarantined on this node: ${cause}`;
     this.#standing = { kind: "set-aside", reason };
-    this.#end();
+    this.#stop();
     this.#requests.fail(reason);
     this.#ports.stepped(this);
     this.#ports.logger.error("group quarantined; its containers keep running, and other members take over", {

@@ -17,12 +17,12 @@ import { decodeAs, encode } from "../../wire/codec.ts";
 import { entrySchema, hardStateSchema, snapshotSchema } from "../../wire/consensus.ts";
 import { charterSchema } from "../../wire/nouns.ts";
 import { ByDeployment } from "./by-deployment.ts";
-import { FleetNews } from "./fleet-news.ts";
+import { FleetUpdates } from "./fleet-news.ts";
 import { Group, type GroupPorts } from "./group.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
 
-export interface GroupsPorts extends Omit<GroupPorts, "beginAnew"> {
+export interface GroupsPorts extends Omit<GroupPorts, "resetMember"> {
   readonly store: Store;
   readonly entropy: Entropy;
   readonly fleet: () => Members;
@@ -35,7 +35,7 @@ const storedCharterSchema = v.object({ charter: charterSchema });
 const storedSnapshotSchema = v.object({ snapshot: v.optional(snapshotSchema) });
 
 export class Groups {
-  readonly news: FleetNews;
+  readonly news: FleetUpdates;
   readonly #ports: GroupsPorts;
   readonly #options: { readonly self: NodeId; readonly log: LogOptions };
   readonly #groups = new ByDeployment<Group>();
@@ -43,13 +43,13 @@ export class Groups {
   readonly #joining = new Map<GroupId, Joining>();
   /** Groups whose records on disk cannot be decoded. Recreating one would lose acknowledged entries. */
   readonly #unreadable = new Set<GroupId>();
-  #made = 0;
+  #createdCount = 0;
   #isClosed = false;
 
   constructor(ports: GroupsPorts, options: { readonly self: NodeId; readonly log: LogOptions }) {
     this.#ports = ports;
     this.#options = options;
-    this.news = new FleetNews({ clock: ports.clock, groups: () => this.#groups.values() });
+    this.news = new FleetUpdates({ clock: ports.clock, groups: () => this.#groups.values() });
   }
 
   /** Opens every group that is on disk. */
@@ -60,7 +60,7 @@ export class Groups {
         ({ charter } = decodeAs(storedCharterSchema, value));
         this.#open(charter, await this.#read(key, value), false);
       } catch (error) {
-        if (charter !== undefined) this.#make(charter, joiningState(), false).setAside(error);
+        if (charter !== undefined) this.#create(charter, joiningState(), false).setAside(error);
         else {
           this.#unreadable.add(key);
           this.#ports.logger.error("a cohort on disk cannot be read; this node does not participate in it", {
@@ -92,7 +92,7 @@ export class Groups {
     return this.#groups.get(group);
   }
 
-  isMaking(group: GroupId): boolean {
+  isCreating(group: GroupId): boolean {
     return this.#joining.has(group);
   }
 
@@ -100,7 +100,7 @@ export class Groups {
   async joined(group: GroupId): Promise<Group | undefined> {
     const joining = this.#joining.get(group);
     joining?.feed({ kind: "needed" });
-    return joining?.made ?? this.#groups.get(group);
+    return joining?.created ?? this.#groups.get(group);
   }
 
   /**
@@ -108,9 +108,9 @@ export class Groups {
    * work beyond the initial awards.
    */
   lead(group: GroupId, isUrgent: boolean): void {
-    const made = this.#groups.get(group);
-    if (made === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
-    else void made.lead();
+    const createdCount = this.#groups.get(group);
+    if (createdCount === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
+    else void createdCount.lead();
   }
 
   all(): readonly Group[] {
@@ -118,7 +118,7 @@ export class Groups {
   }
 
   /** Returns all groups after pending creations have finished. */
-  async allMade(): Promise<readonly Group[]> {
+  async allCreated(): Promise<readonly Group[]> {
     await Promise.allSettled([...this.#joining.keys()].map((id) => this.joined(id)));
     return this.all();
   }
@@ -132,14 +132,14 @@ export class Groups {
   }
 
   /** Like `of`, but waits for pending creations first. */
-  async madeOf(deployment: DeploymentId): Promise<Group | undefined> {
+  async createdOf(deployment: DeploymentId): Promise<Group | undefined> {
     for (const id of this.#joining.keys())
       if (id.startsWith(`${deployment}.`)) await this.joined(id).catch(() => undefined);
     return this.of(deployment);
   }
 
   /** Creates a bootstrap voter, and resolves once it is durable. Idempotent. */
-  async found(charter: Charter, snapshot: Snapshot, lead: NodeId): Promise<void> {
+  async bootstrap(charter: Charter, snapshot: Snapshot, lead: NodeId): Promise<void> {
     const hardState = { term: snapshot.term, vote: lead, commit: snapshot.index };
     const writes: StoreWrite[] = [
       { kind: "put", table: "snapshots", key: charter.group, value: encode({ charter, snapshot }) },
@@ -150,11 +150,11 @@ export class Groups {
   }
 
   /** Creates a learner, which stays empty until the leader sends it the log. */
-  async enlist(charter: Charter): Promise<Group> {
+  async addLearner(charter: Charter): Promise<Group> {
     const value = encode({ charter });
     const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: charter.group, value }];
     const joining = this.#join(charter, writes, joiningState(), false);
-    return joining?.made ?? defined(this.#groups.get(charter.group), "a member that is made");
+    return joining?.created ?? defined(this.#groups.get(charter.group), "a member that is made");
   }
 
   /**
@@ -176,15 +176,15 @@ export class Groups {
    * learner. Both steps share one commit, because a partial write would make the node look like a voter
    * again.
    */
-  #beginAnew({ id, charter, state }: Group, isOverruled: boolean): void {
+  #resetMember({ id, charter, state }: Group, isOverruled: boolean): void {
     const group = this.#groups.get(id);
     if (group === undefined) return;
     if (isOverruled && state !== undefined) this.#ports.overruled(state);
     group.close();
     this.#groups.delete(id);
     const value = encode({ charter });
-    const writes = [...forgetting(id), { kind: "put", table: "snapshots", key: id, value } as const];
-    this.#join(charter, writes, joiningState(), false)?.made.catch((error: unknown) =>
+    const writes = [...deletionWrites(id), { kind: "put", table: "snapshots", key: id, value } as const];
+    this.#join(charter, writes, joiningState(), false)?.created.catch((error: unknown) =>
       this.#ports.logger.debug("failed to reset the local group member", { group: id, error: String(error) }),
     );
   }
@@ -227,7 +227,7 @@ export class Groups {
     if (this.#groups.has(group)) return undefined;
     const existing = this.#joining.get(group);
     if (existing !== undefined) return existing;
-    const make = async (isToLead: boolean): Promise<Group> => {
+    const create = async (isToLead: boolean): Promise<Group> => {
       if (this.#isClosed) throw new Error("the agent is shutting down");
       const opened = this.#open(charter, stored, isFounding);
       if (isToLead) await opened.lead();
@@ -235,40 +235,47 @@ export class Groups {
     };
     const { clock } = this.#ports;
     const joining = new Joining(
-      { clock, make, forget: async () => this.#forget(group) },
+      { clock, make: create, forget: async () => this.#forget(group) },
       { group, isFounding },
     );
     this.#joining.set(group, joining);
     const end = (): void => void this.#joining.delete(group);
-    joining.made.then(end, end);
+    joining.created.then(end, end);
     void this.#write(writes).then(() => joining.feed({ kind: "durable" }));
     return joining;
   }
 
   async #forget(id: GroupId): Promise<void> {
-    await this.#write(forgetting(id));
+    await this.#write(deletionWrites(id));
   }
 
   /** Writes in turn order, so that a dropped group's pending writes cannot land after its deletion. */
   async #write(writes: readonly StoreWrite[]): Promise<void> {
     const { turn } = this.#ports;
     await new Promise<void>((done) => {
-      turn.enqueue(() => turn.carryOut(this, [{ kind: "write", writes, done }]));
+      turn.enqueue(() => turn.runEffects(this, [{ kind: "write", writes, done }]));
     });
   }
 
   #open(charter: Charter, stored: StoredState, isFounding: boolean): Group {
-    const group = this.#make(charter, stored, isFounding);
+    const group = this.#create(charter, stored, isFounding);
     group.start();
     return group;
   }
 
-  #make(charter: Charter, stored: StoredState, isFounding: boolean): Group {
+  #create(charter: Charter, stored: StoredState, isFounding: boolean): Group {
     assert(!this.#groups.has(charter.group), "a group is opened once");
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
     const group = new Group(
-      { ...this.#ports, beginAnew: (...of) => this.#beginAnew(...of) },
-      { ...this.#options, seed, serial: ++this.#made, charter, fleet: this.#ports.fleet(), isFounding },
+      { ...this.#ports, resetMember: (...of) => this.#resetMember(...of) },
+      {
+        ...this.#options,
+        seed,
+        serial: ++this.#createdCount,
+        charter,
+        fleet: this.#ports.fleet(),
+        isFounding,
+      },
       stored,
     );
     this.#groups.set(charter.group, group);
@@ -276,7 +283,7 @@ export class Groups {
   }
 }
 
-function forgetting(id: GroupId): readonly StoreWrite[] {
+function deletionWrites(id: GroupId): readonly StoreWrite[] {
   return [
     { kind: "delete", table: "snapshots", key: id },
     { kind: "delete", table: "hard-states", key: id },

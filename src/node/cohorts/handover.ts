@@ -9,8 +9,8 @@ import type { MemberRecord } from "../../model/member.ts";
 import type { Problem } from "../../model/problem.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { judged } from "../fleet/fleet-picture.ts";
-import { askForView } from "./ask-for-view.ts";
+import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
+import { requestView } from "./ask-for-view.ts";
 import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -26,8 +26,8 @@ export interface HandoverPorts {
 
 /** Allows the other node to catch up, and then to miss this node's heartbeats and start an election. */
 const handoverMs = 8_000;
-const lookPauseMs = 50;
-const askTimeoutMs = 400;
+const pollIntervalMs = 50;
+const requestTimeoutMs = 400;
 
 /**
  * Waits until this node leads no group and is no longer a voter of any group that needs it for quorum. The
@@ -37,17 +37,20 @@ const askTimeoutMs = 400;
 export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
   const { clock, logger, groups, peers, fleet } = ports;
   // A stalled node does not count as up, because it may not have stored any of the log yet.
-  const isUp = (node: NodeId): boolean => judged(fleet.member(node), peers.self)?.status === "alive";
+  const isUp = (node: NodeId): boolean =>
+    withEffectiveStatus(fleet.member(node), peers.self)?.status === "alive";
   const isLed = (group: Group): boolean =>
     group.isSteward && group.status().voters.some((node) => node !== peers.self && isUp(node));
-  const all = await groups.allMade();
+  const all = await groups.allCreated();
   const needed = new Set(all.filter((group) => isNeededBy(group, peers.self, isUp)));
   let left = all.filter((group) => isLed(group) || needed.has(group));
   const end = clock.now() + handoverMs;
   while (left.length > 0 && clock.now() < end) {
-    await pause(clock, lookPauseMs);
+    await pause(clock, pollIntervalMs);
     const isOver = await Promise.all(
-      left.map(async (group) => !isLed(group) && (!needed.has(group) || (await isDoneWith(group, peers)))),
+      left.map(
+        async (group) => !isLed(group) && (!needed.has(group) || (await isRemovedAsVoter(group, peers))),
+      ),
     );
     left = left.filter((_, at) => isOver[at] !== true);
   }
@@ -77,11 +80,11 @@ function isNeededBy(group: Group, self: NodeId, isUp: (node: NodeId) => boolean)
 }
 
 /** Returns true if a leader reports that this node is not a voter. */
-async function isDoneWith(group: Group, peers: Peers): Promise<boolean> {
+async function isRemovedAsVoter(group: Group, peers: Peers): Promise<boolean> {
   const others = group.status().voters.filter((node) => node !== peers.self);
   const question = { group: group.id, what: "cohort" } as const;
   const answers = others.map(async (node) => {
-    const answer = await askForView(peers, node, question, askTimeoutMs);
+    const answer = await requestView(peers, node, question, requestTimeoutMs);
     if (answer.kind !== "done") return false;
     const { members } = answer.value;
     return !members.some((member) => member.node === peers.self && member.roles.includes("voter"));

@@ -15,7 +15,7 @@ import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import { mayAnswer, type FleetView } from "./views.ts";
+import { mayRespond, type FleetView } from "./views.ts";
 
 /**
  * Yields the local member's stored events, then live events until the member stops or the reader lags too far
@@ -26,16 +26,16 @@ export async function* followHistory(
   { follow, sinceIndex, tail, signal }: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
   // Subscribe before reading the stored events, so that no event is missed.
-  const coming = follow ? group.events.follow(signal) : undefined;
-  const first = coming?.next();
+  const live = follow ? group.events.follow(signal) : undefined;
+  const first = live?.next();
   let last = 0;
   const kept = (group.state?.history ?? []).filter(({ index }) => index >= sinceIndex);
   for (const event of lastOf(kept, tail)) {
     last = event.index;
     yield event;
   }
-  if (coming === undefined || first === undefined) return;
-  for (let next = await first; next.done !== true; next = await coming.next()) {
+  if (live === undefined || first === undefined) return;
+  for (let next = await first; next.done !== true; next = await live.next()) {
     // Events are stored before they are published, so skip those that were already yielded.
     if (next.value.index > last && next.value.index >= sinceIndex) yield next.value;
   }
@@ -83,7 +83,7 @@ export async function openHistory(
   return query.follow ? ok(followMembers(ports, begin, query)) : opened;
 }
 
-interface Begin {
+interface StreamStart {
   readonly group: GroupId;
   readonly source: AsyncIterable<HistoryEvent> | undefined;
 }
@@ -91,7 +91,7 @@ interface Begin {
 /** Yields the last `tail` events, then follows by a second request. The source has at least one event, also for a `tail` of 0. */
 async function* fromTail(
   ports: HistoryPorts,
-  { group, source }: Begin,
+  { group, source }: StreamStart,
   { tail, ...query }: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
   const kept = await Array.fromAsync(source ?? []);
@@ -102,7 +102,7 @@ async function* fromTail(
 
 async function* followMembers(
   ports: HistoryPorts,
-  begin: Begin,
+  begin: StreamStart,
   query: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
   const { clock, groups, logger } = ports;
@@ -110,16 +110,16 @@ async function* followMembers(
   // One log entry can produce several events. After a reconnect the new member resends all events of the last
   // entry, so count those already yielded.
   let index = query.sinceIndex;
-  let told = 0;
+  let yieldedCount = 0;
   while (!query.signal.aborted && !groups.isClosed) {
-    let known = told;
+    let known = yieldedCount;
     try {
       for await (const event of source ?? []) {
         if (event.index === index && known > 0) {
           known -= 1;
           continue;
         }
-        told = event.index === index ? told + 1 : 1;
+        yieldedCount = event.index === index ? yieldedCount + 1 : 1;
         index = event.index;
         yield event;
       }
@@ -147,7 +147,7 @@ async function openMember(
   const { first, again } = openTimeoutsMs;
   const tries = [first, again].flatMap((timeoutMs) => charter.voters.map((voter) => ({ voter, timeoutMs })));
   for (const { voter, timeoutMs } of tries) {
-    if (timeoutMs === again && !mayAnswer(view, voter)) continue;
+    if (timeoutMs === again && !mayRespond(view, voter)) continue;
     try {
       const duplex = await peers.open(voter, eventsMethod, header, timeoutMs);
       query.signal.addEventListener("abort", () => duplex.abort(), { once: true });

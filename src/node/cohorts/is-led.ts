@@ -3,15 +3,15 @@ import type { VoterWord } from "../../core/founding/recovery/protocol.ts";
 import { isLedBy } from "../../core/founding/recovery/voter-words.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Peers } from "../peers/peers.ts";
-import { askForView } from "./ask-for-view.ts";
+import { requestView } from "./ask-for-view.ts";
 
-const askMs = 300;
+const pollTimeoutMs = 300;
 
 /**
  * Returns true if the group has a leader, in which case no other group may take over its promises. An elected
  * member that is still waiting for confirmation does not count as a leader.
  */
-export async function isLed(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
+export async function hasLeader(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
   return isLedBy(await pollVoters(peers, { group, voters }));
 }
 
@@ -19,14 +19,16 @@ export async function isLed(peers: Peers, group: GroupId, voters: readonly NodeI
 export async function pollVoters(
   peers: Peers,
   { group, voters }: { readonly group: GroupId; readonly voters: readonly NodeId[] },
-  timeoutMs = askMs,
+  timeoutMs = pollTimeoutMs,
 ): Promise<readonly VoterWord[]> {
-  const words = voters.map(async (node): Promise<VoterWord> => {
-    const answer = await askForView(peers, node, { group, what: "cohort" }, timeoutMs).catch(() => undefined);
+  const results = voters.map(async (node): Promise<VoterWord> => {
+    const answer = await requestView(peers, node, { group, what: "cohort" }, timeoutMs).catch(
+      () => undefined,
+    );
     if (answer === undefined || answer.kind === "failed") return "silent";
     if (answer.kind !== "done") return answer.kind;
     const roles = answer.value.members.find((member) => member.node === peers.self)?.roles ?? [];
     return roles.some((role) => role === "voter" || role === "learner") ? "leads" : "leads-without-asker";
   });
-  return Promise.all(words);
+  return Promise.all(results);
 }

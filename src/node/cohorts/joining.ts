@@ -15,7 +15,7 @@ export class Joining {
   readonly #group: GroupId;
   readonly #machine: VoterMachine;
   readonly #acknowledged = Promise.withResolvers<void>();
-  readonly #made = Promise.withResolvers<Group>();
+  readonly #created = Promise.withResolvers<Group>();
   #cancelTimer: (() => void) | undefined;
 
   constructor(ports: JoiningPorts, { group, isFounding }: { group: GroupId; isFounding: boolean }) {
@@ -23,7 +23,7 @@ export class Joining {
     this.#group = group;
     this.#machine = new VoterMachine({ isFounding });
     // Avoid unhandled rejections: not every caller awaits both promises.
-    this.#made.promise.catch(() => undefined);
+    this.#created.promise.catch(() => undefined);
     this.#acknowledged.promise.catch(() => undefined);
   }
 
@@ -35,28 +35,28 @@ export class Joining {
     return this.#acknowledged.promise;
   }
 
-  get made(): Promise<Group> {
-    return this.#made.promise;
+  get created(): Promise<Group> {
+    return this.#created.promise;
   }
 
   feed(input: VoterInput): void {
     const { clock } = this.#ports;
-    for (const effect of this.#machine.step(input, clock.now())) this.#carryOut(effect);
+    for (const effect of this.#machine.step(input, clock.now())) this.#runEffect(effect);
     this.#cancelTimer?.();
     const deadline = this.#machine.deadline();
     this.#cancelTimer =
       deadline === undefined ? undefined : clock.at(deadline, () => this.feed({ kind: "timeout" }));
   }
 
-  #carryOut(effect: VoterEffect): void {
+  #runEffect(effect: VoterEffect): void {
     if (effect.kind === "acknowledge") this.#acknowledged.resolve();
-    else if (effect.kind === "make") this.#made.resolve(this.#ports.make(effect.isToLead));
+    else if (effect.kind === "make") this.#created.resolve(this.#ports.make(effect.isToLead));
     else {
       const end = this.#ports.forget().then(() => {
         throw new Error(`the creation of group ${this.#group} was cancelled`);
       });
       this.#acknowledged.resolve(end);
-      this.#made.resolve(end);
+      this.#created.resolve(end);
     }
   }
 }

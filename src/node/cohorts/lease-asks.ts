@@ -7,24 +7,24 @@ import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface Deciders {
-  /** Starts a ReadIndex request. The result arrives through `heard` with the same context. */
+  /** Starts a ReadIndex request. The result arrives through `onReadIndex` with the same context. */
   readonly confirm: (context: string) => void;
   readonly decide: (input: Extract<CohortInput, { readonly kind: "lease-asked" }>) => void;
 }
 
-interface Ask {
+interface PendingRequest {
   readonly node: NodeId;
   readonly promises: readonly PromiseId[];
   readonly answer: (granted: readonly PromiseId[]) => void;
 }
 
 /** The caller has timed out by then. */
-const askTimeoutMs = 2_000;
+const requestTimeoutMs = 2_000;
 
-export class LeaseAsks {
+export class LeaseRequests {
   readonly #clock: Clock;
   readonly #deciders: Deciders;
-  readonly #open = new Map<number, Ask>();
+  readonly #pending = new Map<number, PendingRequest>();
   #next = 1;
 
   constructor({ clock }: { readonly clock: Clock }, deciders: Deciders) {
@@ -37,24 +37,30 @@ export class LeaseAsks {
     const clock = this.#clock;
     const ask = this.#next++;
     const { promise, resolve } = Promise.withResolvers<readonly PromiseId[]>();
-    const cancel = clock.at(clock.now() + askTimeoutMs, () => this.granted({ ask, promises: [] }));
-    this.#open.set(ask, { node, promises, answer: resolve });
+    const cancel = clock.at(clock.now() + requestTimeoutMs, () => this.granted({ ask, promises: [] }));
+    this.#pending.set(ask, { node, promises, answer: resolve });
     this.#deciders.confirm(contextOf(ask));
     return promise.finally(cancel);
   }
 
-  heard({ kind, context }: { readonly kind: "read-ready" | "read-dropped"; readonly context: string }): void {
-    const ask = askOf(context);
-    const open = this.#open.get(ask);
-    if (open === undefined) return;
-    const { node, promises } = open;
+  onReadIndex({
+    kind,
+    context,
+  }: {
+    readonly kind: "read-ready" | "read-dropped";
+    readonly context: string;
+  }): void {
+    const ask = requestNumberOf(context);
+    const pending = this.#pending.get(ask);
+    if (pending === undefined) return;
+    const { node, promises } = pending;
     if (kind === "read-dropped") this.granted({ ask, promises: [] });
     else this.#deciders.decide({ kind: "lease-asked", ask, node, promises });
   }
 
   granted({ ask, promises }: { readonly ask: number; readonly promises: readonly PromiseId[] }): void {
-    this.#open.get(ask)?.answer(promises);
-    this.#open.delete(ask);
+    this.#pending.get(ask)?.answer(promises);
+    this.#pending.delete(ask);
   }
 }
 
@@ -62,6 +68,6 @@ function contextOf(ask: number): string {
   return `lease ${ask}`;
 }
 
-function askOf(context: string): number {
+function requestNumberOf(context: string): number {
   return Number(context.split(" ")[1]);
 }

@@ -10,13 +10,13 @@ interface Deciders {
   readonly decide: (input: Extract<CohortInput, { readonly kind: "lock-claimed" }>) => void;
 }
 
-const askTimeoutMs = 2_000;
+const requestTimeoutMs = 2_000;
 const contextPrefix = "lock ";
 
-export class LockAsks {
+export class LockClaims {
   readonly #clock: Clock;
   readonly #deciders: Deciders;
-  readonly #open = new Map<number, { claim: Claim; resolve: (answer: ClaimAnswer | undefined) => void }>();
+  readonly #pending = new Map<number, { claim: Claim; resolve: (answer: ClaimAnswer | undefined) => void }>();
   /** Waiting claims, keyed by claim ID. */
   readonly #waiting = new Map<string, AbortController>();
   #locks: Locks | undefined;
@@ -29,17 +29,17 @@ export class LockAsks {
 
   /** Resolves to undefined if no quorum has confirmed that this member leads. */
   async ask(claim: Claim, isWaiting: boolean): Promise<ClaimAnswer | undefined> {
-    if (isWaiting) await this.#turnOf(claim);
+    if (isWaiting) await this.#waitForLock(claim);
     const ask = this.#next++;
     const { promise, resolve } = Promise.withResolvers<ClaimAnswer | undefined>();
-    const cancel = this.#clock.at(this.#clock.now() + askTimeoutMs, () => this.answered({ ask }));
-    this.#open.set(ask, { claim, resolve });
+    const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () => this.answered({ ask }));
+    this.#pending.set(ask, { claim, resolve });
     this.#deciders.confirm(`${contextPrefix}${ask}`);
     return promise.finally(cancel);
   }
 
   /** Handles a ReadIndex result. Returns false if the request did not come from this class. */
-  heard({
+  onReadIndex({
     kind,
     context,
   }: {
@@ -48,15 +48,15 @@ export class LockAsks {
   }): boolean {
     if (!context.startsWith(contextPrefix)) return false;
     const ask = Number(context.slice(contextPrefix.length));
-    const claim = this.#open.get(ask)?.claim;
+    const claim = this.#pending.get(ask)?.claim;
     if (claim === undefined || kind === "read-dropped") this.answered({ ask });
     else this.#deciders.decide({ kind: "lock-claimed", ask, claim });
     return true;
   }
 
   answered({ ask, answer }: { readonly ask: number; readonly answer?: ClaimAnswer }): void {
-    this.#open.get(ask)?.resolve(answer);
-    this.#open.delete(ask);
+    this.#pending.get(ask)?.resolve(answer);
+    this.#pending.delete(ask);
   }
 
   /** Wakes the waiting claims that have acquired their lock. */
@@ -66,7 +66,7 @@ export class LockAsks {
     for (const { id } of locks?.held ?? []) this.#waiting.get(id)?.abort();
   }
 
-  async #turnOf({ id }: Claim): Promise<void> {
+  async #waitForLock({ id }: Claim): Promise<void> {
     if (this.#locks?.held.some((one) => one.id === id) || this.#waiting.size >= 2 * waitersMax) return;
     const turn = new AbortController();
     this.#waiting.set(id, turn);

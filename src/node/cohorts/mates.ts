@@ -9,7 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
  * Time without a leader message after which the leader counts as unresponsive. This spans many heartbeats,
  * and is needed because a learner has no election timeout.
  */
-const silenceMs = 5_000;
+const leaderTimeoutMs = 5_000;
 
 export interface GroupPeersPorts {
   readonly clock: Clock;
@@ -20,14 +20,14 @@ export interface GroupPeersPorts {
 export class GroupPeers {
   readonly #ports: GroupPeersPorts;
   #ids: readonly NodeId[] = [];
-  #well: ReadonlySet<NodeId> | undefined;
-  #isResting = false;
+  #healthy: ReadonlySet<NodeId> | undefined;
+  #isQuiescent = false;
   /** Time of the last leader message, or of the end of quiescence. */
-  #heardAt: number;
+  #lastLeaderContactAt: number;
 
   constructor(ports: GroupPeersPorts) {
     this.#ports = ports;
-    this.#heardAt = ports.clock.now();
+    this.#lastLeaderContactAt = ports.clock.now();
   }
 
   /** All voters and learners, including this node. */
@@ -35,31 +35,31 @@ export class GroupPeers {
     return this.#ids;
   }
 
-  /** True if the leader has sent nothing for `silenceMs` although the group is not quiescent. */
-  get isLeaderSilent(): boolean {
-    return !this.#isResting && this.#ports.clock.now() - this.#heardAt > silenceMs;
+  /** True if the leader has sent nothing for `leaderTimeoutMs` although the group is not quiescent. */
+  get isLeaderUnresponsive(): boolean {
+    return !this.#isQuiescent && this.#ports.clock.now() - this.#lastLeaderContactAt > leaderTimeoutMs;
   }
 
   changed({ voters, votersOutgoing, learners, learnersNext }: ConfState): void {
     this.#ids = [...new Set([...voters, ...votersOutgoing, ...learners, ...learnersNext])];
   }
 
-  leaderSpoke(): void {
-    this.#heardAt = this.#ports.clock.now();
+  recordLeaderContact(): void {
+    this.#lastLeaderContactAt = this.#ports.clock.now();
   }
 
   /** Called after each step of the local member. */
   stepped(): void {
-    const { isResting } = this.#ports.consensus;
-    if (isResting === this.#isResting) return;
-    this.#isResting = isResting;
-    this.leaderSpoke();
+    const { isResting: isQuiescent } = this.#ports.consensus;
+    if (isQuiescent === this.#isQuiescent) return;
+    this.#isQuiescent = isQuiescent;
+    this.recordLeaderContact();
   }
 
   /** Passes Raft the peers that `Watch` considers healthy. The group may quiesce among these peers. */
-  watched(well: ReadonlySet<NodeId>): void {
-    if (well === this.#well) return;
-    this.#well = well;
-    this.#ports.lane().feed({ kind: "watched", members: well });
+  watched(healthy: ReadonlySet<NodeId>): void {
+    if (healthy === this.#healthy) return;
+    this.#healthy = healthy;
+    this.#ports.lane().feed({ kind: "watched", members: healthy });
   }
 }

@@ -16,7 +16,7 @@ export class MemberProgress {
    * True if all members have caught up. A member that falls behind is detected when the next entries are
    * applied.
    */
-  get isWhole(): boolean {
+  get isAllCaughtUp(): boolean {
     return this.#caughtUp.size > 0 && [...this.#caughtUp.values()].every(Boolean);
   }
 
@@ -25,7 +25,7 @@ export class MemberProgress {
   }
 
   /** Returns the members that have caught up or fallen behind since the last call. */
-  news({
+  changes({
     progress,
     conf,
     commit,

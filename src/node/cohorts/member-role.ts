@@ -38,19 +38,19 @@ export class MemberRole {
 
   /** True if this member leads and another member has not caught up yet. */
   get awaitsProgress(): boolean {
-    return this.#isLeading && !this.#progress.isWhole;
+    return this.#isLeading && !this.#progress.isAllCaughtUp;
   }
 
   end(): void {
     this.#isLeading = false;
   }
 
-  take({ role, leader, term }: Extract<ConsensusEffect, { kind: "soft-state" }>): void {
+  onSoftState({ role, leader, term }: Extract<ConsensusEffect, { kind: "soft-state" }>): void {
     const { consensus, member, confirm } = this.#ports;
     this.#leader = leader;
     this.#isLeading = role === "leader";
     if (!this.#isLeading) this.#progress.clear();
-    const tell = (): void => {
+    const notifyCohort = (): void => {
       member.feed({
         kind: "role",
         role: this.#isLeading ? "steward" : "follower",
@@ -59,10 +59,10 @@ export class MemberRole {
       });
       this.trackProgress();
     };
-    if (!this.#isLeading || term === foundingTerm || isConfirmed(member.standing)) return tell();
+    if (!this.#isLeading || term === foundingTerm || isConfirmed(member.standing)) return notifyCohort();
     void confirm().then((mayLead) => {
       if (mayLead) member.learn("vouched-for");
-      if (mayLead && this.#isLeading && consensus.status().term === term) tell();
+      if (mayLead && this.#isLeading && consensus.status().term === term) notifyCohort();
     });
   }
 
@@ -70,7 +70,7 @@ export class MemberRole {
   trackProgress(): void {
     const { consensus, member } = this.#ports;
     if (!this.#isLeading) return;
-    for (const news of this.#progress.news(consensus.status()))
+    for (const news of this.#progress.changes(consensus.status()))
       member.feed({ kind: "peer-progress", ...news });
   }
 }

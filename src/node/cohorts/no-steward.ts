@@ -46,7 +46,7 @@ export function noSteward(
   const up = charter.voters.filter((id) => view.member(id)?.status === "alive").length;
   const needed = Math.floor(charter.voters.length / 2) + 1;
   const code = up < needed ? "no-quorum" : "no-steward";
-  const said = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
+  const reasons = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
   const mayBeDone = failure?.mayBeDone === true;
   const list = briefly({ kind: "list-deployments", namespace: charter.namespace });
   const later = advise`this change may still take effect once the voters reconnect: check with ${list}`;
@@ -56,7 +56,7 @@ export function noSteward(
     message:
       code === "no-quorum"
         ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${voterWords(charter, view)})`
-        : `no leader of ${charter.namespace}/${charter.name} responded in time${said === "" ? "" : ` (${said})`}`,
+        : `no leader of ${charter.namespace}/${charter.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
       ? advise`bring a voter back, or recover from the remaining members: ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
       : advise`try again in a moment${mayBeDone ? advise`; ${later}` : ""}`),

@@ -9,7 +9,7 @@ import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-form.ts";
 
 /** Members compare the term and index of their last entry, committed or not, to find the newest state. */
-export interface Remains {
+export interface SurvivingState {
   readonly term: number;
   readonly index: number;
   /** Index of the last entry that the member knows to be committed. */
@@ -17,7 +17,10 @@ export interface Remains {
   readonly state: CohortState;
 }
 
-export function remainsOf(applied: CohortState, { term, index, decided, entries }: Newest): Remains {
+export function survivingStateOf(
+  applied: CohortState,
+  { term, index, decided, entries }: Newest,
+): SurvivingState {
   let state = applied;
   for (const entry of entries) {
     const command = entry.index > state.index ? commandOf(entry) : undefined;

@@ -8,16 +8,16 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { forgetRestored, type Restored, type SavedDeployment } from "../identity/restored.ts";
+import { deleteRestored, type Restored, type SavedDeployment } from "../identity/restored.ts";
 import type { SavedStore } from "../../model/store.ts";
 
-const atOnce = 32;
+const concurrency = 32;
 /**
  * Longer than the time for which a node, after an interrupted start, searches for a fleet that it may have
  * met.
  */
-const patienceMs = 15_000;
-const againMs = 200;
+const retryTimeoutMs = 15_000;
+const retryIntervalMs = 200;
 
 export interface RestoringPorts {
   readonly clock: Clock;
@@ -43,16 +43,16 @@ export async function restoreFleet(
 ): Promise<void> {
   const rest = deployments.values();
   const work = async (): Promise<void> => {
-    for (const one of rest) await untilFounded(ports.clock, () => ports.restore(one));
+    for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
   };
-  await Promise.all(Array.from({ length: atOnce }, work));
+  await Promise.all(Array.from({ length: concurrency }, work));
   // Restore stores after the deployments, which determine whether a namespace is open.
-  for (const one of stores) await untilFounded(ports.clock, () => ports.stores.restore(one));
+  for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)
     await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
   await ports.lookAt(addresses);
-  forgetRestored(dataDirectory);
+  deleteRestored(dataDirectory);
   ports.logger.info("fleet restored", { deployments: deployments.length });
   if (missing.length > 0)
     ports.logger.warn("the backup is missing some of the fleet's deployments", {
@@ -60,15 +60,15 @@ export async function restoreFleet(
     });
 }
 
-async function untilFounded(
+async function retryUntilCreated(
   clock: Clock,
   restore: () => ReturnType<RestoringPorts["restore"]>,
 ): Promise<void> {
-  const giveUpAt = clock.now() + patienceMs;
+  const giveUpAt = clock.now() + retryTimeoutMs;
   for (;;) {
     const outcome = await restore();
     if (outcome === undefined || outcome.ok) return;
     if (clock.now() > giveUpAt) throw new ProblemError(outcome.error);
-    await pause(clock, againMs);
+    await pause(clock, retryIntervalMs);
   }
 }

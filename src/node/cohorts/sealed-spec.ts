@@ -15,16 +15,16 @@ import type { DeploymentView } from "../../model/views.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 
 /** The spec of a deployment at the time it was read. */
-export type HeldSpec = Pick<DeploymentView, "spec" | "templateHash">;
+export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
 
 /**
  * A version that matches no deployment. A request conditional on it is refused with `changed`, unless it
  * repeats a request that already has a result.
  */
-export const nobodysVersion: SpecVersion = { templateHash: "none", replicas: 0 };
+export const unmatchableVersion: SpecVersion = { templateHash: "none", replicas: 0 };
 
 /** Returns true if a file omits its content, which means that the current content is kept. */
-export function leavesContent({ template }: DeploymentSpec): boolean {
+export function omitsContent({ template }: DeploymentSpec): boolean {
   return [...template.initContainers, ...template.containers].some(({ files }) =>
     files.some(({ content, from }) => content === undefined && from === undefined),
   );
@@ -40,13 +40,13 @@ export function sealedSpec(
   { isConfined }: Confinement = {},
 ): Outcome<DeploymentSpec, Problem> {
   const name = deploymentName(spec);
-  const faults: Problem[] = [];
+  const problems: Problem[] = [];
   const template = withFiles(spec.template, (file, container) => {
     if (file.secret !== true) return file;
     const source = file.content === undefined ? fileIn(held, container.name, file.path) : file;
     const { content } = source ?? {};
     if (source === undefined || content === undefined) {
-      faults.push({
+      problems.push({
         code: "invalid-spec",
         message: `${name} has no existing content of ${file.path} to keep; nothing was changed`,
         next: "provide the file's content once, either in the manifest or through the Compose file that it came from",
@@ -55,7 +55,7 @@ export function sealedSpec(
     }
     const plain = isSealed(content) ? seal.unseal(content) : bytesOfContent(source);
     if (plain === undefined) {
-      faults.push({
+      problems.push({
         code: "invalid-spec",
         message: `the content of ${file.path} of ${name} was sealed by another fleet, or is damaged; nothing was changed`,
         next: "provide the file's content in plain text",
@@ -66,7 +66,7 @@ export function sealedSpec(
     // Sealed values are committed to repositories. Without this check, a user could declare another
     // deployment's value and read it in their own container.
     if (isConfined === true && file.content !== undefined && isSealed(content) && sealed !== content)
-      faults.push({
+      problems.push({
         code: "forbidden",
         message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
         next: "provide the file's content in plain text",
@@ -75,7 +75,7 @@ export function sealedSpec(
     const { binary: _binary, ...rest } = file;
     return { ...rest, ...contentOfBytes(plain), content: sealed };
   });
-  const [fault] = faults;
+  const [fault] = problems;
   return fault === undefined ? ok({ ...spec, template }) : refused(fault);
 }
 
@@ -89,7 +89,7 @@ function fileIn(
   return container?.files.find((file) => file.path === path);
 }
 
-export function versionOf({ spec, templateHash }: HeldSpec): SpecVersion {
+export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
   const { replicas, scale, after, place } = spec;
   const programsDigest = programsDigestOf(spec.programs);
   return {

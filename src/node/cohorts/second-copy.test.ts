@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { GroupStatus } from "./group-status.ts";
-import { untilCopied } from "./second-copy.ts";
+import { waitForSecondCopy } from "./second-copy.ts";
 
 /** A fake clock that jumps to each timer automatically. */
 class HastyClock {
@@ -37,7 +37,7 @@ async function waited(states: readonly GroupStatus[], isUp = true): Promise<numb
   const clock = new HastyClock();
   let at = 0;
   const group = { status: () => states[Math.min(at++, states.length - 1)] ?? status(0) };
-  await untilCopied({ clock, isUp: () => isUp }, group, 7);
+  await waitForSecondCopy({ clock, isUp: () => isUp }, group, 7);
   return clock.now();
 }
 

@@ -7,20 +7,20 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Group } from "./group.ts";
 
-const lookPauseMs = 2;
+const pollIntervalMs = 2;
 /** Maximum wait for a learner that is up. */
-const copyMs = 1_000;
+const replicationTimeoutMs = 1_000;
 
-export async function untilCopied(
+export async function waitForSecondCopy(
   { clock, isUp }: { readonly clock: Clock; readonly isUp: (node: NodeId) => boolean },
   group: Pick<Group, "status">,
   index: number,
 ): Promise<void> {
-  const end = clock.now() + copyMs;
+  const end = clock.now() + replicationTimeoutMs;
   const isAwaited = (): boolean => {
     const { voters, learners, match } = group.status();
     if (voters.length !== 1) return false;
     return learners.some((node) => isUp(node) && (match.get(node) ?? 0) < index);
   };
-  while (isAwaited() && clock.now() < end) await pause(clock, lookPauseMs);
+  while (isAwaited() && clock.now() < end) await pause(clock, pollIntervalMs);
 }

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { askSteward, askStewardForUser, type StewardAnswer } from "./steward-route.ts";
+import { callSteward, callStewardForUser, type StewardResponse } from "./steward-route.ts";
 
 const charter: Charter = {
   deployment: "d",
@@ -39,12 +39,12 @@ class QuickClock implements Clock {
 
 async function route(
   steward: NodeId | undefined,
-  answers: (node: NodeId, asked: number) => StewardAnswer<string>,
-): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof askSteward<string>>> }> {
+  answers: (node: NodeId, asked: number) => StewardResponse<string>,
+): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof callSteward<string>>> }> {
   const clock = new QuickClock();
   const asked: NodeId[] = [];
   const groups = { get: () => ({ steward }) };
-  const outcome = await askSteward(
+  const outcome = await callSteward(
     { clock, groups, peers: { leewayMs: 0 } },
     charter,
     1_000,
@@ -119,7 +119,7 @@ test.each([
       peers: { leewayMs: 0 },
       view: { member: () => undefined },
     };
-    const outcome = await askStewardForUser(ports, charter, async (node) =>
+    const outcome = await callStewardForUser(ports, charter, async (node) =>
       answering.includes(node) ? { kind: "not-steward" } : { kind: "failed", reason: "refused" },
     );
     expect(outcome.ok).toBe(false);

@@ -5,10 +5,10 @@
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
-import { mayAnswer, type FleetView } from "./views.ts";
+import { mayRespond, type FleetView } from "./views.ts";
 
 /** A node's response to a request that is meant for the leader. */
-export type StewardAnswer<T> =
+export type StewardResponse<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined }
   | { readonly kind: "unknown-group" }
@@ -33,17 +33,17 @@ export interface RouteFailure {
 
 const retryPauseMs = 50;
 /** Timeout for one attempt. The node may have died during the request, and is retried later. */
-const patienceMs = 500;
+const attemptTimeoutMs = 500;
 /** A user gets a "no quorum" error within two seconds. */
 const userDeadlineMs = 1_950;
 /**
  * Extra time for an election. Voters take up to 2.4 s to notice that the leader's agent has stopped, and a
  * split vote takes another 1.9 s.
  */
-const userLongerMs = 3_000;
+const electionGraceMs = 3_000;
 
 type Route = Pick<Charter, "group" | "voters">;
-type Ask<T> = (node: NodeId, timeoutMs: number) => Promise<StewardAnswer<T>>;
+type Call<T> = (node: NodeId, timeoutMs: number) => Promise<StewardResponse<T>>;
 type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
 
@@ -52,54 +52,54 @@ type Routed<T> =
  * most voters respond and none leads, or the sole voter is alive and has the request, for example when its
  * disk stalls.
  */
-export function askStewardForUser<T>(
+export function callStewardForUser<T>(
   ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },
   charter: Route,
-  ask: Ask<T>,
+  ask: Call<T>,
 ): Promise<Routed<T>> {
   const { voters } = charter;
-  return askSteward(ports, charter, ports.clock.now() + userDeadlineMs, ask, ({ tried, mayBeDone }) => {
+  return callSteward(ports, charter, ports.clock.now() + userDeadlineMs, ask, ({ tried, mayBeDone }) => {
     const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
-    const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayAnswer(ports.view, node));
-    return isElecting || isSlow ? userLongerMs : 0;
+    const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
+    return isElecting || isSlow ? electionGraceMs : 0;
   });
 }
 
 /**
- * Retries until a leader responds or the deadline passes. `longerMs` extends the deadline based on the
+ * Retries until a leader responds or the deadline passes. `extensionMs` extends the deadline based on the
  * responses so far. `ask` receives the remaining time and must be idempotent. The deadline and the attempt
  * timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
  */
-export async function askSteward<T>(
+export async function callSteward<T>(
   ports: StewardRoutePorts,
   charter: Route,
-  closeDeadline: number,
-  ask: Ask<T>,
-  longerMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
+  baseDeadline: number,
+  ask: Call<T>,
+  extensionMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
 ): Promise<Routed<T>> {
   const { leewayMs } = ports.peers;
   const tried = new Map<NodeId, string>();
   let mayBeDone = false;
   const timeLeftMs = (): number =>
-    closeDeadline + leewayMs + longerMs({ tried, mayBeDone }) - ports.clock.now();
+    baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
   for (;;) {
     const local = ports.groups.get(charter.group);
     const queue = [...(local?.steward === undefined ? [] : [local.steward]), ...charter.voters];
     const asked = new Set<NodeId>();
-    let strangers = 0;
+    let unknownGroupCount = 0;
     for (let node = queue.shift(); node !== undefined; node = queue.shift()) {
       if (asked.has(node)) continue;
       asked.add(node);
       const leftMs = timeLeftMs();
       if (leftMs <= 0) return { ok: false, error: { tried, isStale: false, mayBeDone } };
-      const answer = await ask(node, Math.min(leftMs, patienceMs + leewayMs));
+      const answer = await ask(node, Math.min(leftMs, attemptTimeoutMs + leewayMs));
       if (answer.kind === "done") return { ok: true, value: answer.value };
-      if (answer.kind === "unknown-group") strangers += 1;
+      if (answer.kind === "unknown-group") unknownGroupCount += 1;
       if (answer.kind === "not-steward" && answer.steward !== undefined) queue.unshift(answer.steward);
       if (answer.kind === "failed" && answer.mayBeDone === true) mayBeDone = true;
       tried.set(node, answer.kind === "failed" ? answer.reason : answer.kind);
     }
-    if (strangers === asked.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
+    if (unknownGroupCount === asked.size) return { ok: false, error: { tried, isStale: true, mayBeDone } };
     if (timeLeftMs() <= retryPauseMs) return { ok: false, error: { tried, isStale: false, mayBeDone } };
     await pause(ports.clock, retryPauseMs);
   }

@@ -41,7 +41,7 @@ export interface FleetView {
 }
 
 /** Returns true if the node is alive or suspect. Its agent may still be slow to respond. */
-export function mayAnswer(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
+export function mayRespond(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
   const status = fleet.member(id)?.status;
   return status === "alive" || status === "suspect";
 }

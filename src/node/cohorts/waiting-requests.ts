@@ -3,12 +3,12 @@ import type { WriteReceipt } from "../../core/cohort/state.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 
-type Answer = Outcome<WriteReceipt, Problem>;
+type WriteResult = Outcome<WriteReceipt, Problem>;
 
 export class WaitingRequests {
-  readonly #waiting = new Map<string, ((answer: Answer) => void)[]>();
+  readonly #waiting = new Map<string, ((answer: WriteResult) => void)[]>();
 
-  async answered(requestId: string): Promise<Answer> {
+  async waitFor(requestId: string): Promise<WriteResult> {
     return new Promise((resolve) => {
       const others = this.#waiting.get(requestId);
       if (others === undefined) this.#waiting.set(requestId, [resolve]);
@@ -20,7 +20,7 @@ export class WaitingRequests {
     return this.#waiting.has(requestId);
   }
 
-  answer(requestId: string, answer: Answer): void {
+  answer(requestId: string, answer: WriteResult): void {
     for (const resolve of this.#waiting.get(requestId) ?? []) resolve(answer);
     this.#waiting.delete(requestId);
   }

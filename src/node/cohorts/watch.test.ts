@@ -3,7 +3,7 @@ import type { MemberRecord } from "../../model/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { GroupPeers } from "./mates.ts";
-import { Watch } from "./watch.ts";
+import { PeerMonitor } from "./watch.ts";
 
 const hex = (digit: string): string => digit.repeat(32);
 const [self, a, b] = [hex("0"), hex("a"), hex("b")];
@@ -41,16 +41,16 @@ function rig() {
       last = well;
     },
   };
-  const watch = new Watch(
+  const watch = new PeerMonitor(
     {
       clock,
       groups: { all: () => [{ peers }] },
-      membership: { record: (id) => records.get(id), heardAt: (id) => probed.get(id) },
-      greet: (id) => void greeted.push(id),
+      membership: { record: (id) => records.get(id), lastDatagramAt: (id) => probed.get(id) },
+      sendKeepalive: (id) => void greeted.push(id),
     },
     { self },
   );
-  /** Advances time in steps of 50 ms. Each node in `heard` is probed at every step. */
+  /** Advances time in steps of 50 ms. Each node in `received` is probed at every step. */
   const pass = (ms: number, ...heard: readonly NodeId[]): void => {
     for (const until = now + ms; now < until;) {
       now += 50;
@@ -65,7 +65,7 @@ function rig() {
 
 test("peers that probe each other need no keepalives, and are healthy until they stop responding", () => {
   const { watch, pass, greeted, told } = rig();
-  watch.heard(a);
+  watch.received(a);
   pass(12_000, a, b);
   expect(told.at(-1)).toEqual([a, b]);
   expect(told.length).toBeLessThanOrEqual(2);
@@ -81,7 +81,7 @@ test("peers that probe each other need no keepalives, and are healthy until they
 test("a rarely probed peer gets two keepalives per health timeout", () => {
   const { watch, pass, greeted, told } = rig();
   for (let n = 0; n < 20; n++) {
-    watch.heard(a);
+    watch.received(a);
     pass(500, b);
   }
   expect(told.at(-1)).toEqual([a, b]);
@@ -94,8 +94,8 @@ test("a peer gets keepalives only after heartbeats to it stop", () => {
   const { watch, pass, greeted, told } = rig();
   const greetings = (): number => greeted.filter((id) => id === a).length;
   for (let n = 0; n < 50; n++) {
-    watch.wrote(a);
-    watch.heard(a);
+    watch.sent(a);
+    watch.received(a);
     pass(200, b);
   }
   expect(told.at(-1)).toEqual([a, b]);
@@ -107,34 +107,34 @@ test("a peer gets keepalives only after heartbeats to it stop", () => {
 
 test("a peer that is suspect, stalled or restarted is unhealthy at the next check", () => {
   const { watch, is, pass, told } = rig();
-  watch.heard(a);
+  watch.received(a);
   pass(1_000, a, b);
   is(a, { status: "suspect" });
-  watch.look();
+  watch.check();
   expect(told.at(-1)).toEqual([b]);
   is(a, {});
-  watch.look();
+  watch.check();
   expect(told.at(-1)).toEqual([a, b]);
 
   is(b, {}, 8);
-  watch.look();
+  watch.check();
   expect(told.at(-1)).toEqual([a]);
-  watch.look();
+  watch.check();
   expect(told.at(-1)).toEqual([a, b]);
 
   // The peer runs an earlier release, or does not know yet whether all nodes support quiescence.
   is(b, {}, "unknown");
-  watch.look();
-  watch.look();
+  watch.check();
+  watch.check();
   expect(told.at(-1)).toEqual([a]);
 });
 
 test("close leaves no timers running", () => {
   const { watch, pass, timers } = rig();
-  watch.heard(a);
+  watch.received(a);
   pass(1_000, a, b);
   expect(timers().length).toBe(1);
   watch.close();
-  watch.heard(a);
+  watch.received(a);
   expect(timers()).toEqual([]);
 });

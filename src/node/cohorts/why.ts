@@ -17,7 +17,7 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
     const { kind: reason } = obstacle;
     if (obstacle.kind === "no-place") {
       const { refusals = [{ reason, nodes: [], detail: obstacle.reasons.join("; ") }] } = obstacle;
-      const replicas = countWithoutPlace(state);
+      const replicas = countUnscheduled(state);
       return refusals.map((refusal) => ({ replicas, ...refusal }));
     }
     const { nodeName } = obstacle;
@@ -48,7 +48,7 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
  * Counts the unscheduled replicas. The count is not in the log, because no entry is written when one replica
  * is scheduled and the reasons stay the same.
  */
-function countWithoutPlace(state: CohortState): number {
+function countUnscheduled(state: CohortState): number {
   const taken = new Set([...state.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const empty = wantedSlots(state).filter((slot) => !taken.has(slot));
   return slotsByHome(state, empty).free.length;

@@ -7,12 +7,12 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import type { DeploymentRequests } from "../requests/deployment-requests.ts";
-import { lookEveryMs } from "./copy-watch.ts";
+import { configPollIntervalMs } from "./copy-watch.ts";
 
 export interface ConfigDeliveryPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly deployments: Pick<DeploymentRequests, "listPatiently" | "find" | "change">;
+  readonly deployments: Pick<DeploymentRequests, "listAwaitingLeaders" | "find" | "change">;
 }
 
 interface Delivery {
@@ -40,10 +40,11 @@ export class ConfigDelivery {
    */
   async deliver(namespace: string, delivery: Delivery): Promise<readonly ToldUser[]> {
     const { deployments, clock } = this.#ports;
-    const results = (await deployments.listPatiently(namespace)).map(async (listed) => {
+    const results = (await deployments.listAwaitingLeaders(namespace)).map(async (listed) => {
       const user = await this.#send(listed, delivery);
-      // After `lookEveryMs` every leader has read the store itself.
-      if (user?.effect === "untold") this.#retry(listed, delivery, firstRetryMs, clock.now() + lookEveryMs);
+      // After `configPollIntervalMs` every leader has read the store itself.
+      if (user?.effect === "untold")
+        this.#retry(listed, delivery, firstRetryMs, clock.now() + configPollIntervalMs);
       return user ?? [];
     });
     return (await Promise.all(results)).flat();

@@ -37,7 +37,7 @@ import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
-import { copyFrom, type ConfigRepository, type ShelvedVersion } from "./config-shelf.ts";
+import { copyFrom, type ConfigRepository, type StoredConfigVersion } from "./config-shelf.ts";
 import { copiesProblem } from "./first-copies.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 
@@ -45,12 +45,12 @@ export interface ConfigRequestsPorts {
   readonly repository: ConfigRepository;
   readonly clock: Clock;
   readonly fleet: () => Members;
-  readonly deployments: Pick<DeploymentRequests, "list" | "listPatiently">;
+  readonly deployments: Pick<DeploymentRequests, "list" | "listAwaitingLeaders">;
   readonly delivery: ConfigDelivery;
   readonly promisesOn: PromisesOn;
 }
 
-type Content = Pick<ShelvedVersion, "content" | "binary" | "restores">;
+type Content = Pick<StoredConfigVersion, "content" | "binary" | "restores">;
 
 /** Maximum number of write attempts when racing with other writers. */
 const attemptsMax = 10;
@@ -76,7 +76,7 @@ export class ConfigRequests implements ConfigsApi {
       own.map((one) => ({
         namespace,
         name: one.name,
-        ...told(one),
+        ...versionView(one),
         users: usersIn(views, one.name),
         ...unknown,
       })),
@@ -85,7 +85,7 @@ export class ConfigRequests implements ConfigsApi {
 
   async history(key: KindedKey): Asked<readonly ConfigVersion[]> {
     const versions = await this.#versions(key, true);
-    return versions.ok ? ok(versions.value.map(told)) : versions;
+    return versions.ok ? ok(versions.value.map(versionView)) : versions;
   }
 
   async content(key: ConfigKey, version: number | undefined): ReturnType<ConfigsApi["content"]> {
@@ -103,9 +103,9 @@ export class ConfigRequests implements ConfigsApi {
     { again, ...given }: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
   ): Asked<ConfigAnswer> {
-    const fault = contentFault(given);
+    const fault = contentError(given);
     if (fault !== undefined)
-      return refused({ code: "invalid-request", message: `the ${words(key)} ${fault}` });
+      return refused({ code: "invalid-request", message: `the ${formatKey(key)} ${fault}` });
     const bytes = bytesOfContent(given);
     const sealed = key.kind === "secret" ? { content: this.#ports.repository.sealed(key, bytes) } : {};
     return this.#write(key, { ...contentOfBytes(bytes), ...sealed }, again, options);
@@ -114,7 +114,7 @@ export class ConfigRequests implements ConfigsApi {
   async undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer> {
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
-    const views = to === undefined ? await this.#ports.deployments.listPatiently(key.namespace) : [];
+    const views = to === undefined ? await this.#ports.deployments.listAwaitingLeaders(key.namespace) : [];
     const unknown = unknownUserProblem(views, key);
     if (unknown !== undefined)
       return refused({ ...unknown, next: `specify the version to roll back to, or ${unknown.next}` });
@@ -129,15 +129,15 @@ export class ConfigRequests implements ConfigsApi {
   async remove(key: KindedKey, { isConfined }: Confinement = {}): Asked<undefined> {
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
-    const views = await this.#ports.deployments.listPatiently(key.namespace);
+    const views = await this.#ports.deployments.listAwaitingLeaders(key.namespace);
     const reserved =
-      isConfined === true ? reservedProblem(views.filter(isKnown), key.name, words(key)) : undefined;
+      isConfined === true ? reservedProblem(views.filter(isKnown), key.name, formatKey(key)) : undefined;
     if (reserved !== undefined) return refused(reserved);
     const users = usersIn(views, key.name).map(({ name }) => name);
     if (users.length > 0)
       return refused({
         code: "conflict",
-        message: `the ${words(key)} is used by ${users.join(", ")}; nothing was removed`,
+        message: `the ${formatKey(key)} is used by ${users.join(", ")}; nothing was removed`,
         next: "remove it from these deployments, or delete them",
       });
     const unknown = unknownUserProblem(views, key);
@@ -147,7 +147,7 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   /** Returns the stored versions, newest first. Fails if there are none. */
-  async #versions(key: KindedKey, stale: boolean): Asked<readonly ShelvedVersion[]> {
+  async #versions(key: KindedKey, stale: boolean): Asked<readonly StoredConfigVersion[]> {
     const versions = await this.#ports.repository.versions(key, configVersionsMax, stale);
     if (!versions.ok) return versions;
     const [newest] = versions.value;
@@ -155,7 +155,7 @@ export class ConfigRequests implements ConfigsApi {
     if (newest === undefined)
       return refused({
         code: "not-found",
-        message: `there is no ${words(key)}`,
+        message: `there is no ${formatKey(key)}`,
         ...advise`create it with ${{ kind: `set-${kind}`, namespace, name }}`,
       });
     return kindOf(newest) === kind ? versions : refused(otherKindProblem(key, newest));
@@ -171,17 +171,20 @@ export class ConfigRequests implements ConfigsApi {
     const behind = namesBehind(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
-      return refused({ ...problem, message: `the ${words(key)} would be binary, and ${problem.message}` });
+      return refused({
+        ...problem,
+        message: `the ${formatKey(key)} would be binary, and ${problem.message}`,
+      });
     }
-    const deliver = (version: ShelvedVersion) =>
+    const deliver = (version: StoredConfigVersion) =>
       delivery.deliver(key.namespace, { copy: copyFrom(version), by: options.by });
-    const views = await deployments.listPatiently(key.namespace);
+    const views = await deployments.listAwaitingLeaders(key.namespace);
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const versions = await store.versions(key, 1, false);
       if (!versions.ok) return versions;
       const [before] = versions.value;
       if (before !== undefined && kindOf(before) !== key.kind) return refused(otherKindProblem(key, before));
-      const next: ShelvedVersion = {
+      const next: StoredConfigVersion = {
         name: key.name,
         version: (before?.version ?? 0) + 1,
         setMs: Math.max(Math.round(clock.wallMs()), (before?.setMs ?? 0) + 1),
@@ -196,7 +199,7 @@ export class ConfigRequests implements ConfigsApi {
       const loss =
         options.discardUnnamed === true
           ? undefined
-          : await replacementProblem(this.#ports.promisesOn, views, next, words(key));
+          : await replacementProblem(this.#ports.promisesOn, views, next, formatKey(key));
       if (loss !== undefined) return refused(loss);
       const added = await store.add(key.namespace, next);
       if (!added.ok) return added;
@@ -204,23 +207,23 @@ export class ConfigRequests implements ConfigsApi {
     }
     return refused({
       code: "conflict",
-      message: `the ${words(key)} keeps being changed by other requests`,
+      message: `the ${formatKey(key)} keeps being changed by other requests`,
       next: "try again",
     });
   }
 }
 
-function words({ kind, namespace, name }: KindedKey): string {
+function formatKey({ kind, namespace, name }: KindedKey): string {
   return `${kind} ${namespace}/${name}`;
 }
 
-function told({
+function versionView({
   name: _name,
   content: _content,
   binary: _binary,
   secret: _secret,
   ...version
-}: ShelvedVersion): ConfigVersion {
+}: StoredConfigVersion): ConfigVersion {
   return version;
 }
 
@@ -230,9 +233,9 @@ function told({
  * with different content.
  */
 function versionToUndoTo(
-  [newest, ...earlier]: readonly ShelvedVersion[],
+  [newest, ...earlier]: readonly StoredConfigVersion[],
   views: readonly ListedDeployment[],
-): Pick<ShelvedVersion, "version" | "content" | "binary"> | undefined {
+): Pick<StoredConfigVersion, "version" | "content" | "binary"> | undefined {
   if (newest === undefined) return undefined;
   const running = views
     .filter(isKnown)
@@ -244,7 +247,7 @@ function versionToUndoTo(
   return [...running, ...earlier].find((one) => !isSameContent(one, newest));
 }
 
-function contentFault(given: FileContent): string | undefined {
+function contentError(given: FileContent): string | undefined {
   const { content, binary } = given;
   if (binary === true && !isBase64(content)) return "is marked as binary, but its content is not base64";
   if (bytesOfContent(given).byteLength > configBytesMax)
@@ -272,11 +275,11 @@ function usersIn(views: readonly ListedDeployment[], config: string): readonly C
 function usersProblem(
   views: readonly ListedDeployment[],
   key: KindedKey,
-  next: ShelvedVersion,
+  next: StoredConfigVersion,
   { isConfined }: WriteOptions,
 ): Problem | undefined {
   const reserved =
-    isConfined === true ? reservedProblem(views.filter(isKnown), key.name, words(key)) : undefined;
+    isConfined === true ? reservedProblem(views.filter(isKnown), key.name, formatKey(key)) : undefined;
   if (reserved !== undefined) return reserved;
   for (const { spec } of views.filter(isKnown).filter((view) => usersIn([view], key.name).length > 0)) {
     const unfit = copiesProblem(spec, withCopies(spec.template, [next]).configs ?? []);
@@ -287,10 +290,10 @@ function usersProblem(
 
 function unknownUserProblem(views: readonly ListedDeployment[], key: KindedKey): Problem | undefined {
   const unknown = views.find((view) => !isKnown(view));
-  return unknown && unknownProblem(unknown, `it is not known whether it uses the ${words(key)}`);
+  return unknown && unknownProblem(unknown, `it is not known whether it uses the ${formatKey(key)}`);
 }
 
-function otherKindProblem({ kind, namespace, name }: KindedKey, held: ShelvedVersion): Problem {
+function otherKindProblem({ kind, namespace, name }: KindedKey, held: StoredConfigVersion): Problem {
   return {
     code: "conflict",
     message: `${namespace}/${name} is a ${kindOf(held)}, not a ${kind}`,
@@ -300,12 +303,12 @@ function otherKindProblem({ kind, namespace, name }: KindedKey, held: ShelvedVer
 
 function noVersionProblem(
   key: KindedKey,
-  kept: readonly ShelvedVersion[],
+  kept: readonly StoredConfigVersion[],
   version: number | undefined,
 ): Problem {
   return {
     code: "not-found",
-    message: `the ${words(key)} has no ${version === undefined ? "earlier version with different content" : `version ${version}`}`,
+    message: `the ${formatKey(key)} has no ${version === undefined ? "earlier version with different content" : `version ${version}`}`,
     next: `available versions: ${kept.map((one) => one.version).join(", ")}`,
   };
 }

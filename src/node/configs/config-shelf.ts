@@ -18,11 +18,11 @@ import { countSchema, millisSchema } from "../../wire/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
 
-type Asked<T> = Promise<Outcome<T, Problem>>;
+type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
-export type ShelvedVersion = ConfigVersion & Omit<ConfigCopy, "declined">;
+export type StoredConfigVersion = ConfigVersion & Omit<ConfigCopy, "declined">;
 
-const headSchema = v.object({
+const headerSchema = v.object({
   setMs: millisSchema,
   secret: v.exactOptional(v.literal(true)),
   binary: v.exactOptional(v.literal(true)),
@@ -43,7 +43,7 @@ export class ConfigRepository {
   async numbers(
     namespace: string,
     { name, stale }: { name?: string; stale: boolean },
-  ): Asked<Map<string, number[]>> {
+  ): AsyncOutcome<Map<string, number[]>> {
     const keys = await this.#values.keys(namespace, name === undefined ? "" : `${name}@`, stale);
     if (!keys.ok) return keys;
     const all = new Map<string, number[]>();
@@ -59,7 +59,11 @@ export class ConfigRepository {
   }
 
   /** Returns the newest `count` versions, newest first. */
-  async versions(key: ConfigKey, count: number, stale: boolean): Asked<readonly ShelvedVersion[]> {
+  async versions(
+    key: ConfigKey,
+    count: number,
+    stale: boolean,
+  ): AsyncOutcome<readonly StoredConfigVersion[]> {
     const numbers = await this.numbers(key.namespace, { name: key.name, stale });
     if (!numbers.ok) return numbers;
     const wanted = (numbers.value.get(key.name) ?? []).toReversed().slice(0, count);
@@ -74,7 +78,7 @@ export class ConfigRepository {
     namespace: string,
     names: readonly string[] | undefined,
     stale: boolean,
-  ): Asked<readonly ShelvedVersion[]> {
+  ): AsyncOutcome<readonly StoredConfigVersion[]> {
     const numbers = await this.numbers(namespace, { stale });
     if (!numbers.ok) return numbers;
     const wanted = [...numbers.value].filter(([name]) => names?.includes(name) ?? true);
@@ -82,7 +86,10 @@ export class ConfigRepository {
   }
 
   /** Returns false if another writer has already created this version. */
-  async add(namespace: string, { name, version, content, ...head }: ShelvedVersion): Asked<boolean> {
+  async add(
+    namespace: string,
+    { name, version, content, ...head }: StoredConfigVersion,
+  ): AsyncOutcome<boolean> {
     const bytes = Buffer.from(`${JSON.stringify(head)}\n${content}`);
     const added = await this.#values.add(namespace, `${name}@${version}`, bytes);
     // If this cleanup fails, the next write repeats it.
@@ -92,7 +99,7 @@ export class ConfigRepository {
   }
 
   /** Removes versions oldest first, so that an interrupted removal cannot make an old version current. */
-  async remove({ namespace, name }: ConfigKey, upTo: number): Asked<undefined> {
+  async remove({ namespace, name }: ConfigKey, upTo: number): AsyncOutcome<undefined> {
     const numbers = await this.numbers(namespace, { name, stale: false });
     if (!numbers.ok) return numbers;
     for (const version of (numbers.value.get(name) ?? []).filter((one) => one <= upTo)) {
@@ -106,14 +113,21 @@ export class ConfigRepository {
     return this.#seal.seal(bytes, `secret ${namespace} ${name}`);
   }
 
-  async #read(key: ConfigKey, version: number, stale: boolean): Asked<ShelvedVersion | undefined> {
+  async #read(
+    key: ConfigKey,
+    version: number,
+    stale: boolean,
+  ): AsyncOutcome<StoredConfigVersion | undefined> {
     const { namespace, name } = key;
     const value = await this.#values.get(namespace, `${name}@${version}`, stale);
     if (!value.ok) return value;
     if (value.value === undefined) return ok(undefined);
     const text = Buffer.from(value.value).toString();
     const end = text.indexOf("\n");
-    const head = v.safeParse(v.pipe(v.string(), v.parseJson(), headSchema), text.slice(0, Math.max(0, end)));
+    const head = v.safeParse(
+      v.pipe(v.string(), v.parseJson(), headerSchema),
+      text.slice(0, Math.max(0, end)),
+    );
     const content = text.slice(end + 1);
     // Reject a value that was sealed for another name. Otherwise a user could copy it here and have it
     // decrypted.
@@ -131,7 +145,7 @@ export class ConfigRepository {
   }
 }
 
-async function found<T>(reads: readonly Asked<T | undefined>[]): Asked<readonly T[]> {
+async function found<T>(reads: readonly AsyncOutcome<T | undefined>[]): AsyncOutcome<readonly T[]> {
   const values: T[] = [];
   for (const read of await Promise.all(reads)) {
     if (!read.ok) return read;
@@ -140,6 +154,6 @@ async function found<T>(reads: readonly Asked<T | undefined>[]): Asked<readonly 
   return ok(values);
 }
 
-export function copyFrom({ by: _by, restores: _restores, ...copy }: ShelvedVersion): ConfigCopy {
+export function copyFrom({ by: _by, restores: _restores, ...copy }: StoredConfigVersion): ConfigCopy {
   return copy;
 }

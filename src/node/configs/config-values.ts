@@ -9,7 +9,7 @@ import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 
-type Asked<T> = Promise<Outcome<T, Problem>>;
+type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
 export class ConfigValues {
   readonly #stores: StoresApi;
@@ -20,13 +20,13 @@ export class ConfigValues {
     this.#entropy = entropy;
   }
 
-  async keys(namespace: string, prefix: string, stale: boolean): Asked<readonly string[]> {
+  async keys(namespace: string, prefix: string, stale: boolean): AsyncOutcome<readonly string[]> {
     const found = await this.#stores.values({ namespace, name }, { prefix, stale });
     if (found.ok) return ok(found.value.values.map(({ key }) => key));
     return found.error.code === "not-found" ? ok([]) : found;
   }
 
-  async get(namespace: string, key: string, stale: boolean): Asked<Uint8Array | undefined> {
+  async get(namespace: string, key: string, stale: boolean): AsyncOutcome<Uint8Array | undefined> {
     const found = await this.#stores.get({ namespace, name }, key, { stale });
     if (found.ok) return ok(found.value.bytes);
     return found.error.code === "not-found" ? ok(undefined) : found;
@@ -36,14 +36,14 @@ export class ConfigValues {
    * Returns false if the key exists. The caller seals secrets itself, because the store would decrypt its own
    * secret values for any reader.
    */
-  async add(namespace: string, key: string, bytes: Uint8Array): Asked<boolean> {
+  async add(namespace: string, key: string, bytes: Uint8Array): AsyncOutcome<boolean> {
     const value = { key, bytes, secret: false };
     const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, this.#request());
     if (put.ok) return ok(true);
     return put.error.code === "changed" ? ok(false) : put;
   }
 
-  remove(namespace: string, key: string): Asked<unknown> {
+  remove(namespace: string, key: string): AsyncOutcome<unknown> {
     return this.#stores.remove({ namespace, name }, key, {}, this.#request());
   }
 

@@ -2,24 +2,24 @@
 import { gatherLivePromises } from "../promises/promise-gathering.ts";
 import { ConfigDelivery, type ConfigDeliveryPorts } from "./config-delivery.ts";
 import { ConfigRequests, type ConfigRequestsPorts } from "./config-requests.ts";
-import { CopyWatch, type CopyWatchPorts } from "./copy-watch.ts";
+import { ConfigPoller, type ConfigPollerPorts } from "./copy-watch.ts";
 import type { PromisesOn } from "./replaced-users.ts";
 
 export type ConfigsPorts = Omit<ConfigRequestsPorts, "delivery" | "promisesOn"> &
   ConfigDeliveryPorts &
-  CopyWatchPorts &
+  ConfigPollerPorts &
   Parameters<typeof gatherLivePromises>[0];
 
 export class Configs {
   readonly requests: ConfigRequests;
   readonly delivery: ConfigDelivery;
-  readonly copyWatch: CopyWatch;
+  readonly copyWatch: ConfigPoller;
 
   constructor(ports: ConfigsPorts) {
     const promisesOn: PromisesOn = (nodes) => gatherLivePromises(ports, nodes);
     this.delivery = new ConfigDelivery(ports);
     this.requests = new ConfigRequests({ ...ports, delivery: this.delivery, promisesOn });
-    this.copyWatch = new CopyWatch(ports);
+    this.copyWatch = new ConfigPoller(ports);
   }
 
   close(): void {

@@ -11,14 +11,14 @@ import { sha256Hex } from "../../wire/digest.ts";
 import type { Group } from "../cohorts/group.ts";
 import { copyFrom, type ConfigRepository } from "./config-shelf.ts";
 
-export interface CopyWatchPorts {
+export interface ConfigPollerPorts {
   readonly repository: ConfigRepository;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: { get(id: GroupId): Group | undefined };
 }
 
-export const lookEveryMs = 10 * 60_000;
+export const configPollIntervalMs = 10 * 60_000;
 /**
  * Initial backoff after a failed poll, doubled each time. After a power failure the store may elect its
  * leader slightly later.
@@ -30,17 +30,17 @@ interface Watched {
   cancel: () => void;
 }
 
-export class CopyWatch {
-  readonly #ports: CopyWatchPorts;
+export class ConfigPoller {
+  readonly #ports: ConfigPollerPorts;
   readonly #watched = new Map<GroupId, Watched>();
   #isClosed = false;
 
-  constructor(ports: CopyWatchPorts) {
+  constructor(ports: ConfigPollerPorts) {
     this.#ports = ports;
   }
 
   stepped(group: Group): void {
-    const occasion = this.#isClosed ? undefined : occasionOf(group);
+    const occasion = this.#isClosed ? undefined : pollKeyOf(group);
     const known = this.#watched.get(group.id);
     if (known?.occasion === occasion) return;
     known?.cancel();
@@ -48,7 +48,7 @@ export class CopyWatch {
     if (occasion === undefined) return;
     const watched = { occasion, cancel: () => {} };
     this.#watched.set(group.id, watched);
-    this.#lookIn(0, group.id, watched, 0);
+    this.#schedulePoll(0, group.id, watched, 0);
   }
 
   close(): void {
@@ -57,22 +57,22 @@ export class CopyWatch {
     this.#watched.clear();
   }
 
-  #lookIn(delayMs: number, id: GroupId, watched: Watched, failures: number): void {
+  #schedulePoll(delayMs: number, id: GroupId, watched: Watched, failures: number): void {
     const { clock, groups, logger } = this.#ports;
-    const look = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       const group = groups.get(id);
       if (group === undefined) return void this.#watched.delete(id);
-      const failure = await this.#look(group).catch(String);
+      const failure = await this.#poll(group).catch(String);
       if (this.#watched.get(id) !== watched) return;
-      if (failure === undefined) return this.#lookIn(lookEveryMs, id, watched, 0);
+      if (failure === undefined) return this.#schedulePoll(configPollIntervalMs, id, watched, 0);
       logger.debug("failed to poll configs", { group: id, error: failure });
-      this.#lookIn(Math.min(lookEveryMs, retryMs * 2 ** failures), id, watched, failures + 1);
+      this.#schedulePoll(Math.min(configPollIntervalMs, retryMs * 2 ** failures), id, watched, failures + 1);
     };
-    watched.cancel = clock.at(clock.now() + delayMs, () => void look());
+    watched.cancel = clock.at(clock.now() + delayMs, () => void poll());
   }
 
   /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
-  async #look(group: Group): Promise<string | undefined> {
+  async #poll(group: Group): Promise<string | undefined> {
     if (group.state === undefined) return undefined;
     const { spec, index } = group.state;
     const names = (spec.template.configs ?? []).map(({ name }) => name);
@@ -87,7 +87,7 @@ export class CopyWatch {
 }
 
 /** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
-function occasionOf({ state, isSteward }: Group): string | undefined {
+function pollKeyOf({ state, isSteward }: Group): string | undefined {
   const { configs, oneOff } = state?.spec.template ?? {};
   if (state?.status !== "active" || configs === undefined || oneOff !== undefined || !isSteward)
     return undefined;

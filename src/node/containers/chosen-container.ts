@@ -44,7 +44,7 @@ export function chosenContainer(
  * Returns a problem if only an operator may access the replica. The request to the replica's node names this
  * exact promise, whose template is immutable, so a later spec change cannot bypass the check.
  */
-export function entryProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
+export function accessProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
   const isItsVersion = ({ templateHash }: { readonly templateHash: string }): boolean =>
     hashAlone(templateHash) === hashAlone(replica.templateHash);
   const problem = viewProblem(view);
@@ -60,7 +60,7 @@ export function entryProblem(view: DeploymentView, replica: ReplicaView): Proble
  */
 export function sourceProblem(view: DeploymentView): Problem | undefined {
   return (
-    viewProblem(view) ?? view.replicas.map((one) => entryProblem(view, one)).find((one) => one !== undefined)
+    viewProblem(view) ?? view.replicas.map((one) => accessProblem(view, one)).find((one) => one !== undefined)
   );
 }
 
@@ -79,11 +79,11 @@ export function unknownContainer(view: DeploymentView, container: string | undef
  */
 export function noReplica(view: DeploymentView, replica: number | undefined): Problem {
   const { replicas } = view;
-  const isThere = replicas.some((one) => replica === undefined || one.replica === replica);
+  const exists = replicas.some((one) => replica === undefined || one.replica === replica);
   const known = replicas.map((one) => `${one.replica} (${one.phase})`).join(", ");
   const wanted = replica === undefined ? "no running replica" : `no running replica ${replica}`;
   return {
-    code: isThere ? "conflict" : "not-found",
+    code: exists ? "conflict" : "not-found",
     message: `${deploymentName(view)} has ${wanted}; its replicas: ${known === "" ? "none" : known}`,
     ...advise`${{ kind: "inspect", deployment: deploymentName(view) }} shows their status`,
   };
@@ -119,17 +119,17 @@ export function runOf(
 }
 
 /** Like `runOf`, but throws if the replica has left this node since the lookup. */
-export function heldRunOf(
+export function requireRunOf(
   promiseTable: Pick<PromiseTableDriver, "get">,
   promise: PromiseId,
   container: string | undefined,
 ): string {
   const id = runOf(promiseTable, promise, container);
   if (id !== undefined) return id;
-  throw new ProblemError(movedAway("the node"));
+  throw new ProblemError(replicaMovedProblem("the node"));
 }
 
-export function movedAway(nodeName: string): Problem {
+export function replicaMovedProblem(nodeName: string): Problem {
   const message = `${nodeName} no longer has that replica`;
   return { code: "conflict", message, next: "try again in a moment" };
 }

@@ -42,7 +42,7 @@ function failing(runtime: ContainerRuntime): ContainerRuntime {
 }
 
 /** Returns the problems of exec, attach and copy for both replicas. */
-async function told(): Promise<readonly (Problem | undefined)[]> {
+async function collectProblems(): Promise<readonly (Problem | undefined)[]> {
   const request = { args: ["exit", "0"], env: [] };
   const outcomes: Outcome<unknown, Problem>[] = [];
   for (const replica of [0, 1])
@@ -66,7 +66,7 @@ test.each<[RuntimeError["info"], ProblemCode, string]>([
       code,
       message: `default/web/${replica}: ${message}`,
     }));
-    expect(await told()).toMatchObject(expected);
+    expect(await collectProblems()).toMatchObject(expected);
   } finally {
     failure = undefined;
   }

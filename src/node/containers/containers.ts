@@ -20,16 +20,16 @@ import { methods } from "../../wire/calls.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
 import { Copies, type CopiesPorts } from "./copies.ts";
-import { brokenOff, problemFrom } from "./failures.ts";
+import { asUnreachable, problemFrom } from "./failures.ts";
 import { LogStreams } from "./log-streams.ts";
 import {
   chosenContainer,
-  entryProblem,
+  accessProblem,
   hasFiles,
   isAttachable,
   isRunning,
   sourceProblem,
-  movedAway,
+  replicaMovedProblem,
   unknownContainer,
   type ChosenContainer,
 } from "./chosen-container.ts";
@@ -100,8 +100,8 @@ export class Containers implements ContainersApi {
     const view = await this.#ports.inspect(key);
     if (!view.ok) return view;
     if (view.value.spec.job !== undefined) {
-      const stranger = unknownContainer(view.value, query.container);
-      return stranger === undefined ? this.#runLogs.logs(view.value, query) : refused(stranger);
+      const unknown = unknownContainer(view.value, query.container);
+      return unknown === undefined ? this.#runLogs.logs(view.value, query) : refused(unknown);
     }
     if (query.run !== undefined)
       return refused({
@@ -119,7 +119,7 @@ export class Containers implements ContainersApi {
     request: ExecRequest,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>> {
-    return this.#at(key, { ...choice, ...confinement }, isRunning, (chosen) =>
+    return this.#withContainer(key, { ...choice, ...confinement }, isRunning, (chosen) =>
       this.#sessions.exec(chosen, request),
     );
   }
@@ -130,7 +130,7 @@ export class Containers implements ContainersApi {
     terminal: TerminalSize | undefined,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>> {
-    return this.#at(key, { ...choice, ...confinement }, isAttachable, (chosen) =>
+    return this.#withContainer(key, { ...choice, ...confinement }, isAttachable, (chosen) =>
       this.#sessions.attach(chosen, terminal),
     );
   }
@@ -141,7 +141,7 @@ export class Containers implements ContainersApi {
     port: number,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>> {
-    return this.#at(key, { ...choice, ...confinement }, isRunning, (chosen) =>
+    return this.#withContainer(key, { ...choice, ...confinement }, isRunning, (chosen) =>
       this.#forwards.open(chosen, port),
     );
   }
@@ -152,7 +152,9 @@ export class Containers implements ContainersApi {
     path: string,
     confinement?: Confinement,
   ): Promise<Outcome<AsyncIterable<Uint8Array>, Problem>> {
-    return this.#at(key, { ...choice, ...confinement }, hasFiles, (chosen) => this.#copies.out(chosen, path));
+    return this.#withContainer(key, { ...choice, ...confinement }, hasFiles, (chosen) =>
+      this.#copies.out(chosen, path),
+    );
   }
 
   copyIn(
@@ -161,7 +163,7 @@ export class Containers implements ContainersApi {
     { path, archive }: { readonly path: string; readonly archive: AsyncIterable<Uint8Array> },
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>> {
-    return this.#at(key, { ...choice, ...confinement }, hasFiles, (chosen) =>
+    return this.#withContainer(key, { ...choice, ...confinement }, hasFiles, (chosen) =>
       this.#copies.in(chosen, path, archive),
     );
   }
@@ -174,7 +176,7 @@ export class Containers implements ContainersApi {
   ): Promise<Outcome<void, Problem>> {
     const isHeld = ({ replica: { phase } }: ChosenContainer): boolean => phase !== "broken";
     const choice = { replica, ...(container === undefined ? {} : { container }) };
-    return this.#at(
+    return this.#withContainer(
       key,
       { ...choice, ...confinement },
       isHeld,
@@ -188,7 +190,7 @@ export class Containers implements ContainersApi {
           });
         const request = { promise, ...(container === undefined ? {} : { container }) };
         const answer = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);
-        if (!answer.isHeld) throw new ProblemError(movedAway(nodeName));
+        if (!answer.isHeld) throw new ProblemError(replicaMovedProblem(nodeName));
       },
     );
   }
@@ -197,7 +199,7 @@ export class Containers implements ContainersApi {
    * Looks up the deployment, selects a container and calls `act` on it. Converts any failure into a problem
    * that names the replica.
    */
-  async #at<T>(
+  async #withContainer<T>(
     key: DeploymentKey,
     choice: ContainerChoice & Confinement,
     isFit: (chosen: ChosenContainer, view: DeploymentView) => boolean,
@@ -207,19 +209,20 @@ export class Containers implements ContainersApi {
     if (!view.ok) return view;
     const chosen = chosenContainer(view.value, choice, isFit);
     if (!chosen.ok) return chosen;
-    const barred = choice.isConfined === true ? await this.#barred(view.value, chosen.value) : undefined;
-    if (barred !== undefined) return refused(barred);
+    const accessProblem =
+      choice.isConfined === true ? await this.#accessProblem(view.value, chosen.value) : undefined;
+    if (accessProblem !== undefined) return refused(accessProblem);
     const { replica, nodeName } = chosen.value.replica;
     try {
       return ok(await act(chosen.value, view.value));
     } catch (error) {
-      const problem = problemFrom(brokenOff("the request", nodeName, error));
+      const problem = problemFrom(asUnreachable("the request", nodeName, error));
       return refused({ ...problem, message: `${deploymentName(key)}/${replica}: ${problem.message}` });
     }
   }
 
-  async #barred(view: DeploymentView, { replica }: ChosenContainer): Promise<Problem | undefined> {
-    const own = entryProblem(view, replica);
+  async #accessProblem(view: DeploymentView, { replica }: ChosenContainer): Promise<Problem | undefined> {
+    const own = accessProblem(view, replica);
     const from = view.spec.template.oneOff?.from;
     if (own !== undefined || from === undefined) return own;
     const source = await this.#ports.inspect({ namespace: view.namespace, name: from });

@@ -9,8 +9,8 @@ import { copyFrameSchema, copyHeaderSchema, copyMethod } from "../../wire/stream
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { brokenOff, problemFrom } from "./failures.ts";
-import { heldRunOf, type ChosenContainer } from "./chosen-container.ts";
+import { asUnreachable, problemFrom } from "./failures.ts";
+import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 
 export interface CopiesPorts {
   readonly peers: Peers;
@@ -21,7 +21,7 @@ export interface CopiesPorts {
 
 const openTimeoutMs = 2_000;
 /** Well below the size limit of a message between nodes. */
-const pieceBytesMax = 256 * 1024;
+const chunkBytesMax = 256 * 1024;
 
 export class Copies {
   readonly #ports: CopiesPorts;
@@ -32,7 +32,7 @@ export class Copies {
   }
 
   async out(chosen: ChosenContainer, path: string): Promise<AsyncIterable<Uint8Array>> {
-    const id = this.#runHere(chosen);
+    const id = this.#localRunId(chosen);
     if (id !== undefined) return this.#ports.runtime.copyOut(id, path);
     const duplex = await this.#open(chosen, "out", path);
     const messages = new MessageStream(duplex).messages();
@@ -48,7 +48,7 @@ export class Copies {
   }
 
   async in(chosen: ChosenContainer, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
-    const id = this.#runHere(chosen);
+    const id = this.#localRunId(chosen);
     if (id !== undefined) return this.#ports.runtime.copyIn(id, path, archive);
     const duplex = await this.#open(chosen, "in", path);
     try {
@@ -59,9 +59,9 @@ export class Copies {
   }
 
   /** Returns the local container ID, or undefined if the replica is on another node. */
-  #runHere({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
+  #localRunId({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
     const { book: promiseTable, peers } = this.#ports;
-    return node === peers.self ? heldRunOf(promiseTable, promise, container) : undefined;
+    return node === peers.self ? requireRunOf(promiseTable, promise, container) : undefined;
   }
 
   #open({ container, replica }: ChosenContainer, direction: "in" | "out", path: string): Promise<Duplex> {
@@ -74,11 +74,11 @@ export class Copies {
     const stream = new MessageStream(duplex);
     try {
       const { promise, container, direction, path } = decodeAs(copyHeaderSchema, header);
-      const id = heldRunOf(promiseTable, promise, container);
+      const id = requireRunOf(promiseTable, promise, container);
       if (direction === "out") {
         const archive = await runtime.copyOut(id, path);
         await stream.send({ kind: "started" });
-        for await (const data of pieces(archive)) await stream.send({ kind: "data", data });
+        for await (const data of splitChunks(archive)) await stream.send({ kind: "data", data });
       } else await runtime.copyIn(id, path, dataOf(stream.messages()));
       await stream.send({ kind: "done" });
       await stream.finish();
@@ -119,7 +119,7 @@ async function* received(
       if (frame.kind === "data") yield frame.data;
     }
   } catch (error) {
-    throw brokenOff("the copy", nodeName, error);
+    throw asUnreachable("the copy", nodeName, error);
   } finally {
     duplex.abort();
   }
@@ -138,7 +138,7 @@ async function* dataOf(messages: AsyncGenerator<unknown>): AsyncGenerator<Uint8A
  * archive fails.
  */
 async function sendAll(stream: MessageStream, archive: AsyncIterable<Uint8Array>): Promise<void> {
-  const answer = stream.messages().next().then(frameOf);
+  const response = stream.messages().next().then(frameOf);
   // Send errors are ignored, because the response carries the reason. A node that has failed stops reading,
   // so a send may block forever.
   const isSent = (frame: object): Promise<boolean> =>
@@ -147,14 +147,14 @@ async function sendAll(stream: MessageStream, archive: AsyncIterable<Uint8Array>
       () => false,
     );
   const send = async (): Promise<void> => {
-    for await (const data of pieces(archive)) if (!(await isSent({ kind: "data", data }))) return;
+    for await (const data of splitChunks(archive)) if (!(await isSent({ kind: "data", data }))) return;
     await isSent({ kind: "done" });
   };
-  await Promise.race([answer, send().then(() => answer)]);
+  await Promise.race([response, send().then(() => response)]);
 }
 
-async function* pieces(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* splitChunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   for await (const chunk of source)
-    for (let start = 0; start < chunk.length; start += pieceBytesMax)
-      yield chunk.subarray(start, start + pieceBytesMax);
+    for (let start = 0; start < chunk.length; start += chunkBytesMax)
+      yield chunk.subarray(start, start + chunkBytesMax);
 }

@@ -12,11 +12,11 @@ import type {
   VolumeStore,
   VolumeUser,
 } from "../../ports/volume-store.ts";
-import { DataPlaces, type DataPlacesPorts } from "../fleet/data-places.ts";
+import { DataLocations, type DataLocationsPorts } from "../fleet/data-places.ts";
 import type { Directory } from "../fleet/directory.ts";
 import { VolumeHomes, type VolumeHomesPorts } from "../fleet/volume-homes.ts";
 
-export interface DataPorts extends DataPlacesPorts, VolumeHomesPorts {
+export interface DataPorts extends DataLocationsPorts, VolumeHomesPorts {
   readonly directory: Directory;
   /** The local volume store. */
   readonly volumes: VolumeStore;
@@ -26,33 +26,37 @@ export interface DataPorts extends DataPlacesPorts, VolumeHomesPorts {
 export function openData(
   ports: DataPorts,
   self: NodeId,
-): { readonly volumes: EnteredVolumes; readonly dataPlaces: DataPlaces; readonly volumeHomes: VolumeHomes } {
-  const dataPlaces = new DataPlaces(ports);
+): {
+  readonly volumes: RegisteredVolumes;
+  readonly dataPlaces: DataLocations;
+  readonly volumeHomes: VolumeHomes;
+} {
+  const dataPlaces = new DataLocations(ports);
   const volumeHomes = new VolumeHomes(ports, self);
   const parts = { ...ports, store: ports.volumes, places: dataPlaces, homes: volumeHomes };
-  return { dataPlaces, volumeHomes, volumes: new EnteredVolumes(parts, self) };
+  return { dataPlaces, volumeHomes, volumes: new RegisteredVolumes(parts, self) };
 }
 
-interface EnteredVolumesPorts {
+interface RegisteredVolumesPorts {
   readonly store: VolumeStore;
-  readonly places: DataPlaces;
-  readonly homes: Pick<VolumeHomes, "take" | "make" | "found" | "giveUp">;
+  readonly places: DataLocations;
+  readonly homes: Pick<VolumeHomes, "claim" | "beforeCreate" | "registerExisting" | "abandon">;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-const enterIntervalMs = 300_000;
+const registerIntervalMs = 300_000;
 
-export class EnteredVolumes implements VolumeStore {
+export class RegisteredVolumes implements VolumeStore {
   readonly #store: VolumeStore;
-  readonly #places: DataPlaces;
-  readonly #homes: EnteredVolumesPorts["homes"];
-  readonly #ports: Pick<EnteredVolumesPorts, "clock" | "logger">;
+  readonly #places: DataLocations;
+  readonly #homes: RegisteredVolumesPorts["homes"];
+  readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger">;
   readonly #self: NodeId;
   #timer: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(ports: EnteredVolumesPorts, self: NodeId) {
+  constructor(ports: RegisteredVolumesPorts, self: NodeId) {
     this.#ports = ports;
     this.#store = ports.store;
     this.#places = ports.places;
@@ -65,13 +69,13 @@ export class EnteredVolumes implements VolumeStore {
    * together, and releases without the register never created one.
    */
   start(): void {
-    this.#enterAll()
+    this.#registerAll()
       .catch((error: unknown) => {
         this.#ports.logger.warn("failed to scan volumes", { error: String(error) });
       })
       .finally(() => {
         const { clock } = this.#ports;
-        if (!this.#isClosed) this.#timer = clock.at(clock.now() + enterIntervalMs, () => this.start());
+        if (!this.#isClosed) this.#timer = clock.at(clock.now() + registerIntervalMs, () => this.start());
       });
   }
 
@@ -80,11 +84,12 @@ export class EnteredVolumes implements VolumeStore {
     this.#timer?.();
   }
 
-  async #enterAll(): Promise<void> {
+  async #registerAll(): Promise<void> {
     for (const { owner, uses, volumes } of await this.#store.owners())
       if (owner.name === undefined)
-        for (const volume of volumes) await this.#homes.found(`${owner.namespace}/${volume}`);
-      else for (const use of uses) await this.#places.enter(owner.deployment, { node: this.#self, ...use });
+        for (const volume of volumes) await this.#homes.registerExisting(`${owner.namespace}/${volume}`);
+      else
+        for (const use of uses) await this.#places.register(owner.deployment, { node: this.#self, ...use });
   }
 
   async directory(
@@ -95,11 +100,12 @@ export class EnteredVolumes implements VolumeStore {
     if (owner.name === undefined) {
       // A volume that exists locally belongs to this node. A missing volume may already have been created on
       // another node.
-      if (!(await this.#has(owner.deployment))) await this.#homes.make(`${owner.namespace}/${volume}`);
+      if (!(await this.#has(owner.deployment)))
+        await this.#homes.beforeCreate(`${owner.namespace}/${volume}`);
       return this.#store.directory(owner, volume, user);
     }
     const place = await this.#store.directory(owner, volume, user);
-    void this.#places.enter(owner.deployment, {
+    void this.#places.register(owner.deployment, {
       node: this.#self,
       replica: user.replica,
       atMs: place.sinceMs,
@@ -122,10 +128,10 @@ export class EnteredVolumes implements VolumeStore {
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     const own = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
     const shared = `${owner.namespace}/${volume}`;
-    if (own?.volumes.includes(volume) !== true || (await this.#homes.take([shared])) !== undefined)
+    if (own?.volumes.includes(volume) !== true || (await this.#homes.claim([shared])) !== undefined)
       return false;
-    await this.#homes.make(shared);
-    return this.#without(deployment, () => this.#store.share(deployment, volume, owner));
+    await this.#homes.beforeCreate(shared);
+    return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));
   }
 
   lacks(paths: readonly string[]): Promise<string | undefined> {
@@ -134,9 +140,11 @@ export class EnteredVolumes implements VolumeStore {
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
     const owner = (await this.#store.owners()).find((one) => one.owner.deployment === deployment)?.owner;
-    const isRemoved = await this.#without(deployment, () => this.#store.remove(deployment, volume));
+    const isRemoved = await this.#unregisterIfEmptyAfter(deployment, () =>
+      this.#store.remove(deployment, volume),
+    );
     if (isRemoved && owner !== undefined && owner.name === undefined)
-      await this.#homes.giveUp(`${owner.namespace}/${volume}`, this.#self);
+      await this.#homes.abandon(`${owner.namespace}/${volume}`, this.#self);
     return isRemoved;
   }
 
@@ -145,12 +153,12 @@ export class EnteredVolumes implements VolumeStore {
   }
 
   /** Runs `change`, and removes the deployment from the register if none of its data is left on this node. */
-  async #without(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
+  async #unregisterIfEmptyAfter(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
     const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
     const before = (await this.#store.owners()).find(isOf);
     const isChanged = await change();
     if (before?.owner.name !== undefined && !(await this.#has(deployment)))
-      for (const use of before.uses) await this.#places.strike(deployment, { node: this.#self, ...use });
+      for (const use of before.uses) await this.#places.unregister(deployment, { node: this.#self, ...use });
     return isChanged;
   }
 }

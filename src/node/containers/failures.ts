@@ -28,7 +28,7 @@ export function problemFrom(error: unknown): Problem {
  * Converts a transport error into an `unreachable` problem, because losing a peer mid-request is not an
  * internal error of this agent.
  */
-export function brokenOff(what: string, nodeName: string, error: unknown): unknown {
+export function asUnreachable(what: string, nodeName: string, error: unknown): unknown {
   if (!(error instanceof TransportError)) return error;
   return new ProblemError(
     {

@@ -12,7 +12,7 @@ import { decodeAs } from "../../wire/codec.ts";
 import { forwardHeaderSchema, forwardMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { movedAway, type ChosenContainer } from "./chosen-container.ts";
+import { replicaMovedProblem, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 
 export interface ForwardsPorts {
@@ -56,7 +56,7 @@ export class Forwards {
     const terms = promiseTable.get(promise)?.terms;
     const ipv6 = terms && replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);
-    if (endpoint === undefined) throw new ProblemError(movedAway("the node"));
+    if (endpoint === undefined) throw new ProblemError(replicaMovedProblem("the node"));
     return connect([endpoint.ipv4, endpoint.ipv6], port).catch((cause: unknown) => {
       throw new ProblemError(
         {

@@ -19,7 +19,7 @@ import { logLinesSchema, logsHeaderSchema, logsMethod } from "../../wire/stream-
 import { decodeAs } from "../../wire/codec.ts";
 import { inBatches } from "../peers/batches.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { brokenOff } from "./failures.ts";
+import { asUnreachable } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";
 import { Channel, MessageStream } from "../peers/message-stream.ts";
@@ -43,9 +43,9 @@ const linesPerMessageMax = 64;
 const lineLength = 16 * 1024;
 const weigh = ({ text }: LogLine): number => Math.max(1, text.length / lineLength);
 /** Poll interval, and thus the longest delay before a follower notices that a replica has moved. */
-const lookPauseMs = 1_000;
+const pollIntervalMs = 1_000;
 /** Initial poll interval while there is no replica to read. It doubles after each poll. */
-const firstLookPauseMs = 100;
+const firstPollIntervalMs = 100;
 /** Time to wait for the final lines of a deleted deployment. */
 const finalLinesWaitMs = 2_000;
 
@@ -57,14 +57,14 @@ interface Range {
   readonly container?: string;
 }
 
-interface Reading {
+interface Reader {
   readonly position: LogPosition;
   isUnderWay: boolean;
 }
 
 export type Holder = Pick<ReplicaView, "promise" | "node" | "nodeName" | "replica">;
 
-type Look = () => Promise<Outcome<DeploymentView, Problem>>;
+type FetchDeployment = () => Promise<Outcome<DeploymentView, Problem>>;
 
 export class LogStreams {
   readonly #ports: LogStreamsPorts;
@@ -78,11 +78,15 @@ export class LogStreams {
    * Streams lines as they arrive, in order for each replica. `look` fetches the current state of the
    * deployment.
    */
-  logs(view: DeploymentView, query: LogQuery, look: Look): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
-    const stranger = unknownContainer(view, query.container);
-    if (stranger !== undefined) return refused(stranger);
+  logs(
+    view: DeploymentView,
+    query: LogQuery,
+    look: FetchDeployment,
+  ): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
+    const unknown = unknownContainer(view, query.container);
+    if (unknown !== undefined) return refused(unknown);
     const wanted = wantedOf(view, query);
-    if (wanted.length === 0 && !(query.follow && isToCome(view, query)))
+    if (wanted.length === 0 && !(query.follow && isPending(view, query)))
       return refused(noReplica(view, query.replica));
     const channel = new Channel<ReplicaLogLine>(linesInFlightMax, weigh);
     query.signal.addEventListener("abort", () => channel.end(), { once: true });
@@ -109,19 +113,19 @@ export class LogStreams {
   async #follow(
     first: DeploymentView,
     query: LogQuery,
-    { channel, look }: { readonly channel: Channel<ReplicaLogLine>; readonly look: Look },
+    { channel, look }: { readonly channel: Channel<ReplicaLogLine>; readonly look: FetchDeployment },
   ): Promise<void> {
-    const readings = new Map<PromiseId, Reading>();
-    const underWay = new Set<Promise<void>>();
+    const readers = new Map<PromiseId, Reader>();
+    const inFlight = new Set<Promise<void>>();
     const read = (replica: ReplicaView, isNew: boolean): void => {
-      const reading = readings.get(replica.promise) ?? { position: new LogPosition(), isUnderWay: false };
-      readings.set(replica.promise, reading);
-      if (reading.isUnderWay) return;
-      reading.isUnderWay = true;
+      const reader = readers.get(replica.promise) ?? { position: new LogPosition(), isUnderWay: false };
+      readers.set(replica.promise, reader);
+      if (reader.isUnderWay) return;
+      reader.isUnderWay = true;
       // `tail` does not apply to a replica that appears later, because all of its lines are new.
       const begin = isNew ? rangeOf({ ...query, tail: undefined }) : rangeOf(query);
-      const range = reading.position.resume(begin);
-      const task = this.#copy(replica, range, { query, channel, position: reading.position })
+      const range = reader.position.resume(begin);
+      const task = this.#copy(replica, range, { query, channel, position: reader.position })
         .catch((error: unknown) =>
           this.#ports.logger.debug("log stream interrupted", {
             promise: replica.promise,
@@ -129,15 +133,15 @@ export class LogStreams {
           }),
         )
         .finally(() => {
-          reading.isUnderWay = false;
-          underWay.delete(task);
+          reader.isUnderWay = false;
+          inFlight.delete(task);
         });
-      underWay.add(task);
+      inFlight.add(task);
     };
     for (const replica of wantedOf(first, query)) read(replica, false);
-    let pauseMs = firstLookPauseMs / 2;
+    let pauseMs = firstPollIntervalMs / 2;
     while (!query.signal.aborted) {
-      pauseMs = readings.size === 0 ? Math.min(2 * pauseMs, lookPauseMs) : lookPauseMs;
+      pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
       await pause(this.#ports.clock, pauseMs, query.signal);
       const seen = await look();
       // The lookup may succeed at the next poll, and running readers continue meanwhile.
@@ -145,7 +149,7 @@ export class LogStreams {
       if (!seen.ok || seen.value.status === "deleted") break;
       for (const replica of wantedOf(seen.value, query)) read(replica, true);
     }
-    await Promise.race([Promise.all(underWay), pause(this.#ports.clock, finalLinesWaitMs, query.signal)]);
+    await Promise.race([Promise.all(inFlight), pause(this.#ports.clock, finalLinesWaitMs, query.signal)]);
   }
 
   /**
@@ -172,7 +176,7 @@ export class LogStreams {
   async *linesOf(replica: Holder, range: Range, signal: AbortSignal): AsyncGenerator<LogLine> {
     const { promise, node } = replica;
     if (node === this.#ports.peers.self) {
-      yield* this.#linesHere(promise, { ...range, signal });
+      yield* this.#localLines(promise, { ...range, signal });
       return;
     }
     let duplex: Duplex | undefined;
@@ -183,7 +187,7 @@ export class LogStreams {
       for await (const message of new MessageStream(duplex).messages())
         yield* v.parse(logLinesSchema, message);
     } catch (error) {
-      throw brokenOff(`the log stream of replica ${replica.replica}`, replica.nodeName, error);
+      throw asUnreachable(`the log stream of replica ${replica.replica}`, replica.nodeName, error);
     } finally {
       signal.removeEventListener("abort", abort);
       duplex?.abort();
@@ -194,7 +198,7 @@ export class LogStreams {
    * Yields the container's lines, then the saved output. A job attempt's output is saved when its container
    * is removed, which can happen during a read.
    */
-  async *#linesHere(
+  async *#localLines(
     promise: PromiseId,
     range: Range & { readonly signal: AbortSignal },
   ): AsyncGenerator<LogLine> {
@@ -250,7 +254,7 @@ export class LogStreams {
     try {
       const { promise, ...range } = decodeAs(logsHeaderSchema, header);
       void drain(duplex).finally(() => abort.abort());
-      const lines = this.#linesHere(promise, { ...range, signal: abort.signal });
+      const lines = this.#localLines(promise, { ...range, signal: abort.signal });
       const { clock } = this.#ports;
       for await (const batch of inBatches(lines, { clock, max: linesPerMessageMax, weigh }))
         await stream.send(batch);
@@ -272,7 +276,7 @@ function wantedOf(view: DeploymentView, { replica }: LogQuery): readonly Replica
  * Returns whether the requested replica is expected soon, as in a deployment that was just created and has no
  * node yet.
  */
-function isToCome({ desired, unplaced }: DeploymentView, { replica = 0 }: LogQuery): boolean {
+function isPending({ desired, unplaced }: DeploymentView, { replica = 0 }: LogQuery): boolean {
   return replica < desired && unplaced.length === 0;
 }
 

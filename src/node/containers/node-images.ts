@@ -46,9 +46,9 @@ interface HeldImages {
 }
 
 /** Minimum interval between progress events. */
-const progressPauseMs = 100;
-const broughtMax = 256;
-const exposedPortsWithinMs = 10_000;
+const progressIntervalMs = 100;
+const addedMax = 256;
+const exposedPortsTimeoutMs = 10_000;
 
 export class NodeImages implements ImagesApi {
   readonly #images: ImageStore & ImageExchange;
@@ -56,7 +56,7 @@ export class NodeImages implements ImagesApi {
   readonly #promiseTable: NodeImagesPorts["book"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
   /** The time of the last user pull or load, by digest, oldest first. */
-  readonly #brought = new Map<string, number>();
+  readonly #addedAtMs = new Map<string, number>();
 
   constructor(ports: NodeImagesPorts) {
     this.#images = ports.images;
@@ -71,21 +71,21 @@ export class NodeImages implements ImagesApi {
   }
 
   list(): Promise<readonly StoredImage[]> {
-    return told(() => this.#images.list());
+    return withImageProblems(() => this.#images.list());
   }
 
   inspect(reference: string): Promise<ImageDetails> {
-    return told(() => this.#images.inspect(reference));
+    return withImageProblems(() => this.#images.inspect(reference));
   }
 
   async exposedPorts(reference: string): Promise<readonly string[]> {
     const abort = new AbortController();
-    const cancel = this.#clock.at(this.#clock.now() + exposedPortsWithinMs, () => abort.abort());
+    const cancel = this.#clock.at(this.#clock.now() + exposedPortsTimeoutMs, () => abort.abort());
     try {
-      return await told(() => this.#images.exposedPortsOf(reference, abort.signal));
+      return await withImageProblems(() => this.#images.exposedPortsOf(reference, abort.signal));
     } catch (error) {
       if (!abort.signal.aborted) throw error;
-      const message = `the registry of ${reference} did not respond within ${exposedPortsWithinMs / 1_000} s`;
+      const message = `the registry of ${reference} did not respond within ${exposedPortsTimeoutMs / 1_000} s`;
       throw new ProblemError({ code: "unreachable", message }, { cause: error });
     } finally {
       cancel();
@@ -93,16 +93,16 @@ export class NodeImages implements ImagesApi {
   }
 
   async *pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent> {
-    yield* watched(this.#clock, async (signal, onProgress) =>
-      this.#noted([
+    yield* withProgress(this.#clock, async (signal, onProgress) =>
+      this.#recordAdded([
         await this.#images.ensure(reference, { signal, pull: options.pull, onProgress }).catch(failedPull),
       ]),
     );
   }
 
   async *load(path: string, { name }: { readonly name?: string }): AsyncGenerator<ImageEvent> {
-    yield* watched(this.#clock, async (signal, onProgress) =>
-      this.#noted(
+    yield* withProgress(this.#clock, async (signal, onProgress) =>
+      this.#recordAdded(
         await this.#images.load(path, { signal, onProgress, ...(name === undefined ? {} : { name }) }),
       ),
     );
@@ -113,15 +113,15 @@ export class NodeImages implements ImagesApi {
    * this agent started.
    */
   broughtAtMs(digest: string): number | undefined {
-    return this.#brought.get(digest);
+    return this.#addedAtMs.get(digest);
   }
 
-  #noted(images: readonly Image[]): readonly Image[] {
+  #recordAdded(images: readonly Image[]): readonly Image[] {
     for (const { digest } of images) {
-      this.#brought.delete(digest);
-      this.#brought.set(digest, this.#clock.wallMs());
+      this.#addedAtMs.delete(digest);
+      this.#addedAtMs.set(digest, this.#clock.wallMs());
     }
-    for (const digest of [...this.#brought.keys()].slice(0, -broughtMax)) this.#brought.delete(digest);
+    for (const digest of [...this.#addedAtMs.keys()].slice(0, -addedMax)) this.#addedAtMs.delete(digest);
     return images;
   }
 
@@ -130,7 +130,7 @@ export class NodeImages implements ImagesApi {
     const pieces = this.#images.save(references, { signal });
     try {
       for (;;) {
-        const { done, value } = await told(() => pieces.next());
+        const { done, value } = await withImageProblems(() => pieces.next());
         if (done === true) return;
         yield value;
       }
@@ -140,17 +140,17 @@ export class NodeImages implements ImagesApi {
   }
 
   async *push(reference: string, destination: string): AsyncGenerator<ImageEvent> {
-    yield* watched(this.#clock, async (signal, onProgress) => [
+    yield* withProgress(this.#clock, async (signal, onProgress) => [
       await this.#images.push(reference, destination, { signal, onProgress }),
     ]);
   }
 
   remove(reference: string): Promise<PruneReport> {
-    return told(() => this.#images.remove(reference));
+    return withImageProblems(() => this.#images.remove(reference));
   }
 
   prune(options: { readonly all: boolean }): Promise<PruneReport> {
-    return told(() => this.#images.prune(options));
+    return withImageProblems(() => this.#images.prune(options));
   }
 }
 
@@ -184,25 +184,25 @@ function imagesInUse(
  * Runs `work` and yields its progress, throttled and at the reader's pace. Superseded progress updates are
  * dropped.
  */
-async function* watched(
+async function* withProgress(
   clock: Clock,
   work: (signal: AbortSignal, onProgress: (progress: PullProgress) => void) => Promise<readonly Image[]>,
 ): AsyncGenerator<ImageEvent> {
   const abort = new AbortController();
-  const news: { latest?: PullProgress; isOver: boolean } = { isOver: false };
-  const working = told(() => work(abort.signal, (progress) => void (news.latest = progress)));
+  const status: { latest?: PullProgress; isOver: boolean } = { isOver: false };
+  const working = withImageProblems(() => work(abort.signal, (progress) => void (status.latest = progress)));
   const over = working.then(
-    () => void (news.isOver = true),
-    () => void (news.isOver = true),
+    () => void (status.isOver = true),
+    () => void (status.isOver = true),
   );
   try {
-    while (!news.isOver) {
+    while (!status.isOver) {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const cancel = clock.at(clock.now() + progressPauseMs, resolve);
+      const cancel = clock.at(clock.now() + progressIntervalMs, resolve);
       await Promise.race([promise, over]);
       cancel();
-      const { latest } = news;
-      delete news.latest;
+      const { latest } = status;
+      delete status.latest;
       if (latest !== undefined) yield { kind: "progress", progress: latest };
     }
     for (const image of await working) yield { kind: "done", image };
@@ -224,7 +224,7 @@ function failedPull(error: unknown): never {
 }
 
 /** Runs `work`, converting an ImageError into a ProblemError. */
-async function told<T>(work: () => Promise<T>): Promise<T> {
+async function withImageProblems<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

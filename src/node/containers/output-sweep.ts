@@ -5,9 +5,9 @@
 import type { DeploymentId } from "../../model/ids.ts";
 import type { RunLogsPorts } from "./run-logs.ts";
 
-const sweepPauseMs = 600_000;
+const sweepIntervalMs = 600_000;
 /** Debounce delay after a job attempt ends. Attempts that end within this delay share one sweep. */
-const settleMs = 5_000;
+const debounceMs = 5_000;
 
 export class OutputSweep {
   readonly #ports: RunLogsPorts;
@@ -16,11 +16,11 @@ export class OutputSweep {
 
   constructor(ports: RunLogsPorts) {
     this.#ports = ports;
-    ports.book.outputs.onKept(({ deployment }) => this.#later(deployment, settleMs));
+    ports.book.outputs.onKept(({ deployment }) => this.#schedule(deployment, debounceMs));
   }
 
   start(): void {
-    for (const { deployment } of this.#ports.book.outputs.all()) this.#later(deployment, sweepPauseMs);
+    for (const { deployment } of this.#ports.book.outputs.all()) this.#schedule(deployment, sweepIntervalMs);
   }
 
   close(): void {
@@ -28,7 +28,7 @@ export class OutputSweep {
     for (const { cancel } of this.#pending.values()) cancel();
   }
 
-  #later(deployment: DeploymentId, pauseMs: number): void {
+  #schedule(deployment: DeploymentId, pauseMs: number): void {
     const { clock, logger } = this.#ports;
     const atMs = clock.now() + pauseMs;
     const before = this.#pending.get(deployment);
@@ -48,7 +48,7 @@ export class OutputSweep {
     const kept = outputs.all().filter((one) => one.deployment === deployment);
     const [first] = kept;
     if (first === undefined) return;
-    this.#later(deployment, sweepPauseMs);
+    this.#schedule(deployment, sweepIntervalMs);
     const listed = await this.#ports.runs(first);
     // These two codes mean that the job was deleted or has become a service. After any other error, it is
     // unknown which runs to keep.

@@ -16,7 +16,7 @@ import {
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { UsageRings, type Reading } from "./usage-rings.ts";
 
@@ -28,7 +28,7 @@ export interface PastUsagePorts {
 }
 
 /** Limit on the container samples in one response, about 3 MB. The queried nodes get equal shares. */
-const answerStepsMax = 600 * pastSteps;
+const responseStepsMax = 600 * pastSteps;
 
 export class PastUsage {
   readonly #ports: PastUsagePorts;
@@ -45,7 +45,7 @@ export class PastUsage {
     this.#ports = ports;
     this.#read = read;
     this.#origin = ports.clock.now();
-    ports.peers.handle(methods.pastUsage, (_from, question) => this.#own(question));
+    ports.peers.handle(methods.pastUsage, (_from, request) => this.#own(request));
   }
 
   start(): void {
@@ -64,15 +64,15 @@ export class PastUsage {
     const { clock, membership, peers } = this.#ports;
     const members = membership.members().filter(({ id }) => query.scope !== "node" || id === peers.self);
     const machines = members.filter(({ status }) => status !== "left" && status !== "dead").length;
-    const question = questionOf(query, within, Math.max(1, machines));
-    const { answers, unreachable } = await askMembers(
+    const request = requestOf(query, within, Math.max(1, machines));
+    const { answers, unreachable } = await queryMembers(
       members,
       async ({ id, name }): Promise<NodePastView> => {
         const askedAtMs = clock.wallMs();
         const { ageMs, ...past } =
           id === peers.self
-            ? this.#own(question)
-            : await peers.call(id, methods.pastUsage, question, askTimeoutMs);
+            ? this.#own(request)
+            : await peers.call(id, methods.pastUsage, request, queryTimeoutMs);
         return {
           node: id,
           nodeName: name,
@@ -89,12 +89,12 @@ export class PastUsage {
     };
   }
 
-  #own(question: PastQuestion): OwnPast {
+  #own(request: PastQuestion): OwnPast {
     const sinceMs = this.#ports.clock.now() - this.#origin;
     // An overdue step is reported as a gap, so that old samples do not appear to be current.
     const until = Math.max(this.#lastStep, Math.round(sinceMs / pastStepMs) - 1);
     const ageMs = Math.max(0, Math.round(sinceMs - until * pastStepMs));
-    return { ageMs, ...this.#rings.read(until, question) };
+    return { ageMs, ...this.#rings.read(until, request) };
   }
 
   async #sample(): Promise<void> {
@@ -115,7 +115,7 @@ export class PastUsage {
   }
 }
 
-function questionOf(
+function requestOf(
   { namespace, name, steps = pastSteps, containers = true }: PastUsageQuery,
   within: readonly string[] | undefined,
   machines: number,
@@ -123,7 +123,7 @@ function questionOf(
   if (!containers) return { namespaces: [], steps, containersMax: 0 };
   const namespaces = namespace === undefined ? within : [namespace];
   // The lower bound of 30 accounts for the space that a container's names take in the response.
-  const containersMax = Math.ceil(answerStepsMax / Math.max(steps, 30) / machines);
+  const containersMax = Math.ceil(responseStepsMax / Math.max(steps, 30) / machines);
   return {
     ...(namespaces === undefined ? {} : { namespaces }),
     ...(name === undefined ? {} : { name }),

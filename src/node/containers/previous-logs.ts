@@ -10,7 +10,7 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export async function previousLogs(
@@ -32,8 +32,8 @@ export async function previousLogs(
     ...(replica === undefined ? {} : { replica }),
     ...(container === undefined ? {} : { container }),
   };
-  const { answers, unreachable } = await askMembers(members, ({ id }) =>
-    peers.call(id, methods.lastWords, question, askTimeoutMs),
+  const { answers, unreachable } = await queryMembers(members, ({ id }) =>
+    peers.call(id, methods.lastWords, question, queryTimeoutMs),
   );
   const [newest] = answers.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);
   if (newest === undefined) {

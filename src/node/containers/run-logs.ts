@@ -17,7 +17,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import type { HeldTry } from "../../wire/run-outputs.ts";
-import { askTimeoutMs } from "../peers/ask-members.ts";
+import { queryTimeoutMs } from "../peers/ask-members.ts";
 import { runBytesMax } from "../promises/run-outputs.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { rangeOf, type Holder, type LogStreams, type LogStreamsPorts } from "./log-streams.ts";
@@ -27,14 +27,14 @@ export interface RunLogsPorts extends LogStreamsPorts {
 }
 
 /** Poll interval, and thus the longest delay before a follower receives a line. */
-const lookPauseMs = 500;
+const pollIntervalMs = 500;
 /** Maximum number of lines buffered for `tail`. */
 const tailMax = 65_536;
 
 type Try = HeldTry & Holder;
 
 /** The progress of one reader through one run. */
-interface Reading {
+interface ReadProgress {
   readonly positions: Map<PromiseId, LogPosition>;
   /** Attempts that have finished and have been read completely. */
   readonly done: Set<PromiseId>;
@@ -73,15 +73,15 @@ export class RunLogs {
       return refused(noRun(view, query));
     if (query.follow) return ok(this.#follow(view, newest, query));
     // After a network partition, both sides may have had a run with this number.
-    return ok(this.#whole(view, query.run === undefined ? chosen.slice(0, 1) : chosen, query));
+    return ok(this.#readAll(view, query.run === undefined ? chosen.slice(0, 1) : chosen, query));
   }
 
-  async *#whole(
+  async *#readAll(
     view: DeploymentView,
     runs: readonly RunView[],
     query: LogQuery,
   ): AsyncGenerator<ReplicaLogLine> {
-    for (const run of runs) yield* lastOf(this.#news(view, run, query, newReading()), query.tail);
+    for (const run of runs) yield* lastOf(this.#unreadLines(view, run, query, newProgress()), query.tail);
   }
 
   async *#follow(
@@ -89,23 +89,28 @@ export class RunLogs {
     first: RunView | undefined,
     query: LogQuery,
   ): AsyncGenerator<ReplicaLogLine> {
-    const goesOn = query.run === undefined && view.spec.job?.schedule !== undefined;
-    let [run, reading, tail, told] = [first, newReading(), first === undefined ? undefined : query.tail, 0];
+    const followsLaterRuns = query.run === undefined && view.spec.job?.schedule !== undefined;
+    let [run, progress, tail, lastFinished] = [
+      first,
+      newProgress(),
+      first === undefined ? undefined : query.tail,
+      0,
+    ];
     while (!query.signal.aborted) {
-      if (run !== undefined) yield* lastOf(this.#news(view, run, query, reading), tail);
+      if (run !== undefined) yield* lastOf(this.#unreadLines(view, run, query, progress), tail);
       tail = undefined;
       if (run !== undefined && isOver(run)) {
-        if (!goesOn) return;
-        [told, run, reading] = [run.number, undefined, newReading()];
+        if (!followsLaterRuns) return;
+        [lastFinished, run, progress] = [run.number, undefined, newProgress()];
       }
-      await pause(this.#ports.clock, lookPauseMs, query.signal);
+      await pause(this.#ports.clock, pollIntervalMs, query.signal);
       const listed = await this.#ports.runs(view);
       if (!listed.ok && listed.error.code === "not-found") return;
       if (!listed.ok) continue;
       const before: RunView | undefined = run;
       run = listed.value.runs.findLast((one) =>
         before === undefined
-          ? one.number > told && hasOutput(one)
+          ? one.number > lastFinished && hasOutput(one)
           : one.number === before.number && one.dueMs === before.dueMs,
       );
       if (before !== undefined && run === undefined) run = { ...before, result: "ended", nodes: [] };
@@ -113,11 +118,11 @@ export class RunLogs {
   }
 
   /** Yields the lines that this reader has not received yet, one attempt after another. */
-  async *#news(
+  async *#unreadLines(
     view: DeploymentView,
     run: RunView,
     query: LogQuery,
-    reading: Reading,
+    progress: ReadProgress,
   ): AsyncGenerator<ReplicaLogLine> {
     const { tries, silent } = await this.#triesOf(view, run);
     const note = (text: string, replica = 0): ReplicaLogLine => ({
@@ -125,29 +130,29 @@ export class RunLogs {
       ...{ text, isNote: true },
     });
     for (const one of tries) {
-      if (reading.done.has(one.promise) || (query.replica ?? one.replica) !== one.replica) continue;
-      const position = reading.positions.get(one.promise) ?? new LogPosition();
-      reading.positions.set(one.promise, position);
+      if (progress.done.has(one.promise) || (query.replica ?? one.replica) !== one.replica) continue;
+      const position = progress.positions.get(one.promise) ?? new LogPosition();
+      progress.positions.set(one.promise, position);
       const range = position.resume(rangeOf({ ...query, follow: false, tail: undefined }));
       try {
         for await (const line of this.#streams.linesOf(one, range, query.signal)) {
           if (position.isKnown(line)) continue;
           position.passed(line);
-          const heading = reading.last === one.promise ? undefined : headingOf(run, one);
+          const heading = progress.last === one.promise ? undefined : headingOf(run, one);
           if (heading !== undefined) yield { ...note(heading, one.replica), atMs: line.atMs };
-          [reading.last, reading.lastNode] = [one.promise, one.node];
+          [progress.last, progress.lastNode] = [one.promise, one.node];
           yield { ...line, replica: one.replica };
         }
-        if (one.isOver) reading.done.add(one.promise);
+        if (one.isOver) progress.done.add(one.promise);
       } catch {
         silent.push(one.nodeName);
       }
     }
     if (query.signal.aborted || (query.follow && !isOver(run))) return;
     const isLastRead = tries.some((one) => one.node === run.nodes.at(-1) && !silent.includes(one.nodeName));
-    const end = isLastRead || reading.lastNode === run.nodes.at(-1) ? "" : (run.output ?? "");
-    const lack = lackOf(run, { silent, isAnyKept: tries.length > 0, hasEnd: end !== "" });
-    if (lack !== undefined) yield note(lack);
+    const end = isLastRead || progress.lastNode === run.nodes.at(-1) ? "" : (run.output ?? "");
+    const missingNote = missingOutputNote(run, { silent, isAnyKept: tries.length > 0, hasEnd: end !== "" });
+    if (missingNote !== undefined) yield note(missingNote);
     else if (query.replica !== undefined && !tries.some(({ replica }) => replica === query.replica))
       yield note(
         `run ${run.number} has no output from replica ${query.replica}; omit the replica to see all output`,
@@ -164,7 +169,7 @@ export class RunLogs {
     const machines = new Map(run.nodes.map((node, at) => [node, run.nodeNames[at] ?? node]));
     const asked = [...machines].map(async ([node, nodeName]): Promise<readonly Try[]> => {
       const answer = await this.#ports.peers
-        .call(node, methods.runTries, key, askTimeoutMs)
+        .call(node, methods.runTries, key, queryTimeoutMs)
         .catch(() => undefined);
       if (answer === undefined) silent.push(nodeName);
       return (answer?.tries ?? []).map((one) => ({ ...one, node, nodeName }));
@@ -174,7 +179,7 @@ export class RunLogs {
   }
 }
 
-function newReading(): Reading {
+function newProgress(): ReadProgress {
   return { positions: new Map(), done: new Set() };
 }
 
@@ -197,7 +202,7 @@ function headingOf({ number, tries, completions }: RunView, one: Try): string | 
   return `run ${number}, ${completion}try ${one.try} on ${one.nodeName}${cut}`;
 }
 
-function lackOf(
+function missingOutputNote(
   run: RunView,
   { silent, isAnyKept, hasEnd }: { silent: readonly string[]; isAnyKept: boolean; hasEnd: boolean },
 ): string | undefined {

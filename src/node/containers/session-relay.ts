@@ -9,18 +9,18 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { execInputSchema, execOutputSchema } from "../../wire/stream-headers.ts";
 import { MessageStream } from "../peers/message-stream.ts";
-import { brokenOff, problemFrom } from "./failures.ts";
+import { asUnreachable, problemFrom } from "./failures.ts";
 
 /**
  * A kill message queues behind pending input. After this timeout the stream is aborted, which also kills the
  * process.
  */
-const killPatienceMs = 2_000;
+const killTimeoutMs = 2_000;
 /**
  * Interval at which the replica's node checks that the client is still connected, while the process is not
  * reading its input.
  */
-const lookMs = 1_000;
+const probeIntervalMs = 1_000;
 
 /** Opens the client side of a session. Rejects with the problem if the session cannot start. */
 export async function openSession(clock: Clock, duplex: Duplex, nodeName: string): Promise<ExecSession> {
@@ -73,8 +73,8 @@ async function feedSession(clock: Clock, stream: MessageStream, session: ExecSes
   try {
     for await (const message of stream.messages()) {
       const input = v.parse(execInputSchema, message);
-      if (input.kind === "input") await fed(clock, stream, session, session.write(input.data));
-      else if (input.kind === "end") await fed(clock, stream, session, session.closeInput());
+      if (input.kind === "input") await awaitWrite(clock, stream, session, session.write(input.data));
+      else if (input.kind === "end") await awaitWrite(clock, stream, session, session.closeInput());
       else if (input.kind === "resize") session.resize(input.columns, input.rows);
       else if (input.kind === "signal") session.signal?.(input.signal);
       else session.kill();
@@ -88,22 +88,22 @@ async function feedSession(clock: Clock, stream: MessageStream, session: ExecSes
  * Waits until the process has consumed a write. As with a pipe, input that it never reads is lost. The stream
  * is not read during the wait, so empty messages are sent to detect a disconnected client.
  */
-async function fed(
+async function awaitWrite(
   clock: Clock,
   stream: MessageStream,
   session: ExecSession,
   taken: Promise<void>,
 ): Promise<void> {
   const nothing = { kind: "output", stream: "stdout", data: new Uint8Array() };
-  const lookLater = (): (() => void) =>
-    clock.at(clock.now() + lookMs, () => {
-      cancel = lookLater();
+  const scheduleProbe = (): (() => void) =>
+    clock.at(clock.now() + probeIntervalMs, () => {
+      cancel = scheduleProbe();
       stream.send(nothing).catch(() => {
         cancel();
         session.kill();
       });
     });
-  let cancel = lookLater();
+  let cancel = scheduleProbe();
   await taken.catch(() => undefined);
   cancel();
 }
@@ -117,7 +117,7 @@ function remoteSession(
   const exit = Promise.withResolvers<number>();
   // An unhandled rejection would crash the agent if the stream breaks while no caller awaits the exit code.
   exit.promise.catch(() => {});
-  const cutSoon = (): void => void clock.at(clock.now() + killPatienceMs, () => stream.abort());
+  const abortSoon = (): void => void clock.at(clock.now() + killTimeoutMs, () => stream.abort());
   const output = async function* (): AsyncGenerator<{ stream: "stdout" | "stderr"; data: Uint8Array }> {
     try {
       for await (const message of messages) {
@@ -132,25 +132,25 @@ function remoteSession(
         message: "lost the connection to the node during the exec",
       });
     } catch (error) {
-      const failure = brokenOff("the command", nodeName, error);
+      const failure = asUnreachable("the command", nodeName, error);
       exit.reject(failure);
       throw failure;
     } finally {
       // A connection allows a limited number of streams, and a stream counts until both sides have closed it.
       void stream.finish().catch(() => undefined);
-      cutSoon();
+      abortSoon();
     }
   };
-  const say = (message: unknown): void => void stream.send(message).catch(() => stream.abort());
+  const send = (message: unknown): void => void stream.send(message).catch(() => stream.abort());
   return {
     output: output(),
     write: async (data) => stream.send({ kind: "input", data }),
     closeInput: async () => stream.send({ kind: "end" }),
-    resize: (columns, rows) => say({ kind: "resize", columns, rows }),
-    signal: (signal) => say({ kind: "signal", signal }),
+    resize: (columns, rows) => send({ kind: "resize", columns, rows }),
+    signal: (signal) => send({ kind: "signal", signal }),
     kill: () => {
-      say({ kind: "kill" });
-      cutSoon();
+      send({ kind: "kill" });
+      abortSoon();
     },
     exitCode: exit.promise,
   };

@@ -9,7 +9,7 @@ import { decodeAs } from "../../wire/codec.ts";
 import { attachHeaderSchema, attachMethod, execHeaderSchema, execMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { heldRunOf, type ChosenContainer } from "./chosen-container.ts";
+import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 import { openSession, serveSession } from "./session-relay.ts";
 
 export interface SessionsPorts {
@@ -32,33 +32,33 @@ export class Sessions {
     peers.handleStream(execMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, request } = decodeAs(execHeaderSchema, bytes);
-        return runtime.exec(heldRunOf(promiseTable, promise, container), request);
+        return runtime.exec(requireRunOf(promiseTable, promise, container), request);
       });
     });
     peers.handleStream(attachMethod, (_from, bytes, stream) => {
       void serveSession(ports.clock, stream, async () => {
         const { promise, container, terminal } = decodeAs(attachHeaderSchema, bytes);
-        return this.#attachHere(promise, heldRunOf(promiseTable, promise, container), terminal);
+        return this.#attachLocal(promise, requireRunOf(promiseTable, promise, container), terminal);
       });
     });
   }
 
   async exec(chosen: ChosenContainer, request: ExecRequest): Promise<ExecSession> {
-    const here = (id: string) => this.#ports.runtime.exec(id, request);
-    return this.#open(chosen, here, { method: execMethod, header: { request } });
+    const local = (id: string) => this.#ports.runtime.exec(id, request);
+    return this.#open(chosen, local, { method: execMethod, header: { request } });
   }
 
   async attach(chosen: ChosenContainer, terminal: TerminalSize | undefined): Promise<ExecSession> {
-    const here = (id: string) => this.#attachHere(chosen.replica.promise, id, terminal);
+    const local = (id: string) => this.#attachLocal(chosen.replica.promise, id, terminal);
     const header = terminal === undefined ? {} : { terminal };
-    return this.#open(chosen, here, { method: attachMethod, header });
+    return this.#open(chosen, local, { method: attachMethod, header });
   }
 
   /**
    * Attaches to a local container. For a one-off, attaching starts the run, and the client may send it
    * signals.
    */
-  async #attachHere(
+  async #attachLocal(
     promise: PromiseId,
     id: string,
     terminal: TerminalSize | undefined,
@@ -102,15 +102,15 @@ export class Sessions {
 
   async #open(
     { container, replica: { promise, node, nodeName } }: ChosenContainer,
-    here: (id: string) => Promise<ExecSession>,
-    there: { readonly method: string; readonly header: object },
+    local: (id: string) => Promise<ExecSession>,
+    remote: { readonly method: string; readonly header: object },
   ): Promise<ExecSession> {
     const { book: promiseTable, peers } = this.#ports;
-    if (node === peers.self) return here(heldRunOf(promiseTable, promise, container));
-    const header = { promise, container, ...there.header };
+    if (node === peers.self) return local(requireRunOf(promiseTable, promise, container));
+    const header = { promise, container, ...remote.header };
     return openSession(
       this.#ports.clock,
-      await peers.open(node, there.method, header, openTimeoutMs),
+      await peers.open(node, remote.method, header, openTimeoutMs),
       nodeName,
     );
   }

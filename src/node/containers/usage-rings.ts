@@ -14,7 +14,7 @@ import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.
 /** Each ring takes 2.8 KiB. */
 export const ringsMax = 4_000;
 
-type Place = Omit<ContainerPast, keyof PastFigures>;
+type ContainerKey = Omit<ContainerPast, keyof PastFigures>;
 export type Reading = Pick<NodeUsageView, "atMs" | "machine" | "containers">;
 
 class Ring {
@@ -22,7 +22,7 @@ class Ring {
    * CPU and memory of each step, interleaved. NaN means unknown. A 24-bit mantissa represents any whole
    * number of pages up to 64 GiB exactly.
    */
-  readonly #figures = new Float32Array(2 * pastSteps).fill(NaN);
+  readonly #samples = new Float32Array(2 * pastSteps).fill(NaN);
   readonly #first: number;
   last: number;
 
@@ -32,8 +32,8 @@ class Ring {
 
   put(step: number, cpuMillis: number, memoryBytes: number): void {
     for (let missed = Math.max(this.last + 1, step - pastSteps); missed < step; missed++)
-      this.#figures.set([NaN, NaN], 2 * (missed % pastSteps));
-    this.#figures.set([cpuMillis, memoryBytes], 2 * (step % pastSteps));
+      this.#samples.set([NaN, NaN], 2 * (missed % pastSteps));
+    this.#samples.set([cpuMillis, memoryBytes], 2 * (step % pastSteps));
     this.last = step;
   }
 
@@ -46,7 +46,7 @@ class Ring {
     const column = (offset: number) =>
       Array.from({ length: until - first + 1 }, (_, index) => {
         const step = first + index;
-        const figure = step > this.last ? NaN : (this.#figures[2 * (step % pastSteps) + offset] ?? NaN);
+        const figure = step > this.last ? NaN : (this.#samples[2 * (step % pastSteps) + offset] ?? NaN);
         return Number.isNaN(figure) ? null : Math.round(figure);
       });
     return { cpuMillis: column(0), memoryBytes: column(1) };
@@ -59,9 +59,9 @@ export class UsageRings {
    * Keyed by replica and container name instead of by run, so a crash loop uses one ring. Ordered by when
    * each was last seen running.
    */
-  readonly #rings = new Map<string, { readonly place: Place; readonly ring: Ring }>();
+  readonly #rings = new Map<string, { readonly place: ContainerKey; readonly ring: Ring }>();
   /** Running containers for which no ring was free. */
-  #unkept: readonly Place[] = [];
+  #untracked: readonly ContainerKey[] = [];
   #before: { readonly step: number; readonly reading: Reading } | undefined;
 
   /** Records a sample. Steps start at 0 and only increase. A skipped step remains a gap. */
@@ -78,7 +78,7 @@ export class UsageRings {
     const counted = new Map(before?.containers.map((run) => [run.id, run.cpuMicros]));
     // A key has two runs during a start-first update.
     const places = Map.groupBy(reading.containers, keyOf);
-    this.#unkept = this.#makeRoom(step, places);
+    this.#untracked = this.#allocateRings(step, places);
     for (const [key, runs] of places) {
       const rates = runs
         .map((run) => rate(run.cpuMicros, counted.get(run.id)))
@@ -94,14 +94,16 @@ export class UsageRings {
    */
   read(until: number, { namespaces, name, steps, containersMax }: PastQuestion): Omit<OwnPast, "ageMs"> {
     const from = until - Math.min(steps, pastSteps) + 1;
-    const isAsked = (place: Place): boolean =>
+    const matches = (place: ContainerKey): boolean =>
       (name === undefined || place.name === name) && namespaces?.includes(place.namespace) !== false;
-    const asked = [...this.#rings.values()].filter(({ place, ring }) => ring.last >= from && isAsked(place));
-    const told = asked.slice(Math.max(0, asked.length - containersMax));
+    const matching = [...this.#rings.values()].filter(
+      ({ place, ring }) => ring.last >= from && matches(place),
+    );
+    const returned = matching.slice(Math.max(0, matching.length - containersMax));
     return {
       machine: this.#machine.read(from, until),
-      containers: told.map(({ place, ring }) => ({ ...place, ...ring.read(from, until) })),
-      omitted: asked.length - told.length + this.#unkept.filter(isAsked).length,
+      containers: returned.map(({ place, ring }) => ({ ...place, ...ring.read(from, until) })),
+      omitted: matching.length - returned.length + this.#untracked.filter(matches).length,
     };
   }
 
@@ -109,8 +111,11 @@ export class UsageRings {
    * Allocates a ring for each running container, evicting the rings of the containers that stopped earliest.
    * Returns the containers that got no ring.
    */
-  #makeRoom(step: number, running: ReadonlyMap<string, readonly ContainerUsageView[]>): readonly Place[] {
-    const added = new Map<string, Place>();
+  #allocateRings(
+    step: number,
+    running: ReadonlyMap<string, readonly ContainerUsageView[]>,
+  ): readonly ContainerKey[] {
+    const added = new Map<string, ContainerKey>();
     for (const [key, [run]] of running) {
       const kept = this.#rings.get(key);
       this.#rings.delete(key);
@@ -122,23 +127,23 @@ export class UsageRings {
       if (running.has(key) || (hasRoom && ring.last > step - pastSteps)) break;
       this.#rings.delete(key);
     }
-    const unkept: Place[] = [];
+    const untracked: ContainerKey[] = [];
     for (const [key, place] of added) {
       if (this.#rings.size < ringsMax) this.#rings.set(key, { place, ring: new Ring(step) });
-      else unkept.push(place);
+      else untracked.push(place);
     }
-    return unkept;
+    return untracked;
   }
 }
 
-function placeOf({ namespace, name, replica, container }: Place): Place {
+function placeOf({ namespace, name, replica, container }: ContainerKey): ContainerKey {
   return { namespace, name, replica, container };
 }
 
-function keyOf({ namespace, name, replica, container }: Place): string {
+function keyOf({ namespace, name, replica, container }: ContainerKey): string {
   return `${namespace}/${name}/${replica}/${container}`;
 }
 
-function sum(figures: readonly number[]): number {
-  return figures.reduce((all, one) => all + one, 0);
+function sum(samples: readonly number[]): number {
+  return samples.reduce((all, one) => all + one, 0);
 }

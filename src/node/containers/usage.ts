@@ -9,7 +9,7 @@ import type { ContainerRuntime, ContainerUsage } from "../../ports/container-run
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface UsagePorts {
@@ -53,9 +53,9 @@ export async function gatherUsage(
   members: readonly MemberRecord[],
   own: () => Promise<NodeUsageView>,
 ): Promise<UsageView> {
-  const { answers, unreachable } = await askMembers(members, async ({ id, name }) => {
+  const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
     if (id === peers.self) return { ...(await own()), nodeName: name };
-    const { json } = await peers.call(id, methods.usage, {}, askTimeoutMs);
+    const { json } = await peers.call(id, methods.usage, {}, queryTimeoutMs);
     return { ...jsonAs(nodeUsageViewSchema, json), nodeName: name };
   });
   return { nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };

@@ -41,7 +41,7 @@ export class VolumeCopies {
     this.#ports = ports;
     ports.peers.handleStream(
       volumeCopyMethod,
-      (from, header, stream) => void this.#take(from, header, stream),
+      (from, header, stream) => void this.#receive(from, header, stream),
     );
   }
 
@@ -72,7 +72,7 @@ export class VolumeCopies {
     await copier.removeLeftovers();
   }
 
-  async #take(from: NodeId, header: Uint8Array, stream: Duplex): Promise<void> {
+  async #receive(from: NodeId, header: Uint8Array, stream: Duplex): Promise<void> {
     const { copier, expects, logger } = this.#ports;
     try {
       const copy = decodeAs(movingVolumeSchema, header);

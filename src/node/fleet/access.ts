@@ -29,7 +29,7 @@ export interface AccessPorts extends FleetRecordPorts {
 }
 
 /** Maximum delay before an expiry is rechecked, because the wall clock may be adjusted in the meantime. */
-const expiryLookMs = 60_000;
+const expiryRecheckMs = 60_000;
 
 export class Access implements AccessApi {
   readonly #ports: AccessPorts;
@@ -47,7 +47,7 @@ export class Access implements AccessApi {
     });
     this.#record.listen(() => {
       this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
-      this.#tell();
+      this.#notify();
     });
   }
 
@@ -103,7 +103,7 @@ export class Access implements AccessApi {
       ...access.map(({ name, ...given }) => this.#entryWith(name, given)),
       ...takenBack.map((name) => this.#entryWith(name, "taken-back")),
     ];
-    await this.#record.enter(saved.filter(({ name }) => this.#record.get(name) === undefined));
+    await this.#record.broadcast(saved.filter(({ name }) => this.#record.get(name) === undefined));
     await this.#record.save();
   }
 
@@ -112,13 +112,13 @@ export class Access implements AccessApi {
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
     const wanted = { name, ...right };
-    const fault = nameProblem(name) ?? rightProblem(wanted) ?? this.#record.unsettled();
+    const fault = nameProblem(name) ?? permissionProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     const before = this.#grantOf(name);
     const nowMs = Math.floor(this.#ports.clock.wallMs());
-    const obstacle = this.#full(name) ?? tokenProblem(given, before, nowMs);
-    if (obstacle !== undefined) return refused(obstacle);
+    const problem = this.#limitProblem(name) ?? tokenProblem(given, before, nowMs);
+    if (problem !== undefined) return refused(problem);
     const made =
       given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
     const kept = made === undefined ? before?.token : { sha256: sha256Hex(made) };
@@ -146,7 +146,7 @@ export class Access implements AccessApi {
     await this.#record.read();
     if (this.#record.get(name) === undefined) {
       // An unresponsive machine may have a grant that is unknown here.
-      const silent = await this.#record.enter([]);
+      const silent = await this.#record.broadcast([]);
       const mayHave = silent.length > 0;
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
         return refused(this.#unknown(name));
@@ -156,19 +156,19 @@ export class Access implements AccessApi {
   }
 
   /** Notifies the listeners now, and again when the next token expires. */
-  #tell(): void {
+  #notify(): void {
     const { clock } = this.#ports;
     const nowMs = clock.wallMs();
     const leftMs = this.#grants.map(({ token }) => (token?.expiresMs ?? 0) - nowMs).filter((ms) => ms > 0);
     this.#cancelExpiry();
     if (leftMs.length > 0)
-      this.#cancelExpiry = clock.at(clock.now() + Math.min(expiryLookMs, ...leftMs), () => this.#tell());
+      this.#cancelExpiry = clock.at(clock.now() + Math.min(expiryRecheckMs, ...leftMs), () => this.#notify());
     for (const listener of this.#listeners) listener();
   }
 
-  async #change(name: string, says: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
+  async #change(name: string, value: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
     const before = this.#grantOf(name);
-    const unreachable = await this.#record.enter([this.#entryWith(name, says)]);
+    const unreachable = await this.#record.broadcast([this.#entryWith(name, value)]);
     const grant = this.#grantOf(name);
     return {
       name,
@@ -179,16 +179,16 @@ export class Access implements AccessApi {
     };
   }
 
-  #entryWith(name: string, says: Given | "taken-back"): AccessEntry {
+  #entryWith(name: string, value: Given | "taken-back"): AccessEntry {
     this.#writer ??= this.#ports.entropy.bytes(6).toHex();
-    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, says);
+    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, value);
   }
 
   #grantOf(name: string): Grant | undefined {
     return this.#grants.find((grant) => grant.name === name);
   }
 
-  #full(name: string): Problem | undefined {
+  #limitProblem(name: string): Problem | undefined {
     if (this.#grantOf(name) === undefined && this.#grants.length >= usersMax)
       return {
         code: "conflict",
@@ -256,7 +256,7 @@ function tokenProblem(
       };
 }
 
-function rightProblem({ role, namespaces }: Caller): Problem | undefined {
+function permissionProblem({ role, namespaces }: Caller): Problem | undefined {
   if (namespaces === undefined) return undefined;
   const code = "invalid-request";
   if (role === "operator")

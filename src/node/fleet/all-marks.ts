@@ -4,17 +4,17 @@ import type { MarksChange } from "../../model/node-marks.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
-import type { OwnMarks } from "./own-marks.ts";
-import { askTimeoutMs, tellNode, type TellNodePorts } from "./tell-node.ts";
+import type { OwnLabels } from "./own-marks.ts";
+import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./tell-node.ts";
 
-export interface AllMarksPorts extends TellNodePorts {
-  readonly marks: OwnMarks;
+export interface NodeLabelRequestsPorts extends RunOnNodePorts {
+  readonly marks: OwnLabels;
 }
 
-export class AllMarks {
-  readonly #ports: AllMarksPorts;
+export class NodeLabelRequests {
+  readonly #ports: NodeLabelRequestsPorts;
 
-  constructor(ports: AllMarksPorts) {
+  constructor(ports: NodeLabelRequestsPorts) {
     this.#ports = ports;
     ports.peers.handle(methods.marks, async (_from, change) => ports.marks.change(change));
   }
@@ -22,12 +22,12 @@ export class AllMarks {
   /** `wanted` is the node's name or a prefix of its ID. */
   async change(wanted: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>> {
     const { peers, marks } = this.#ports;
-    const told = await tellNode(this.#ports, wanted, {
+    const result = await runOnNode(this.#ports, wanted, {
       here: async () => marks.change(change),
-      there: async (node) => peers.call(node, methods.marks, change, askTimeoutMs),
+      there: async (node) => peers.call(node, methods.marks, change, nodeRequestTimeoutMs),
     });
-    if (!told.ok) return told;
-    const { member, answer } = told.value;
+    if (!result.ok) return result;
+    const { member, answer } = result.value;
     return answer.ok ? ok({ node: member.id, name: member.name, ...answer.value }) : answer;
   }
 }

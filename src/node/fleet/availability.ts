@@ -5,23 +5,23 @@
 import * as v from "valibot";
 import type { Availability } from "../../model/member.ts";
 import { availabilitySchema } from "../../wire/membership.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 const recordSchema = v.object({ availability: availabilitySchema });
 
-export interface OwnAvailabilityPorts extends RememberedPorts {
+export interface OwnAvailabilityPorts extends PersistedRecordPorts {
   /** Called when the availability changes. */
   readonly changed: () => void;
 }
 
 export class OwnAvailability {
   readonly #ports: OwnAvailabilityPorts;
-  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
+  readonly #record: PersistedRecord<v.InferOutput<typeof recordSchema>>;
   #current: Availability = "open";
 
   constructor(ports: OwnAvailabilityPorts) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "availability",
       schema: recordSchema,
       subject: "node availability",

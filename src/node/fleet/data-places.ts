@@ -11,26 +11,26 @@ import { sha256Hex } from "../../wire/digest.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Directory } from "./directory.ts";
 
-export interface DataPlace extends VolumeUse {
+export interface DataLocation extends VolumeUse {
   readonly node: NodeId;
 }
 
-export interface DataPlacesPorts {
+export interface DataLocationsPorts {
   readonly directory: Pick<Directory, "get" | "put">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
-export class DataPlaces {
-  readonly #ports: DataPlacesPorts;
+export class DataLocations {
+  readonly #ports: DataLocationsPorts;
 
-  constructor(ports: DataPlacesPorts) {
+  constructor(ports: DataLocationsPorts) {
     this.#ports = ports;
   }
 
   /** Returns the data locations, newest first. Machines that the fleet has forgotten are omitted. */
-  async of(deployment: DeploymentId): Promise<readonly DataPlace[]> {
+  async of(deployment: DeploymentId): Promise<readonly DataLocation[]> {
     const { entries } = await this.#ports.directory.get(refOf(deployment));
     return entries
       .filter(({ node, isGone }) => !isGone && !this.#ports.keyring.isForgotten(node))
@@ -42,12 +42,12 @@ export class DataPlaces {
    * Registers a location. Never rejects: it is retried when the replica next starts, and when the agent
    * starts.
    */
-  enter(deployment: DeploymentId, place: DataPlace): Promise<void> {
+  register(deployment: DeploymentId, place: DataLocation): Promise<void> {
     return this.#put(deployment, place, false);
   }
 
   /** Marks the data as deleted or abandoned. */
-  strike(deployment: DeploymentId, place: DataPlace): Promise<void> {
+  unregister(deployment: DeploymentId, place: DataLocation): Promise<void> {
     return this.#put(
       deployment,
       { ...place, atMs: Math.max(place.atMs + 1, this.#ports.clock.wallMs()) },
@@ -55,7 +55,11 @@ export class DataPlaces {
     );
   }
 
-  async #put(deployment: DeploymentId, { node, replica, atMs }: DataPlace, isGone: boolean): Promise<void> {
+  async #put(
+    deployment: DeploymentId,
+    { node, replica, atMs }: DataLocation,
+    isGone: boolean,
+  ): Promise<void> {
     const entry = { node, ...(replica === undefined ? {} : { replica }), atMs: Math.round(atMs), isGone };
     await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
       this.#ports.logger.warn("failed to publish a data location", { deployment, error: String(error) });

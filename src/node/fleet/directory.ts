@@ -33,7 +33,7 @@ import { MachineLane } from "../turn/machine-lane.ts";
 import type { Peers } from "../peers/peers.ts";
 import { readableRecords } from "../turn/stored-records.ts";
 import type { Turn, Work } from "../turn/turn.ts";
-import { within } from "../turn/within.ts";
+import { withTimeout } from "../turn/within.ts";
 
 export const directoryChannel = "directory";
 
@@ -51,7 +51,7 @@ export interface DirectoryPorts {
  * The state machine always responds within this time, whatever its peers do, unless the local store refuses
  * commits.
  */
-const answerTimeoutMs = 2_000;
+const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 
 /** The result of reading a record from its directory nodes. */
@@ -110,7 +110,7 @@ export class Directory {
     const writes = [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap(writesOf)];
     // The turn retries a failed commit and orders it before the state machine's own writes, so no legacy row
     // outlives its record.
-    if (writes.length > 0) turn.enqueue(() => turn.carryOut(this.#lane, [{ kind: "write", writes }]));
+    if (writes.length > 0) turn.enqueue(() => turn.runEffects(this.#lane, [{ kind: "write", writes }]));
     this.#lane.feed({ kind: "start", records });
   }
 
@@ -130,7 +130,7 @@ export class Directory {
 
   /** Reads a record from its directory nodes. */
   async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
-    const { record, isWhole, heard } = await this.#asked(this.#gets, (requestId) =>
+    const { record, isWhole, heard } = await this.#request(this.#gets, (requestId) =>
       this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
     );
     return { entries: entriesIn(kind, record), isWhole, heard };
@@ -159,7 +159,7 @@ export class Directory {
   ): Promise<Claimed<Entries[K]> | undefined> {
     const { clock } = this.#ports;
     const askedAt = clock.now();
-    const { record, isCertain } = await this.#asked(this.#claims, (requestId) =>
+    const { record, isCertain } = await this.#request(this.#claims, (requestId) =>
       this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
     );
     const [entry] = entriesIn(ref.kind, record);
@@ -221,7 +221,7 @@ export class Directory {
 
   /** Publishes a deployment record in the background, if it differs from the local copy. */
   announce(charter: Charter): void {
-    if (this.#news(charter).length > 0) this.#warnOf(this.publish(charter), charter);
+    if (this.#changedRecords(charter).length > 0) this.#warnOnFailure(this.publish(charter), charter);
   }
 
   /**
@@ -229,7 +229,7 @@ export class Directory {
    * may be a newer one.
    */
   async publish(charter: Charter): Promise<Charter> {
-    const others = this.#news(charter).filter(({ kind }) => kind !== "charter");
+    const others = this.#changedRecords(charter).filter(({ kind }) => kind !== "charter");
     const [record] = await Promise.all([
       this.#put(charterRecordOf(charter)),
       ...others.map((one) => this.#put(one)),
@@ -249,14 +249,14 @@ export class Directory {
    * Returns the deployment's records that add to the local copies. The local copies are already being sent to
    * the directory nodes.
    */
-  #news(charter: Charter): readonly DirectoryRecord[] {
+  #changedRecords(charter: Charter): readonly DirectoryRecord[] {
     return recordsOf(charter).filter((record) => {
       const held = this.#machine.held(record);
       return held === undefined || isNews(held, record);
     });
   }
 
-  #warnOf(publishing: Promise<unknown>, { group }: Charter): void {
+  #warnOnFailure(publishing: Promise<unknown>, { group }: Charter): void {
     publishing.catch((error: unknown) => {
       this.#ports.logger.warn("failed to publish a directory record", { group, error: String(error) });
     });
@@ -290,25 +290,25 @@ export class Directory {
   }
 
   async #put(record: DirectoryRecord): Promise<DirectoryRecord | undefined> {
-    return this.#asked(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, record }));
+    return this.#request(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, record }));
   }
 
-  async #asked<Answer>(
-    waiting: Map<number, (answer: Answer) => void>,
+  async #request<Answer>(
+    waiting: Map<number, (resolve: Answer) => void>,
     ask: (requestId: number) => void,
   ): Promise<Answer> {
     const { leewayMs } = this.#ports.peers;
     if (leewayMs !== this.#leewayMs) this.#lane.feed({ kind: "leeway", leewayMs });
     this.#leewayMs = leewayMs;
     const requestId = this.#nextRequest++;
-    const answer = new Promise<Answer>((resolve) => {
+    const resolve = new Promise<Answer>((resolve) => {
       waiting.set(requestId, resolve);
       ask(requestId);
     });
     const { clock, turn } = this.#ports;
     // A store that has refused one commit rarely accepts the next, so use a shorter timeout.
-    const timeoutMs = turn.failure === undefined ? answerTimeoutMs + leewayMs : stuckTimeoutMs;
-    return within(clock, timeoutMs, answer, () => {
+    const timeoutMs = turn.failure === undefined ? responseTimeoutMs + leewayMs : stuckTimeoutMs;
+    return withTimeout(clock, timeoutMs, resolve, () => {
       waiting.delete(requestId);
       return new ProblemError({
         code: "internal",
@@ -327,24 +327,24 @@ export class Directory {
       case "send":
         return { kind: "do", run: () => this.#ports.peers.post(effect.to, directoryChannel, effect.message) };
       default:
-        return { kind: "do", run: () => this.#carryOut(effect) };
+        return { kind: "do", run: () => this.#runEffect(effect) };
     }
   }
 
-  #carryOut(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" | "send" }>): void {
+  #runEffect(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" | "send" }>): void {
     switch (effect.kind) {
       case "put-done":
-        this.#answer(this.#puts, effect.requestId, effect.record);
+        this.#resolve(this.#puts, effect.requestId, effect.record);
         return;
       case "put-refused":
         this.#ports.logger.warn("directory record refused", { reason: effect.reason });
-        this.#answer(this.#puts, effect.requestId, undefined);
+        this.#resolve(this.#puts, effect.requestId, undefined);
         return;
       case "reply":
-        this.#answer(this.#gets, effect.requestId, effect);
+        this.#resolve(this.#gets, effect.requestId, effect);
         return;
       case "claim-done":
-        this.#answer(this.#claims, effect.requestId, effect);
+        this.#resolve(this.#claims, effect.requestId, effect);
         return;
       case "event":
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
@@ -354,9 +354,13 @@ export class Directory {
     }
   }
 
-  #answer<Answer>(waiting: Map<number, (answer: Answer) => void>, requestId: number, answer: Answer): void {
+  #resolve<Answer>(
+    waiting: Map<number, (resolve: Answer) => void>,
+    requestId: number,
+    resolve: Answer,
+  ): void {
     // The state machine also responds to requests that have already timed out.
-    waiting.get(requestId)?.(answer);
+    waiting.get(requestId)?.(resolve);
     waiting.delete(requestId);
   }
 }

@@ -12,9 +12,9 @@ import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { knownInvitesSchema, type KnownInvites } from "../../wire/invites.ts";
 import type { Keyring } from "../identity/keyring.ts";
-import type { EndingInvite, InviteStore } from "../identity/invite-book.ts";
+import type { ExpiringInvite, InviteStore } from "../identity/invite-book.ts";
 import { inviteTtlMsMax } from "../identity/invite.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Membership } from "./membership.ts";
 
@@ -22,79 +22,79 @@ export interface FleetInvitesPorts {
   readonly membership: Pick<Membership, "everybody">;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly book: Pick<InviteStore, "good" | "takeBack" | "takenBack">;
+  readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
   readonly keyring: Pick<Keyring, "listen">;
   readonly logger: Logger;
 }
 
 /** Number of members to query: enough that one of them has probably seen the revocation. */
-const askedMax = 5;
+const queriedMax = 5;
 
 export class FleetInvites {
   readonly #ports: FleetInvitesPorts;
   /** Resolves once all invites from before the last key rotation have been revoked. */
-  #ended: Promise<void> = Promise.resolve();
+  #revocation: Promise<void> = Promise.resolve();
 
   constructor(ports: FleetInvitesPorts) {
     this.#ports = ports;
     const { peers, book: promiseTable, clock, keyring, logger } = ports;
     keyring.listen(() => {
-      this.#ended = this.#ended
-        .then(() => this.#endOwn())
+      this.#revocation = this.#revocation
+        .then(() => this.#revokeOwn())
         .catch((error: unknown) =>
           logger.warn("failed to revoke the invites from before the key rotation", { error: String(error) }),
         );
     });
     peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
     peers.handle(methods.takeBackInvite, async (_from, invite) => {
-      await promiseTable.takeBack(invite, clock.wallMs());
+      await promiseTable.revoke(invite, clock.wallMs());
       return {};
     });
   }
 
   /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
-  async #endOwn(): Promise<void> {
+  async #revokeOwn(): Promise<void> {
     const { book: promiseTable, clock } = this.#ports;
     const nowMs = clock.wallMs();
-    for (const invite of await promiseTable.good(nowMs)) await promiseTable.takeBack(invite, nowMs);
+    for (const invite of await promiseTable.listValid(nowMs)) await promiseTable.revoke(invite, nowMs);
   }
 
   async list(): Promise<InvitesView> {
     const { membership } = this.#ports;
-    const { answers, unreachable } = await askMembers(membership.everybody(), async ({ id, name }) =>
+    const { answers, unreachable } = await queryMembers(membership.everybody(), async ({ id, name }) =>
       (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
     );
     return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
   }
 
   /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
-  async takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
+  async revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
     const { membership, peers, clock, book: promiseTable } = this.#ports;
     const invite = await this.#find(wanted);
-    await promiseTable.takeBack(invite, clock.wallMs());
+    await promiseTable.revoke(invite, clock.wallMs());
     const others = membership.everybody().filter(({ id }) => id !== peers.self);
-    const { unreachable } = await askMembers(others, ({ id }) =>
-      peers.call(id, methods.takeBackInvite, invite, askTimeoutMs),
+    const { unreachable } = await queryMembers(others, ({ id }) =>
+      peers.call(id, methods.takeBackInvite, invite, queryTimeoutMs),
     );
     return { id: invite.id, unreachable };
   }
 
-  async isTakenBack(id: string): Promise<boolean> {
+  async isRevoked(id: string): Promise<boolean> {
     const { membership, peers, clock, book: promiseTable } = this.#ports;
-    const isIn = (list: readonly EndingInvite[]): boolean => list.some((one) => one.id === id);
-    if (isIn(await promiseTable.takenBack())) return true;
+    const isIn = (list: readonly ExpiringInvite[]): boolean => list.some((one) => one.id === id);
+    if (isIn(await promiseTable.revoked())) return true;
     const others = membership
       .everybody()
       .filter((one) => one.id !== peers.self && one.status === "alive")
       // The invite ID selects the members to query, so every member queries the same ones for a given invite.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
-    const { answers } = await askMembers(others.slice(0, askedMax), (one) => this.#knownTo(one.id));
+    const { answers } = await queryMembers(others.slice(0, queriedMax), (one) => this.#knownTo(one.id));
     const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
-    if (found !== undefined) await promiseTable.takeBack(found, clock.wallMs());
+    if (found !== undefined) await promiseTable.revoke(found, clock.wallMs());
     return found !== undefined;
   }
 
-  async #find(wanted: string): Promise<EndingInvite> {
+  async #find(wanted: string): Promise<ExpiringInvite> {
     const { invites } = await this.list();
     const found = invites.filter(({ id }) => id.startsWith(wanted));
     const [only] = found;
@@ -112,12 +112,12 @@ export class FleetInvites {
   async #knownTo(id: string): Promise<KnownInvites> {
     const { peers } = this.#ports;
     if (id === peers.self) return this.#known();
-    return jsonAs(knownInvitesSchema, (await peers.call(id, methods.invites, {}, askTimeoutMs)).json);
+    return jsonAs(knownInvitesSchema, (await peers.call(id, methods.invites, {}, queryTimeoutMs)).json);
   }
 
   async #known(): Promise<KnownInvites> {
     const { book: promiseTable, clock } = this.#ports;
-    await this.#ended;
-    return { good: await promiseTable.good(clock.wallMs()), takenBack: await promiseTable.takenBack() };
+    await this.#revocation;
+    return { good: await promiseTable.listValid(clock.wallMs()), takenBack: await promiseTable.revoked() };
   }
 }

@@ -18,7 +18,10 @@ const memoryStepBytes = 16 * 1024 * 1024;
  * Returns the member with its effective status. A stalled member counts as suspect, and as dead once it
  * reports `lost`. Probes alone would report it as alive forever.
  */
-export function judged<Found extends MemberRecord | undefined>(member: Found, self: NodeId): Found {
+export function withEffectiveStatus<Found extends MemberRecord | undefined>(
+  member: Found,
+  self: NodeId,
+): Found {
   if (member === undefined || member.id === self || member.status !== "alive") return member;
   const { condition } = member.meta;
   if (condition === "lost") return { ...member, status: "dead" };
@@ -42,7 +45,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   const alive: Candidate[] = [];
   const suspect: NamedNode[] = [];
   const dead: NamedNode[] = [];
-  for (const { id, name, status, meta } of members.map((member) => judged(member, own.self))) {
+  for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
     // Omit the protocol of an outdated node, so that it does not hold back any feature.
@@ -100,7 +103,7 @@ export function membersBehind(members: readonly MemberRecord[], version: number)
 }
 
 /** Returns the labels and taints to gossip, or nothing if they do not fit in a datagram. */
-export function toldMarks(marks: NodeMarks): Pick<MemberMeta, "labels" | "taints"> {
+export function gossipedMarks(marks: NodeMarks): Pick<MemberMeta, "labels" | "taints"> {
   if (bytesOf(marks) > marksBytesMax) return {};
   const { labels, taints } = marks;
   return { labels, ...(taints.length === 0 ? {} : { taints }) };

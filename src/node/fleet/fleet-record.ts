@@ -13,18 +13,18 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Problem } from "../../model/problem.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { copyMethodOf } from "../../wire/directory.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { KnownEntries } from "./known-entries.ts";
-import { LongLost, type LongLostMembership } from "./long-lost.ts";
+import { DroppedMembers, type DroppedMembersSource } from "./long-lost.ts";
 import type { Membership } from "./membership.ts";
 
-export interface FleetRecordPorts extends RememberedPorts {
+export interface FleetRecordPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "putAll" | "heldEntries" | "listen">;
-  readonly membership: LongLostMembership & Pick<Membership, "isSettled">;
+  readonly membership: DroppedMembersSource & Pick<Membership, "isSettled">;
 }
 
 export interface FleetRecordOptions<K extends RecordKind> {
@@ -39,13 +39,13 @@ export interface FleetRecordOptions<K extends RecordKind> {
  * and one of its own.
  */
 export const caughtUpWithinMs = 20_000;
-const lookMs = 8_000;
+const pollIntervalMs = 8_000;
 /** Poll interval until the first response, and while all other nodes are unreachable. */
-const eagerLookMs = 500;
+const fastPollIntervalMs = 500;
 /** After this many polls that no live directory node responds to, a starting node trusts its disk. */
-const firstLooksMax = 5;
+const initialPollsMax = 5;
 /** Includes a disk write on the other node. */
-const tellTimeoutMs = 2_000;
+const broadcastTimeoutMs = 2_000;
 
 const searching: Problem = {
   code: "unreachable",
@@ -59,11 +59,11 @@ export class FleetRecord<K extends RecordKind> {
   readonly #ref: RecordRef<K>;
   readonly #method: ReturnType<typeof copyMethodOf<Entries[K]>>;
   readonly #known: KnownEntries<Entries[K]>;
-  readonly #disk: Remembered<readonly Entries[K][]>;
-  readonly #longLost: LongLost;
+  readonly #disk: PersistedRecord<readonly Entries[K][]>;
+  readonly #longLost: DroppedMembers;
   readonly #listeners: (() => void)[] = [];
   #hash: string | undefined;
-  #firstLooksLeft = firstLooksMax;
+  #initialPollsLeft = initialPollsMax;
   #cancel = (): void => {};
   #isClosed = false;
 
@@ -73,12 +73,12 @@ export class FleetRecord<K extends RecordKind> {
     this.#options = options;
     this.#ref = { kind, key: sha256Hex(`fleet-record\0${kind}`).slice(0, 32) };
     this.#known = new KnownEntries(kinds[kind]);
-    this.#longLost = new LongLost(ports.membership);
+    this.#longLost = new DroppedMembers(ports.membership);
     const schema = v.pipe(v.array(kinds[kind].schema), v.maxLength(entriesMax));
-    this.#disk = new Remembered<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
+    this.#disk = new PersistedRecord<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
     this.#method = copyMethodOf(kind, schema);
     ports.peers.handle(this.#method, async (_from, { hash, entries }) => {
-      this.#learn(entries);
+      this.#merge(entries);
       if (entries.length > 0) await this.save();
       return hash === this.#ownHash() ? {} : { entries: this.entries };
     });
@@ -86,9 +86,9 @@ export class FleetRecord<K extends RecordKind> {
 
   async start(): Promise<void> {
     const { directory, clock } = this.#ports;
-    this.#learn([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
-    directory.listen(this.#ref.key, () => this.#learn(directory.heldEntries(this.#ref)));
-    this.#lookAt(clock.now());
+    this.#merge([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
+    directory.listen(this.#ref.key, () => this.#merge(directory.heldEntries(this.#ref)));
+    this.#schedulePoll(clock.now());
   }
 
   close(): void {
@@ -111,7 +111,7 @@ export class FleetRecord<K extends RecordKind> {
    * may be arbitrarily old.
    */
   get hasCaughtUp(): boolean {
-    return this.#firstLooksLeft <= 0;
+    return this.#initialPollsLeft <= 0;
   }
 
   /** Called when `entries` or `hasCaughtUp` has changed. */
@@ -136,8 +136,8 @@ export class FleetRecord<K extends RecordKind> {
     const directoryNodes = this.#directoryNodes().filter((id) => id !== this.#ports.peers.self);
     const answers = await Promise.all(directoryNodes.map((directoryNode) => this.#compare(directoryNode)));
     if (this.hasCaughtUp || !isSettled) return;
-    this.#firstLooksLeft =
-      answers.includes(true) || directoryNodes.length === 0 ? 0 : this.#firstLooksLeft - 1;
+    this.#initialPollsLeft =
+      answers.includes(true) || directoryNodes.length === 0 ? 0 : this.#initialPollsLeft - 1;
     if (this.hasCaughtUp) this.#changed();
   }
 
@@ -145,20 +145,20 @@ export class FleetRecord<K extends RecordKind> {
    * Broadcasts the entries to all nodes and merges their responses. Resolves with the names of the nodes that
    * did not confirm a durable write. With no entries, this only fetches.
    */
-  async enter(entries: readonly Entries[K][]): Promise<readonly string[]> {
+  async broadcast(entries: readonly Entries[K][]): Promise<readonly string[]> {
     const { directory, logger } = this.#ports;
     const { kind } = this.#options;
-    this.#learn(entries);
+    this.#merge(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
     if (merged.length > 0)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
-    const told = await askMembers(this.#ports.membership.everybody(), ({ id }) =>
-      this.#ask(id, entries, tellTimeoutMs),
+    const result = await queryMembers(this.#ports.membership.everybody(), ({ id }) =>
+      this.#exchange(id, entries, broadcastTimeoutMs),
     );
-    return [...told.unreachable, ...this.#longLost.names()].toSorted();
+    return [...result.unreachable, ...this.#longLost.names()].toSorted();
   }
 
   /** Resolves once all known entries are on this node's disk. Rejects if the write fails. */
@@ -177,14 +177,14 @@ export class FleetRecord<K extends RecordKind> {
   /**
    * Exchanges entries with one node. Resolves with that node's entries if they differ from the local ones.
    */
-  async #ask(
+  async #exchange(
     node: NodeId,
     entries: readonly Entries[K][],
     timeoutMs: number,
   ): Promise<readonly Entries[K][] | undefined> {
-    const question = { hash: this.#ownHash(), entries };
-    const answer = await this.#ports.peers.call(node, this.#method, question, timeoutMs);
-    this.#learn(answer.entries ?? []);
+    const request = { hash: this.#ownHash(), entries };
+    const answer = await this.#ports.peers.call(node, this.#method, request, timeoutMs);
+    this.#merge(answer.entries ?? []);
     return answer.entries;
   }
 
@@ -194,20 +194,20 @@ export class FleetRecord<K extends RecordKind> {
    */
   async #compare(directoryNode: NodeId): Promise<boolean> {
     try {
-      const theirs = await this.#ask(directoryNode, [], askTimeoutMs);
-      const unheard = theirs === undefined ? [] : this.#known.unheardBy(theirs);
-      if (unheard.length > 0) void this.enter(unheard);
+      const theirs = await this.#exchange(directoryNode, [], queryTimeoutMs);
+      const missing = theirs === undefined ? [] : this.#known.missingFrom(theirs);
+      if (missing.length > 0) void this.broadcast(missing);
       return true;
     } catch {
       return false;
     }
   }
 
-  #lookAt(when: number): void {
+  #schedulePoll(when: number): void {
     const { clock } = this.#ports;
     if (this.#isClosed) return;
     this.#cancel = clock.at(when, () => {
-      void this.#look().then((pauseMs) => this.#lookAt(clock.now() + pauseMs));
+      void this.#poll().then((pauseMs) => this.#schedulePoll(clock.now() + pauseMs));
     });
   }
 
@@ -215,9 +215,9 @@ export class FleetRecord<K extends RecordKind> {
    * Polls once, and resolves with the delay until the next poll. Each node queries one directory node, whose
    * response is a few bytes if nothing has changed.
    */
-  async #look(): Promise<number> {
+  async #poll(): Promise<number> {
     const { membership, peers } = this.#ports;
-    if (!membership.isSettled) return eagerLookMs;
+    if (!membership.isSettled) return fastPollIntervalMs;
     const directoryNodes = this.#directoryNodes();
     // All directory nodes query the first one, so that the nodes cannot split into two groups that never
     // synchronize.
@@ -228,13 +228,13 @@ export class FleetRecord<K extends RecordKind> {
       await this.read();
     const isCutOff =
       directoryNode === undefined && membership.everybody().some(({ status }) => status === "dead");
-    return this.hasCaughtUp && !isCutOff ? lookMs : eagerLookMs;
+    return this.hasCaughtUp && !isCutOff ? pollIntervalMs : fastPollIntervalMs;
   }
 
-  #learn(found: readonly Entries[K][]): void {
-    if (!this.#known.take(found)) return;
+  #merge(found: readonly Entries[K][]): void {
+    if (!this.#known.mergeAll(found)) return;
     this.#hash = undefined;
-    this.#disk.note(() => this.entries);
+    this.#disk.saveInBackground(() => this.entries);
     this.#changed();
   }
 

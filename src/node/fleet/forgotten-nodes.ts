@@ -20,7 +20,7 @@ import { nodeToForget } from "./node-to-forget.ts";
 import type { Membership } from "./membership.ts";
 
 export interface ForgottenNodesPorts {
-  readonly membership: Pick<Membership, "everybody" | "acquaintances" | "listen">;
+  readonly membership: Pick<Membership, "everybody" | "knownNodes" | "listen">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -33,14 +33,14 @@ export interface ForgottenNodesPorts {
 }
 
 /** A member writes the keys to its disk before it responds. */
-const handOverMs = 5_000;
-const askTimeoutMs = 1_000;
+const distributeTimeoutMs = 5_000;
+const requestTimeoutMs = 1_000;
 /**
  * How long a member that has agreed to a rotation refuses any other: enough to generate and distribute the
  * keys.
  */
-const agreedMs = 10_000;
-const agreeingMs = 8_000;
+const agreementTtlMs = 10_000;
+const agreementTimeoutMs = 8_000;
 const retryMs = 1_000;
 
 export class ForgottenNodes {
@@ -56,7 +56,7 @@ export class ForgottenNodes {
       isAgreed: isOver === true ? this.#release(from) : this.#agree(from, mark),
     }));
     peers.handle(methods.keys, async (from, { chain }) => {
-      if (chain !== undefined) await this.#take(chain, from);
+      if (chain !== undefined) await this.#adoptKeys(chain, from);
       // T13: the caller may have been forgotten after it sent the request.
       if (!isKnownTo(keyring.chain, from)) throw new Error("the calling machine must join the fleet again");
       return { chain: keyring.chain };
@@ -76,19 +76,19 @@ export class ForgottenNodes {
    */
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp } = this.#ports;
-    const known = { members: membership.everybody(), acquaintances: membership.acquaintances() };
+    const known = { members: membership.everybody(), acquaintances: membership.knownNodes() };
     const found = nodeToForget(wanted, { ...known, forgotten: keyring.forgotten, self: peers.self });
     if (!found.ok) return found;
     const { id, name } = found.value;
     const forgotten = { id, name, atMs: clock.wallMs() };
-    const changed = keyring.isForgotten(id) ? ok([]) : await this.#change(forgotten, options.force);
+    const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, options.force);
     if (!changed.ok) return changed;
     const waiting = await giveUp(id, options);
     return ok({ node: id, name, untold: changed.value, waiting });
   }
 
   /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
-  async #change(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
+  async #rotateKeys(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
     const staying = membership
       .everybody()
@@ -97,17 +97,17 @@ export class ForgottenNodes {
     if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
     const wanted = Math.floor((force ? alive.length : staying.length) / 2) + 1;
     const asked = alive.map(({ id }) => id);
-    if (!(await this.#untilAgreed(asked, wanted))) return refused(otherChangeProblem);
+    if (!(await this.#untilAgreed(asked, wanted))) return refused(concurrentRotationProblem);
     if (keyring.isForgotten(forgotten.id)) {
       // Another node has forgotten the machine in the meantime.
-      await this.#ask(asked, true);
+      await this.#requestAgreement(asked, true);
       return ok([]);
     }
-    const members = membership.acquaintances().filter(({ id }) => id !== forgotten.id);
+    const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
     const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
     const chain = await keyring.without(forgotten, [...ids].toSorted());
-    const untold = await this.#handOver(chain, alive);
-    if (untold === undefined) return refused(untakenProblem);
+    const untold = await this.#distributeKeys(chain, alive);
+    if (untold === undefined) return refused(keysNotAcceptedProblem);
     const dead = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
     return ok([...untold, ...dead].toSorted());
   }
@@ -118,12 +118,12 @@ export class ForgottenNodes {
    */
   async #untilAgreed(asked: readonly NodeId[], wanted: number): Promise<boolean> {
     const { clock, peers } = this.#ports;
-    const end = clock.now() + agreeingMs;
+    const end = clock.now() + agreementTimeoutMs;
     // The pause depends on the node ID, so that two nodes do not collide repeatedly.
     const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
     for (;;) {
-      if ((await this.#ask(asked, false)) >= wanted) return true;
-      await this.#ask(asked, true);
+      if ((await this.#requestAgreement(asked, false)) >= wanted) return true;
+      await this.#requestAgreement(asked, true);
       if (clock.now() >= end || this.#isClosed) return false;
       await pause(clock, pauseMs);
     }
@@ -133,12 +133,12 @@ export class ForgottenNodes {
    * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
    * instead.
    */
-  async #ask(asked: readonly NodeId[], isOver: boolean): Promise<number> {
+  async #requestAgreement(asked: readonly NodeId[], isOver: boolean): Promise<number> {
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
     const question = { ...(mark === undefined ? {} : { mark }), ...(isOver ? { isOver } : {}) };
     const answers = await Promise.allSettled(
-      peers.callEach(asked, methods.agreeOnKeys, question, askTimeoutMs),
+      peers.callEach(asked, methods.agreeOnKeys, question, requestTimeoutMs),
     );
     return answers.filter((answer) => answer.status === "fulfilled" && answer.value.isAgreed).length;
   }
@@ -148,13 +148,16 @@ export class ForgottenNodes {
    * fleet can continue if this node dies. Returns undefined if there are other members and none accepted the
    * keys.
    */
-  async #handOver(chain: KeyChain, alive: readonly MemberRecord[]): Promise<readonly string[] | undefined> {
+  async #distributeKeys(
+    chain: KeyChain,
+    alive: readonly MemberRecord[],
+  ): Promise<readonly string[] | undefined> {
     const { peers, keyring, logger } = this.#ports;
     const untold: string[] = [];
     const others = alive.filter(({ id }) => id !== peers.self);
     const taking = others.map(async ({ id, name }) => {
       try {
-        const answer = await peers.call(id, methods.keys, { chain }, handOverMs);
+        const answer = await peers.call(id, methods.keys, { chain }, distributeTimeoutMs);
         if (answer.chain.changes.length >= chain.changes.length) return;
         throw new Error("the member did not accept the keys");
       } catch (error) {
@@ -182,7 +185,7 @@ export class ForgottenNodes {
     const { clock, keyring } = this.#ports;
     const isOther = this.#agreed !== undefined && this.#agreed.by !== from;
     if (mark !== keyring.mark || (isOther && clock.now() < (this.#agreed?.untilMs ?? 0))) return false;
-    this.#agreed = { by: from, untilMs: clock.now() + agreedMs };
+    this.#agreed = { by: from, untilMs: clock.now() + agreementTtlMs };
     return true;
   }
 
@@ -191,7 +194,7 @@ export class ForgottenNodes {
     return false;
   }
 
-  async #take(chain: KeyChain, from: NodeId): Promise<void> {
+  async #adoptKeys(chain: KeyChain, from: NodeId): Promise<void> {
     const { keyring, logger } = this.#ports;
     const before = keyring.chain.changes.length;
     if (!(await keyring.adopt(chain))) return;
@@ -221,7 +224,7 @@ export class ForgottenNodes {
     if (this.#isCatchingUp) return;
     this.#isCatchingUp = true;
     const { keyring, peers, membership, clock, logger } = this.#ports;
-    const strange = new Set<string>();
+    const diverged = new Set<string>();
     for (let turn = 0; ; turn += 1) {
       const all = membership
         .everybody()
@@ -229,18 +232,18 @@ export class ForgottenNodes {
           ({ status, meta }) =>
             status === "alive" &&
             changesIn(meta.keys) > changesIn(keyring.mark) &&
-            !strange.has(meta.keys ?? ""),
+            !diverged.has(meta.keys ?? ""),
         );
       const ahead = all[turn % all.length];
       if (ahead === undefined || this.#isClosed) break;
       try {
-        const { chain } = await peers.call(ahead.id, methods.keys, {}, handOverMs);
+        const { chain } = await peers.call(ahead.id, methods.keys, {}, distributeTimeoutMs);
         const { mark } = keyring;
-        await this.#take(chain, ahead.id);
+        await this.#adoptKeys(chain, ahead.id);
         if (mark !== keyring.mark) continue;
         // Either the request came too early, or the member's chain has diverged from the local one.
         if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
-          strange.add(ahead.meta.keys ?? "");
+          diverged.add(ahead.meta.keys ?? "");
           logger.error(
             "the fleet's keys have diverged from this node's keys: this node must join the fleet again",
             {
@@ -266,14 +269,14 @@ function minorityProblem(alive: readonly MemberRecord[], staying: readonly Membe
   };
 }
 
-const otherChangeProblem: Problem = {
+const concurrentRotationProblem: Problem = {
   code: "conflict",
   message:
     "nothing was changed: too few of the other machines agreed; another key rotation may be in progress",
   next: "run the command again in a few seconds",
 };
 
-const untakenProblem: Problem = {
+const keysNotAcceptedProblem: Problem = {
   code: "unreachable",
   message: "nothing was changed here: no other machine accepted the fleet's new keys",
   ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,

@@ -6,23 +6,23 @@
 import * as v from "valibot";
 import type { MemberRecord } from "../../model/member.ts";
 import type { Address, PeerAddress, Transport } from "../../ports/transport.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
-export interface FormerAddressesPorts extends RememberedPorts {
+export interface FormerAddressesPorts extends PersistedRecordPorts {
   readonly transport: Pick<Transport, "whoIsAt">;
   /** All members, including this node. */
   readonly members: () => readonly MemberRecord[];
   readonly join: (peer: PeerAddress) => void;
 }
 
-const askMs = 2_000;
+const probeTimeoutMs = 2_000;
 const pauseMs = 8_000;
 /** Maximum number of addresses probed at a time. Longer lists are probed round-robin. */
-const askedMax = 32;
+const probedMax = 32;
 
 export class FormerAddresses {
   readonly #ports: FormerAddressesPorts;
-  readonly #record: Remembered<readonly Address[]>;
+  readonly #record: PersistedRecord<readonly Address[]>;
   /** In the order in which they are probed. */
   #addresses: readonly Address[] = [];
   #cancel = (): void => {};
@@ -30,7 +30,7 @@ export class FormerAddresses {
 
   constructor(ports: FormerAddressesPorts) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "former-addresses",
       schema: v.array(v.string()),
       subject: "machine addresses from the backup",
@@ -40,14 +40,14 @@ export class FormerAddresses {
   /** Resumes probing the addresses that an earlier agent run did not resolve. */
   async start(): Promise<void> {
     this.#addresses = (await this.#record.read()) ?? [];
-    this.#askIn(0);
+    this.#scheduleProbe(0);
   }
 
   /** Resolves once the addresses are on disk. */
   async add(addresses: readonly Address[]): Promise<void> {
     this.#addresses = [...new Set([...this.#addresses, ...addresses])];
     await this.#record.save(this.#toStore());
-    this.#askIn(0);
+    this.#scheduleProbe(0);
   }
 
   close(): void {
@@ -56,29 +56,29 @@ export class FormerAddresses {
     this.#cancel();
   }
 
-  #askIn(ms: number): void {
+  #scheduleProbe(ms: number): void {
     const { clock } = this.#ports;
     this.#cancel();
     if (this.#addresses.length > 0 && !this.#isClosed)
-      this.#cancel = clock.at(clock.now() + ms, () => void this.#ask());
+      this.#cancel = clock.at(clock.now() + ms, () => void this.#probe());
   }
 
-  async #ask(): Promise<void> {
+  async #probe(): Promise<void> {
     const { transport, members, join } = this.#ports;
     // Drop addresses that belong to a member, because the member cache tracks those.
     const known = new Set(members().flatMap(({ addresses }) => addresses));
     const open = this.#addresses.filter((address) => !known.has(address));
     const isFewer = open.length < this.#addresses.length;
-    const asked = open.slice(0, askedMax);
-    this.#addresses = [...open.slice(askedMax), ...asked];
-    if (isFewer) this.#record.note(() => this.#toStore());
+    const asked = open.slice(0, probedMax);
+    this.#addresses = [...open.slice(probedMax), ...asked];
+    if (isFewer) this.#record.saveInBackground(() => this.#toStore());
     await Promise.all(
       asked.map(async (address) => {
-        const id = await transport.whoIsAt(address, { timeoutMs: askMs });
+        const id = await transport.whoIsAt(address, { timeoutMs: probeTimeoutMs });
         if (id !== undefined && !this.#isClosed) join({ id, addresses: [address] });
       }),
     );
-    this.#askIn(pauseMs);
+    this.#scheduleProbe(pauseMs);
   }
 
   #toStore(): readonly Address[] | undefined {

@@ -20,21 +20,21 @@ export class KnownEntries<Entry> {
   }
 
   /** Merges the entries, and returns whether anything changed. */
-  take(found: readonly Entry[]): boolean {
+  mergeAll(found: readonly Entry[]): boolean {
     const { name, merge } = this.#kind;
-    let isNews = false;
+    let hasChanged = false;
     for (const entry of found) {
       const known = this.#byName.get(name(entry));
       const merged = known === undefined ? entry : merge(known, entry);
       this.#byName.set(name(entry), merged);
-      isNews ||= merged !== known;
+      hasChanged ||= merged !== known;
     }
-    if (isNews) this.#all = [...this.#byName.values()].sort((a, b) => compareText(name(a), name(b)));
-    return isNews;
+    if (hasChanged) this.#all = [...this.#byName.values()].sort((a, b) => compareText(name(a), name(b)));
+    return hasChanged;
   }
 
   /** Returns the entries that would change the copy `theirs`. */
-  unheardBy(theirs: readonly Entry[]): readonly Entry[] {
+  missingFrom(theirs: readonly Entry[]): readonly Entry[] {
     const { name, merge } = this.#kind;
     const byName = new Map(theirs.map((entry) => [name(entry), entry]));
     return this.#all.filter((entry) => {

@@ -5,19 +5,19 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Membership } from "./membership.ts";
 
-export type LongLostMembership = Pick<Membership, "everybody" | "acquaintances" | "listen">;
+export type DroppedMembersSource = Pick<Membership, "everybody" | "knownNodes" | "listen">;
 
-export class LongLost {
-  readonly #membership: LongLostMembership;
+export class DroppedMembers {
+  readonly #membership: DroppedMembersSource;
   /** Known machines that left gracefully, so no agent runs there. */
   #leavers = new Set<NodeId>();
 
-  constructor(membership: LongLostMembership) {
+  constructor(membership: DroppedMembersSource) {
     this.#membership = membership;
     membership.listen((event) => {
       if (event.kind === "member-dead") this.#leavers.delete(event.member.id);
       if (event.kind !== "member-left") return;
-      const known = new Set(membership.acquaintances().map(({ id }) => id));
+      const known = new Set(membership.knownNodes().map(({ id }) => id));
       this.#leavers = this.#leavers.intersection(known).add(event.member.id);
     });
   }
@@ -25,7 +25,7 @@ export class LongLost {
   names(): readonly string[] {
     const listed = new Set(this.#membership.everybody().map(({ id }) => id));
     return this.#membership
-      .acquaintances()
+      .knownNodes()
       .filter(({ id }) => !listed.has(id) && !this.#leavers.has(id))
       .map(({ name }) => name);
   }

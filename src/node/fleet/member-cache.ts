@@ -15,7 +15,7 @@ export interface MemberCachePorts {
   readonly store: Pick<Store, "commit">;
 }
 
-const writeAgainMs = 1_000;
+const retryMs = 1_000;
 
 export class MemberCache {
   readonly #ports: MemberCachePorts;
@@ -42,7 +42,7 @@ export class MemberCache {
     // The protocol version matters because an older member holds back features even while it is off. Labels
     // decide which replicas may wait for the member, and the metrics address keeps it a Prometheus target.
     const { protocolVersions, isNew, labels, taints, zone, metricsListen } = meta;
-    const lasting = JSON.stringify([
+    const durableFields = JSON.stringify([
       name,
       addresses,
       protocolVersions,
@@ -52,8 +52,8 @@ export class MemberCache {
       zone,
       metricsListen,
     ]);
-    if (this.#written.get(id) === lasting) return;
-    this.#written.set(id, lasting);
+    if (this.#written.get(id) === durableFields) return;
+    this.#written.set(id, durableFields);
     this.#unwritten.delete(id);
     this.#commit(id, member);
   }
@@ -68,7 +68,7 @@ export class MemberCache {
     const { store, logger } = this.#ports;
     const at = { table: "members", key: id } as const;
     this.#unwritten.delete(id);
-    const lasting = this.#written.get(id);
+    const durableFields = this.#written.get(id);
     store
       .commit([
         member === undefined ? { kind: "delete", ...at } : { kind: "put", ...at, value: encode(member) },
@@ -76,7 +76,7 @@ export class MemberCache {
       .catch((error: unknown) => {
         if (this.#unwritten.size === 0)
           logger.warn("failed to write the member cache", { error: String(error) });
-        if (this.#written.get(id) !== lasting) return;
+        if (this.#written.get(id) !== durableFields) return;
         this.#unwritten.set(id, member);
         this.#writeLater();
       });
@@ -85,7 +85,7 @@ export class MemberCache {
   #writeLater(): void {
     const { clock } = this.#ports;
     this.#cancel();
-    this.#cancel = clock.at(clock.now() + writeAgainMs, () => {
+    this.#cancel = clock.at(clock.now() + retryMs, () => {
       for (const [id, member] of [...this.#unwritten]) this.#commit(id, member);
     });
   }

@@ -26,7 +26,7 @@ import { decodeMembership, encodeMembership } from "../../wire/membership-datagr
 import { fullStateSchema } from "../../wire/membership.ts";
 import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
-import { toldApart } from "./names.ts";
+import { withUniqueNames } from "./names.ts";
 import { MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
@@ -42,7 +42,7 @@ const pushPullTimeoutMs = 1_000;
  */
 const addressesPauseMs = 5_000;
 /** Equals the maximum number of members in a full state, and in a key rotation. */
-const acquaintancesMax = 8_192;
+const knownNodesMax = 8_192;
 /** A node that meets no member within this time assumes that it is the only one left. */
 const searchMs = 10_000;
 
@@ -93,13 +93,13 @@ export class Membership {
    * started.
    */
   readonly #met = new Map<NodeId, string>();
-  readonly #heardAt = new Map<NodeId, Instant>();
+  readonly #lastDatagramAt = new Map<NodeId, Instant>();
   readonly #newcomer: Newcomer;
   readonly #cache: MemberCache;
-  readonly #shutOut = new Set<NodeId>();
+  readonly #ban = new Set<NodeId>();
   #refusal: string | undefined;
   /** The last refusal that was logged, so that each is logged only once. */
-  #toldRefusal: string | undefined;
+  #loggedRefusal: string | undefined;
   #startedAt = 0;
   #isJoining = false;
   #isResumed = false;
@@ -187,21 +187,21 @@ export class Membership {
     places: readonly Address[],
   ): Promise<void> {
     await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0);
-    const members = written.filter(({ id }) => !this.#shutOut.has(id));
+    const members = written.filter(({ id }) => !this.#ban.has(id));
     for (const member of members) {
       this.#remembered.set(member.id, member);
       this.#met.set(member.id, member.name);
     }
     this.join([...seeds, ...members], places);
     this.#isResumed = true;
-    if (places.length > 0) this.#warnOfNobody(places);
+    if (places.length > 0) this.#warnIfJoinFails(places);
     await this.former.start();
   }
 
   /**
    * Logs a warning if the join fails, because the user otherwise sees the node run alone without explanation.
    */
-  #warnOfNobody(places: readonly Address[]): void {
+  #warnIfJoinFails(places: readonly Address[]): void {
     const { clock, logger } = this.#ports;
     this.#cancelWarning = clock.at(clock.now() + searchMs, () => {
       if (!this.#hasMet)
@@ -246,20 +246,20 @@ export class Membership {
   everybody(): readonly MemberRecord[] {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
     const isForgotten = waitedMs > this.#options.membership.forgetAfterMs;
-    const unheard = [...this.#remembered.values()]
+    const cachedOnly = [...this.#remembered.values()]
       .filter(({ id }) => !isForgotten && this.#machine.member(id) === undefined)
       .map((earlier) => ({
         ...earlier,
         status: waitedMs < searchMs ? ("suspect" as const) : ("dead" as const),
       }));
-    return toldApart([...this.outdated.allCounted(this.#machine.members()), ...unheard]);
+    return withUniqueNames([...this.outdated.allCounted(this.#machine.members()), ...cachedOnly]);
   }
 
   /**
    * The time at which cached members that gossip has not mentioned start to count as dead. No event signals
    * this.
    */
-  get judgesAt(): Instant {
+  get cachedMembersDeadAt(): Instant {
     const at = this.#startedAt + searchMs;
     return this.#ports.clock.now() < at && this.#remembered.size > 0 ? at : Infinity;
   }
@@ -270,9 +270,9 @@ export class Membership {
   }
 
   /** Bans these nodes, regardless of gossip and of the member cache. */
-  shutOut(ids: readonly NodeId[]): void {
+  ban(ids: readonly NodeId[]): void {
     for (const id of ids) {
-      this.#shutOut.add(id);
+      this.#ban.add(id);
       this.#remembered.delete(id);
       this.#met.delete(id);
       for (const [address, seed] of this.#seeds) if (seed === id) this.#seeds.delete(address);
@@ -282,7 +282,7 @@ export class Membership {
   }
 
   /** Returns all nodes that may come back, including those that gossip has dropped. */
-  acquaintances(): readonly { readonly id: NodeId; readonly name: string }[] {
+  knownNodes(): readonly { readonly id: NodeId; readonly name: string }[] {
     const all = [...this.#met, ...this.everybody().map(({ id, name }) => [id, name] as const)];
     return [...new Map(all)].map(([id, name]) => ({ id, name }));
   }
@@ -302,7 +302,7 @@ export class Membership {
 
   /** Returns all known members, including this node. */
   members(): readonly MemberRecord[] {
-    return toldApart(this.outdated.allCounted(this.#machine.members()));
+    return withUniqueNames(this.outdated.allCounted(this.#machine.members()));
   }
 
   member(id: NodeId): MemberRecord | undefined {
@@ -315,8 +315,8 @@ export class Membership {
   }
 
   /** Returns the time of the last datagram received directly from the node. */
-  heardAt(id: NodeId): Instant | undefined {
-    return this.#heardAt.get(id);
+  lastDatagramAt(id: NodeId): Instant | undefined {
+    return this.#lastDatagramAt.get(id);
   }
 
   /** Returns a node's addresses, unless it is unknown or outdated. */
@@ -360,7 +360,7 @@ export class Membership {
       this.#ports.logger.debug("datagram rejected", { from, reason: String(error) });
       return;
     }
-    this.#heardAt.set(message.from.id, this.#ports.clock.now());
+    this.#lastDatagramAt.set(message.from.id, this.#ports.clock.now());
     this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }
 
@@ -378,10 +378,10 @@ export class Membership {
   }
 
   #work(effect: MembershipEffect): Work {
-    return { kind: "do", run: () => this.#carryOut(effect) };
+    return { kind: "do", run: () => this.#runEffect(effect) };
   }
 
-  #carryOut(effect: MembershipEffect): void {
+  #runEffect(effect: MembershipEffect): void {
     switch (effect.kind) {
       case "send":
         this.#ports.transport.datagram(effect.to, encodeMembership(effect.message));
@@ -433,9 +433,9 @@ export class Membership {
     const reason =
       error instanceof TransportError && error.info.code === "identity" ? error.info.verdict : undefined;
     if (reason === undefined) return;
-    if (reason !== this.#toldRefusal)
+    if (reason !== this.#loggedRefusal)
       this.#ports.logger.warn("a member of the fleet refuses this node", { reason });
-    this.#refusal = this.#toldRefusal = reason;
+    this.#refusal = this.#loggedRefusal = reason;
   }
 
   async #probe(member: NodeId, addresses: readonly Address[], timeoutMs: number): Promise<void> {
@@ -449,7 +449,7 @@ export class Membership {
     // The state machine now tracks this member, and decides when to drop it.
     if ("member" in event) this.#remembered.delete(event.member.id);
     if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);
-    if ("member" in event) this.deaths.note(event.member, this.#heardAt.get(event.member.id));
+    if ("member" in event) this.deaths.note(event.member, this.#lastDatagramAt.get(event.member.id));
     if (event.kind === "member-left") this.#forget(event.member.id);
     if (event.kind === "member-given-up") {
       this.#met.delete(event.id);
@@ -466,13 +466,13 @@ export class Membership {
     if (member.id === this.#options.id) return;
     this.#met.set(member.id, member.name);
     const [first] = this.#met.keys();
-    if (first !== undefined && this.#met.size > acquaintancesMax) this.#met.delete(first);
+    if (first !== undefined && this.#met.size > knownNodesMax) this.#met.delete(first);
     this.#cache.write(member);
   }
 
   #forget(id: NodeId): void {
     this.deaths.forget(id);
-    this.#heardAt.delete(id);
+    this.#lastDatagramAt.delete(id);
     this.#cache.remove(id);
   }
 }

@@ -12,12 +12,12 @@ import {
 import type { NodeMarks } from "../../model/node-marks.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
-import { gossipedMeta, toldMarks } from "./fleet-picture.ts";
+import { gossipedMeta, gossipedMarks } from "./fleet-picture.ts";
 import type { Membership } from "./membership.ts";
 import type { AgentOptions } from "../options.ts";
 
 /** Free resources are gossiped at most this often. */
-const metaPauseMs = 1_000;
+const debounceMs = 1_000;
 
 export interface MetaGossipPorts {
   readonly clock: Clock;
@@ -26,7 +26,7 @@ export interface MetaGossipPorts {
   readonly marks: () => NodeMarks;
   /** How many replicas are promised here. */
   readonly promises: () => number;
-  readonly tell: (meta: MemberMeta) => void;
+  readonly gossip: (meta: MemberMeta) => void;
   readonly membership: Pick<Membership, "isNew">;
 }
 
@@ -34,93 +34,93 @@ export class MetaGossip {
   readonly #ports: MetaGossipPorts;
   readonly #options: AgentOptions;
   #cancel: (() => void) | undefined;
-  #told = "";
+  #lastGossiped = "";
   #condition: MemberCondition | undefined;
   #block: number | undefined;
   #wireguard: string | undefined;
   #surroundings: ToldSurroundings = {};
   #keys: string | undefined;
   /** A random boot ID that identifies this agent run. */
-  readonly #life: number;
+  readonly #bootId: number;
   #isClosed = false;
 
   constructor(ports: MetaGossipPorts, options: AgentOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#life = new DataView(ports.entropy.bytes(4).slice().buffer).getUint32(0);
+    this.#bootId = new DataView(ports.entropy.bytes(4).slice().buffer).getUint32(0);
   }
 
   /** Schedules a debounced update after reservations or members have changed. */
   changed(): void {
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { clock } = this.#ports;
-    this.#cancel = clock.at(clock.now() + metaPauseMs, () => {
+    this.#cancel = clock.at(clock.now() + debounceMs, () => {
       this.#cancel = undefined;
-      this.#tell();
+      this.#gossip();
     });
   }
 
   /**
    * Gossips immediately after the condition, labels or taints have changed. Undefined clears the condition.
    */
-  conditionIs(condition: MemberCondition | undefined): void {
+  setCondition(condition: MemberCondition | undefined): void {
     if (this.#isClosed) return;
     this.#condition = condition;
-    this.#tell();
+    this.#gossip();
   }
 
   /** Sets the block of the fleet's address range that this node claims, or undefined if it has none. */
-  blockIs(block: number | undefined): void {
+  setBlock(block: number | undefined): void {
     if (block === this.#block || this.#isClosed) return;
     this.#block = block;
-    this.#tell();
+    this.#gossip();
   }
 
   /**
    * Sets the WireGuard public key, or undefined if this node cannot encrypt. The key is gossiped only
    * together with a block.
    */
-  wireguardIs(key: string | undefined): void {
+  setWireguardKey(key: string | undefined): void {
     if (key === this.#wireguard || this.#isClosed) return;
     this.#wireguard = key;
-    this.#tell();
+    this.#gossip();
   }
 
-  surroundingsAre(surroundings: ToldSurroundings): void {
+  setSurroundings(surroundings: ToldSurroundings): void {
     if (Bun.deepEquals(surroundings, this.#surroundings) || this.#isClosed) return;
     this.#surroundings = surroundings;
-    this.#tell();
+    this.#gossip();
   }
 
   /** Sets the marker of the current fleet keys. It is undefined before the first key rotation. */
-  keysAre(mark: string | undefined): void {
+  setKeysMark(mark: string | undefined): void {
     if (mark === this.#keys || this.#isClosed) return;
     this.#keys = mark;
-    this.#tell();
+    this.#gossip();
   }
 
-  #tell(): void {
-    const { free, marks, promises, membership, tell } = this.#ports;
+  #gossip(): void {
+    const { free, marks, promises, membership, gossip } = this.#ports;
     const { metricsListen } = this.#options;
     const block = this.#block;
     const meta = gossipedMeta(this.#options, free(), {
       ...(this.#condition === undefined ? {} : { condition: this.#condition }),
-      ...toldMarks(marks()),
+      ...gossipedMarks(marks()),
       promises: promises(),
       ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...(this.#keys === undefined ? {} : { keys: this.#keys }),
       ...this.#surroundings,
       ...(metricsListen === undefined ? {} : { metricsListen }),
-      life: this.#life,
+      life: this.#bootId,
       ...(membership.isNew ? { isNew: true } : {}),
     });
     // `isNew` expires without an event, so keep polling while it is set.
     if (membership.isNew) this.changed();
     const text = JSON.stringify(meta);
-    if (text === this.#told) return;
-    this.#told = text;
-    tell(meta);
+    if (text === this.#lastGossiped) return;
+    this.#lastGossiped = text;
+    gossip(meta);
   }
 
   close(): void {

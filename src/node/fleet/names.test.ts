@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { MemberRecord } from "../../model/member.ts";
-import { toldApart } from "./names.ts";
+import { withUniqueNames } from "./names.ts";
 
 const meta = {
   version: "1",
@@ -23,7 +23,7 @@ function namesOf(
     incarnation: 0,
     meta,
   }));
-  return toldApart(records).map(({ name }) => name);
+  return withUniqueNames(records).map(({ name }) => name);
 }
 
 test("machines with the same host name get their short IDs as a suffix", () => {

@@ -6,7 +6,7 @@ import type { MemberRecord } from "../../model/member.ts";
  * Makes duplicate names unique. The plain name goes to the only live member that has it or, if none is live,
  * to the only member that had it. The others get their short ID as a suffix.
  */
-export function toldApart(members: readonly MemberRecord[]): readonly MemberRecord[] {
+export function withUniqueNames(members: readonly MemberRecord[]): readonly MemberRecord[] {
   const sharers = Map.groupBy(members, ({ name }) => name);
   if (sharers.size === members.length) return members;
   return members.map((member) => {

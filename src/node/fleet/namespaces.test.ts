@@ -9,7 +9,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
 import { indexEntryOf, namespacesRef } from "./charter-records.ts";
-import { heardWithinMs, Namespaces } from "./namespaces.ts";
+import { propagationMs, Namespaces } from "./namespaces.ts";
 import { namespacesIn } from "./legacy-directory/records.ts";
 
 const self = "a".repeat(32);
@@ -46,7 +46,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     ...{ clock, store, logger },
     peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
     membership: { isSettled: true },
-    groups: { allMade: async () => state.cohorts.map((charter) => ({ charter })) },
+    groups: { allCreated: async () => state.cohorts.map((charter) => ({ charter })) },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
       heldEntries: entries,
@@ -99,7 +99,7 @@ test("closing an existing namespace reports the namespaces that share its networ
   const { namespaces } = fleet(new Map(["shop", "team-8134", "blog"].map((name) => [name, 0])));
   expect(await namespaces.set("blog", false)).toEqual({
     ok: true,
-    value: { name: "blog", isOpen: false, changed: true, withinMs: heardWithinMs },
+    value: { name: "blog", isOpen: false, changed: true, withinMs: propagationMs },
   });
   expect(await namespaces.set("shop", false)).toMatchObject({ value: { alike: ["team-8134"] } });
 });
@@ -107,7 +107,7 @@ test("closing an existing namespace reports the namespaces that share its networ
 test("a directory node applies a change to its own copy immediately", async () => {
   const { namespaces, hears } = fleet(new Map([["shop", 0]]));
   await namespaces.start();
-  await namespaces.hear();
+  await namespaces.ensureLoaded();
   const opened: (readonly string[] | undefined)[] = [];
   namespaces.listen(() => void opened.push(namespaces.open));
   hears("blog", 0);
@@ -119,11 +119,11 @@ test("a directory node applies a change to its own copy immediately", async () =
 test("an isolated node uses the namespaces from its last run, and does not treat them as new", async () => {
   const unknowing = fleet(undefined);
   await unknowing.namespaces.start();
-  await unknowing.namespaces.hear();
+  await unknowing.namespaces.ensureLoaded();
   expect(unknowing.namespaces.open).toBeUndefined();
 
   const before = fleet(new Map([["shop", 0]]));
-  await before.namespaces.hear();
+  await before.namespaces.ensureLoaded();
   const after = fleet(undefined, before.store);
   await after.namespaces.start();
   expect(after.namespaces.open).toEqual(["shop"]);

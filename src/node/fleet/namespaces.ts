@@ -21,7 +21,7 @@ import { methods } from "../../wire/calls.ts";
 import { namespaceNumberOf, sha256Hex } from "../../wire/digest.ts";
 import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/directory.ts";
 import type { Peers } from "../peers/peers.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
 import { KnownEntries } from "./known-entries.ts";
@@ -30,28 +30,28 @@ import { namespacesIn } from "./legacy-directory/records.ts";
 import { isStore } from "../../model/store.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
-export const heardWithinMs = 10_000;
-const lookMs = 8_000;
+export const propagationMs = 10_000;
+const pollIntervalMs = 8_000;
 /**
  * Negative cache lifetime. Most names that replicas look up are not namespaces, and a new namespace is found
  * after at most this time.
  */
-const freshMs = 2_000;
+const negativeCacheMs = 2_000;
 /**
  * Cache lifetime of an "in use" result. It can be long, because a namespace stays in use for a day after its
  * last deployment.
  */
 const inUseMs = 600_000;
 /** Poll interval until the first response. */
-const firstLookMs = 500;
-const askTimeoutMs = 1_000;
+const initialPollIntervalMs = 500;
+const requestTimeoutMs = 1_000;
 const attemptsMax = 5;
 
-export interface NamespacesPorts extends RememberedPorts {
+export interface NamespacesPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "directoryNodesOf">;
   /** The cohorts that this node is a member of. */
-  readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
+  readonly groups: { allCreated(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
@@ -59,7 +59,7 @@ type Known = KnownEntries<NamespaceEntry>;
 
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
-  readonly #record: Remembered<KnownNamespaces>;
+  readonly #record: PersistedRecord<KnownNamespaces>;
   /** Undefined until this or an earlier agent run has received the record. */
   #known: Known | undefined;
   #open = "";
@@ -73,7 +73,7 @@ export class Namespaces implements NamespacesApi {
 
   constructor(ports: NamespacesPorts) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "known-namespaces",
       schema: knownNamespacesSchema,
       subject: "the fleet's namespaces",
@@ -88,11 +88,11 @@ export class Namespaces implements NamespacesApi {
   async start(): Promise<void> {
     const { directory } = this.#ports;
     const remembered = await this.#record.read();
-    if (remembered !== undefined) this.#take(namespacesIn(remembered));
+    if (remembered !== undefined) this.#merge(namespacesIn(remembered));
     directory.listen(namespacesRef.key, () => {
       if (this.#known !== undefined) this.#learn(directory.heldEntries(namespacesRef));
     });
-    this.#lookAt(this.#ports.clock.now());
+    this.#schedulePoll(this.#ports.clock.now());
   }
 
   close(): void {
@@ -102,7 +102,7 @@ export class Namespaces implements NamespacesApi {
   }
 
   /** Fetches the namespaces if none are known yet. */
-  async hear(): Promise<void> {
+  async ensureLoaded(): Promise<void> {
     if (this.#known === undefined) await this.#read().catch(() => {});
   }
 
@@ -117,7 +117,7 @@ export class Namespaces implements NamespacesApi {
    */
   async has(namespace: string): Promise<boolean> {
     if (this.#knows(namespace)) return true;
-    if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + freshMs)
+    if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + negativeCacheMs)
       await this.#read().catch((error: unknown) => {
         if (this.#known === undefined) throw error;
       });
@@ -135,12 +135,12 @@ export class Namespaces implements NamespacesApi {
     if (kept !== undefined && clock.now() < kept.until) return kept.answer;
     const answer = directory.get(indexRefOf(namespace)).then(
       ({ entries, isWhole }) => {
-        use.until = clock.now() + (entries.length > 0 ? inUseMs : freshMs);
+        use.until = clock.now() + (entries.length > 0 ? inUseMs : negativeCacheMs);
         return entries.length > 0 || !isWhole;
       },
       () => true,
     );
-    const use = { answer, until: clock.now() + freshMs };
+    const use = { answer, until: clock.now() + negativeCacheMs };
     this.#uses.set(namespace, use);
     return answer;
   }
@@ -158,16 +158,16 @@ export class Namespaces implements NamespacesApi {
     if (this.#knows(namespace)) return undefined;
     await this.#read();
     if (this.#knows(namespace)) return undefined;
-    const [twin] = this.#alike(namespace);
-    if (twin !== undefined)
+    const [collision] = this.#colliding(namespace);
+    if (collision !== undefined)
       return {
         code: "conflict",
-        message: `the namespace ${namespace} would get the same network number as ${twin}, so their packets could not be told apart (there are 65,535 numbers)`,
+        message: `the namespace ${namespace} would get the same network number as ${collision}, so their packets could not be told apart (there are 65,535 numbers)`,
         next: "choose another name for the namespace",
       };
     // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
     // stored on this node's disk.
-    this.#enter(turned(firstEntryOf(namespace))).catch((error: unknown) => {
+    this.#publish(turned(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("failed to register a namespace", { namespace, error: String(error) });
     });
     return undefined;
@@ -176,7 +176,7 @@ export class Namespaces implements NamespacesApi {
   async list(): Promise<readonly NamespaceView[]> {
     await this.#read();
     const { directory, groups } = this.#ports;
-    const own = (await groups.allMade()).map(({ charter }) => charter);
+    const own = (await groups.allCreated()).map(({ charter }) => charter);
     const views = await Promise.all(
       (this.#known?.all ?? []).map(async ({ name, isOpen }) => {
         const { entries } = await directory.get(indexRefOf(name));
@@ -196,12 +196,12 @@ export class Namespaces implements NamespacesApi {
       const entry = this.#known?.get(namespace);
       if (entry === undefined) return refused(await this.#unknown(namespace));
       if (entry.isOpen === isOpen) {
-        const alike = isOpen ? [] : this.#alike(namespace);
-        const answer = { name: namespace, isOpen, changed: attempt > 0, withinMs: heardWithinMs };
-        return ok(alike.length === 0 ? answer : { ...answer, alike });
+        const colliding = isOpen ? [] : this.#colliding(namespace);
+        const answer = { name: namespace, isOpen, changed: attempt > 0, withinMs: propagationMs };
+        return ok(colliding.length === 0 ? answer : { ...answer, alike: colliding });
       }
       // A concurrent change may win, so the next iteration checks the result.
-      await this.#enter(turned(entry));
+      await this.#publish(turned(entry));
     }
     return refused({
       code: "conflict",
@@ -218,7 +218,7 @@ export class Namespaces implements NamespacesApi {
    * Returns the other namespaces with the same network number. Collisions can exist among namespaces that
    * predate the numbers.
    */
-  #alike(namespace: string): readonly string[] {
+  #colliding(namespace: string): readonly string[] {
     const number = namespaceNumberOf(namespace);
     const others = (this.#known?.all ?? []).map(({ name }) => name).filter((other) => other !== namespace);
     return others.filter((other) => namespaceNumberOf(other) === number);
@@ -235,7 +235,7 @@ export class Namespaces implements NamespacesApi {
     };
   }
 
-  async #enter(entry: NamespaceEntry): Promise<void> {
+  async #publish(entry: NamespaceEntry): Promise<void> {
     const entered = this.#ports.directory.put(namespacesRef, entry);
     this.#learn([entry]);
     this.#learn(await entered);
@@ -256,30 +256,30 @@ export class Namespaces implements NamespacesApi {
   }
 
   #learn(found: readonly NamespaceEntry[]): void {
-    this.#take(found);
-    this.#record.note(() => this.#known && [...this.#known.all]);
+    this.#merge(found);
+    this.#record.saveInBackground(() => this.#known && [...this.#known.all]);
   }
 
-  #take(found: readonly NamespaceEntry[]): void {
+  #merge(found: readonly NamespaceEntry[]): void {
     const isFirst = this.#known === undefined;
     const known = (this.#known ??= new KnownEntries(kinds.namespaces));
-    known.take(found);
+    known.mergeAll(found);
     const open = openOf(known).join();
     if (open === this.#open && !isFirst) return;
     this.#open = open;
     for (const listener of this.#listeners) listener();
   }
 
-  #lookAt(when: number): void {
+  #schedulePoll(when: number): void {
     const { clock, logger } = this.#ports;
     if (this.#isClosed) return;
     this.#cancel = clock.at(when, () => {
-      void this.#look()
+      void this.#poll()
         .catch((error: unknown) => {
           logger.debug("failed to poll namespaces", { error: String(error) });
-          return lookMs;
+          return pollIntervalMs;
         })
-        .then((pauseMs) => this.#lookAt(clock.now() + pauseMs));
+        .then((pauseMs) => this.#schedulePoll(clock.now() + pauseMs));
     });
   }
 
@@ -287,24 +287,24 @@ export class Namespaces implements NamespacesApi {
    * Polls once, and resolves with the delay until the next poll. To scale to a thousand nodes, each queries a
    * single directory node, the same one while it lives. The response is a few bytes if nothing has changed.
    */
-  async #look(): Promise<number> {
+  async #poll(): Promise<number> {
     const { directory, membership, peers } = this.#ports;
-    if (!membership.isSettled) return firstLookMs;
+    if (!membership.isSettled) return initialPollIntervalMs;
     if (this.#known === undefined) {
       await this.#read();
-      return firstLookMs;
+      return initialPollIntervalMs;
     }
     const held = directory.heldEntries(namespacesRef);
     const directoryNodes = directory.directoryNodesOf(namespacesRef.key);
     if (held.length > 0 && directoryNodes.includes(peers.self)) {
       await this.#compare(held);
-      return lookMs;
+      return pollIntervalMs;
     }
     const directoryNode = directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
-    const news = await this.#newsOf(directoryNode, this.#known);
+    const news = await this.#fetchChanges(directoryNode, this.#known);
     if (news === undefined) await this.#read();
     else if (news !== "none") await this.#compare(news);
-    return lookMs;
+    return pollIntervalMs;
   }
 
   /**
@@ -312,22 +312,22 @@ export class Namespaces implements NamespacesApi {
    * directory node, or died too early.
    */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
-    const unheard = this.#known?.unheardBy(held) ?? [];
+    const missing = this.#known?.missingFrom(held) ?? [];
     this.#learn(held);
-    for (const entry of unheard) await this.#enter(entry);
+    for (const entry of missing) await this.#publish(entry);
   }
 
   /**
    * Fetches a directory node's entries if they differ from `known`. Returns undefined if it does not respond.
    */
-  async #newsOf(
+  async #fetchChanges(
     directoryNode: NodeId | undefined,
     known: Known,
   ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
     if (directoryNode === undefined) return undefined;
     const { peers } = this.#ports;
     const question = { digest: digestOfNamespaces(known.all) };
-    return peers.call(directoryNode, methods.namespaces, question, askTimeoutMs).then(
+    return peers.call(directoryNode, methods.namespaces, question, requestTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
     );

@@ -6,21 +6,21 @@
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
-export interface NewcomerPorts extends RememberedPorts {
+export interface NewcomerPorts extends PersistedRecordPorts {
   /** All other members, including those that have left. */
   readonly others: () => readonly MemberRecord[];
 }
 
-const lookMs = 1_000;
+const pollIntervalMs = 1_000;
 /** Time allowed for the records to arrive. Directory nodes that lack a record are contacted every second. */
-const toldMs = 10_000;
+const catchUpMs = 10_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
   /** This record exists for as long as the machine is new. */
-  readonly #record: Remembered<1>;
+  readonly #record: PersistedRecord<1>;
   #isNew = false;
   /** The time since which a majority of the older members has been healthy. */
   #since: Instant | undefined;
@@ -28,7 +28,7 @@ export class Newcomer {
 
   constructor(ports: NewcomerPorts) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "newcomer",
       schema: v.literal(1),
       subject: "new-member flag",
@@ -43,7 +43,7 @@ export class Newcomer {
   async start(isFirst: boolean): Promise<void> {
     const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;
-    if (isFirst) this.#record.note(() => 1);
+    if (isFirst) this.#record.saveInBackground(() => 1);
     if (this.#isNew) this.#watch();
   }
 
@@ -56,15 +56,16 @@ export class Newcomer {
     const { clock, others } = this.#ports;
     const now = clock.now();
     const met = others();
-    const elders = met.filter(({ status, meta }) => status !== "left" && meta.isNew !== true);
-    const atWork = elders.filter(
+    const olderMembers = met.filter(({ status, meta }) => status !== "left" && meta.isNew !== true);
+    const healthy = olderMembers.filter(
       ({ status, meta: { condition } }) =>
         status === "alive" && condition !== "stalled" && condition !== "lost",
     );
-    const isBeside = atWork.length > elders.length / 2 || (elders.length === 0 && met.length > 0);
-    this.#since = isBeside ? (this.#since ?? now) : undefined;
-    this.#isNew = this.#since === undefined || now - this.#since < toldMs;
-    if (this.#isNew) this.#cancel = clock.at(now + lookMs, () => this.#watch());
-    else this.#record.note(() => undefined);
+    const hasHealthyMajority =
+      healthy.length > olderMembers.length / 2 || (olderMembers.length === 0 && met.length > 0);
+    this.#since = hasHealthyMajority ? (this.#since ?? now) : undefined;
+    this.#isNew = this.#since === undefined || now - this.#since < catchUpMs;
+    if (this.#isNew) this.#cancel = clock.at(now + pollIntervalMs, () => this.#watch());
+    else this.#record.saveInBackground(() => undefined);
   }
 }

@@ -8,9 +8,9 @@ import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
 import type { OwnAvailability } from "./availability.ts";
-import { askTimeoutMs, tellNode, type TellNodePorts } from "./tell-node.ts";
+import { nodeRequestTimeoutMs, runOnNode, type RunOnNodePorts } from "./tell-node.ts";
 
-export interface NodeAvailabilitiesPorts extends TellNodePorts {
+export interface NodeAvailabilitiesPorts extends RunOnNodePorts {
   readonly availability: OwnAvailability;
 }
 
@@ -28,13 +28,13 @@ export class NodeAvailabilities {
   /** `wanted` is the node's name or a prefix of its ID. */
   async set(wanted: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>> {
     const { peers, availability: own } = this.#ports;
-    const told = await tellNode(this.#ports, wanted, {
+    const result = await runOnNode(this.#ports, wanted, {
       here: async () => own.set(availability),
       there: async (node) =>
-        void (await peers.call(node, methods.availability, { availability }, askTimeoutMs)),
+        void (await peers.call(node, methods.availability, { availability }, nodeRequestTimeoutMs)),
     });
-    if (!told.ok) return told;
-    const { id, name } = told.value.member;
+    if (!result.ok) return result;
+    const { id, name } = result.value.member;
     return ok({ node: id, name, availability });
   }
 }

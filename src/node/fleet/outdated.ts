@@ -78,7 +78,7 @@ export class Outdated {
    * Wraps `handlers` so that they reject everything from an outdated machine except datagrams and the RPC
    * `except`.
    */
-  turnAway(handlers: TransportHandlers, except: string): TransportHandlers {
+  rejectOutdated(handlers: TransportHandlers, except: string): TransportHandlers {
     return {
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => (this.has(from) ? undefined : handlers.post(from, channel, payload)),

@@ -5,21 +5,21 @@
 import type { MemberCondition } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
 import { OwnAvailability, type OwnAvailabilityPorts } from "./availability.ts";
-import { OwnMarks } from "./own-marks.ts";
-import { Standstill } from "./standstill.ts";
+import { OwnLabels } from "./own-marks.ts";
+import { StoreStall } from "./standstill.ts";
 
 export class OwnCondition {
   readonly availability: OwnAvailability;
-  readonly marks: OwnMarks;
+  readonly marks: OwnLabels;
   readonly #ports: OwnAvailabilityPorts;
-  readonly #standstill: Standstill;
+  readonly #standstill: StoreStall;
   #isLeaving = false;
 
   constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: NodeMarks["labels"] }) {
     this.#ports = ports;
     this.availability = new OwnAvailability(ports);
-    this.marks = new OwnMarks(ports, settings);
-    this.#standstill = new Standstill(ports);
+    this.marks = new OwnLabels(ports, settings);
+    this.#standstill = new StoreStall(ports);
   }
 
   /** Reads what is on disk. */
@@ -28,15 +28,15 @@ export class OwnCondition {
   }
 
   /** The condition that users have requested: cordoned, draining or leaving. */
-  get willed(): MemberCondition | undefined {
+  get requested(): MemberCondition | undefined {
     const { current } = this.availability;
     if (this.#isLeaving) return "leaving";
     return current === "open" ? undefined : current;
   }
 
   /** The condition to gossip. A failing store takes precedence over cordon, drain and leave. */
-  get told(): MemberCondition | undefined {
-    return this.#standstill.condition ?? this.willed;
+  get gossiped(): MemberCondition | undefined {
+    return this.#standstill.condition ?? this.requested;
   }
 
   leaving(isLeaving: boolean): void {

@@ -14,27 +14,27 @@ import {
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { marksChangeSchema } from "../../wire/membership.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 const recordSchema = v.object({ change: marksChangeSchema });
 
-export interface OwnMarksPorts extends RememberedPorts {
+export interface OwnLabelsPorts extends PersistedRecordPorts {
   /** Called when the labels or taints change. */
   readonly changed: () => void;
 }
 
-export class OwnMarks {
-  readonly #ports: OwnMarksPorts;
-  readonly #record: Remembered<{ readonly change: MarksChange }>;
+export class OwnLabels {
+  readonly #ports: OwnLabelsPorts;
+  readonly #record: PersistedRecord<{ readonly change: MarksChange }>;
   readonly #settings: NodeMarks["labels"];
   #change = noChange;
   #current: NodeMarks;
   /** Serializes changes, because each builds on the previous one. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(ports: OwnMarksPorts, { labels }: { readonly labels: NodeMarks["labels"] }) {
+  constructor(ports: OwnLabelsPorts, { labels }: { readonly labels: NodeMarks["labels"] }) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "marks",
       schema: recordSchema,
       subject: "label and taint changes",
@@ -66,7 +66,7 @@ export class OwnMarks {
   }
 
   async #changeNow(wanted: MarksChange): Promise<Outcome<NodeMarks, Problem>> {
-    const change = changeUpon(this.#settings, joinedChanges(this.#change, wanted));
+    const change = normalizeChange(this.#settings, joinedChanges(this.#change, wanted));
     const marks = changedMarks(this.#settings, change);
     const bytes = bytesOf(marks);
     if (bytes > marksBytesMax && bytes > bytesOf(this.#current))
@@ -85,7 +85,7 @@ export class OwnMarks {
 }
 
 /** Returns the change without removals of labels and taints that do not exist. */
-function changeUpon(settings: NodeMarks["labels"], { labels, taints }: MarksChange): MarksChange {
+function normalizeChange(settings: NodeMarks["labels"], { labels, taints }: MarksChange): MarksChange {
   return {
     labels: Object.fromEntries(
       Object.entries(labels).filter(([name, value]) => value !== null || settings[name] !== undefined),

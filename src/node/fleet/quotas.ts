@@ -23,7 +23,7 @@ export interface QuotasPorts extends FleetRecordPorts {
   readonly fleet: () => Members;
 }
 
-export interface Entered {
+export interface QuotaWriteResult {
   readonly changed: boolean;
   /** Names of the machines that have not confirmed the change. */
   readonly unreachable: readonly string[];
@@ -70,10 +70,10 @@ export class Quotas {
   }
 
   /** Replaces the namespace's quota. An empty quota removes it. */
-  async set(name: string, quota: Quota): Promise<Outcome<Entered, Problem>> {
+  async set(name: string, quota: Quota): Promise<Outcome<QuotaWriteResult, Problem>> {
     const record = this.#record;
-    const obstacle = record.unsettled();
-    if (obstacle !== undefined) return refused(obstacle);
+    const problem = record.unsettled();
+    if (problem !== undefined) return refused(problem);
     const behind =
       quota.wildcards === undefined ? [] : namesBehind(fleetOf(this.#ports.fleet()), wildcardQuotaSince);
     if (behind.length > 0) return refused(behindProblem(behind));
@@ -83,7 +83,7 @@ export class Quotas {
     const objection = known === undefined ? await this.#admit(name) : undefined;
     if (objection !== undefined) return refused(objection);
     const atMs = Math.max(Math.floor(this.#ports.clock.wallMs()), (known?.atMs ?? 0) + 1);
-    const unreachable = await record.enter([{ name, atMs, quota }]);
+    const unreachable = await record.broadcast([{ name, atMs, quota }]);
     if (isSameQuota(record.get(name)?.quota ?? {}, quota))
       return ok({ changed: !isSameQuota(known?.quota ?? {}, quota), unreachable });
     return refused({
@@ -102,7 +102,7 @@ export class Quotas {
     const atMs = Math.floor(this.#ports.clock.wallMs());
     const unknown = saved.filter(({ name }) => this.#record.get(name) === undefined);
     for (const { name } of unknown) if (!founded.has(name)) await this.#ports.namespaces.admit(name);
-    await this.#record.enter(unknown.map((one) => ({ ...one, atMs })));
+    await this.#record.broadcast(unknown.map((one) => ({ ...one, atMs })));
   }
 
   /** Registers the namespace as closed if it has no deployment yet. */

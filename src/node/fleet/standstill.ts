@@ -9,20 +9,20 @@ import type { Clock } from "../../ports/clock.ts";
  * Time until a stalled node reports itself as lost. A briefly full disk should not cause rescheduling, but a
  * permanently full one must not block a deployment.
  */
-export const standstillGraceMs = 30_000;
+export const stallGraceMs = 30_000;
 
-export interface StandstillPorts {
+export interface StoreStallPorts {
   readonly clock: Clock;
   /** Called when the condition changes. */
   readonly changed: () => void;
 }
 
-export class Standstill {
-  readonly #ports: StandstillPorts;
+export class StoreStall {
+  readonly #ports: StoreStallPorts;
   #condition: MemberCondition | undefined;
   #cancel = (): void => {};
 
-  constructor(ports: StandstillPorts) {
+  constructor(ports: StoreStallPorts) {
     this.#ports = ports;
   }
 
@@ -35,7 +35,7 @@ export class Standstill {
   storeChanged(isFailing: boolean): void {
     const { clock } = this.#ports;
     this.close();
-    if (isFailing) this.#cancel = clock.at(clock.now() + standstillGraceMs, () => this.#become("lost"));
+    if (isFailing) this.#cancel = clock.at(clock.now() + stallGraceMs, () => this.#become("lost"));
     this.#become(isFailing ? "stalled" : undefined);
   }
 

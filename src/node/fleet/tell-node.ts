@@ -7,24 +7,27 @@ import type { Problem } from "../../model/problem.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Membership } from "./membership.ts";
 
-export interface TellNodePorts {
+export interface RunOnNodePorts {
   readonly membership: Pick<Membership, "everybody">;
   readonly peers: Peers;
 }
 
-export const askTimeoutMs = 5_000;
+export const nodeRequestTimeoutMs = 5_000;
 
 /** `wanted` is the node's name or a prefix of its ID. */
-export async function tellNode<Answer>(
-  { membership, peers }: TellNodePorts,
+export async function runOnNode<Result>(
+  { membership, peers }: RunOnNodePorts,
   wanted: string,
-  words: { readonly here: () => Promise<Answer>; readonly there: (node: string) => Promise<Answer> },
-): Promise<Outcome<{ readonly member: MemberRecord; readonly answer: Answer }, Problem>> {
+  handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
+): Promise<Outcome<{ readonly member: MemberRecord; readonly answer: Result }, Problem>> {
   const found = findMember(membership.everybody(), wanted);
   if (!found.ok) return found;
   const member = found.value;
   try {
-    return ok({ member, answer: await (member.id === peers.self ? words.here() : words.there(member.id)) });
+    return ok({
+      member,
+      answer: await (member.id === peers.self ? handlers.here() : handlers.there(member.id)),
+    });
   } catch (error) {
     return refused({
       code: "unreachable",

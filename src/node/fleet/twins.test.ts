@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { TransportError } from "../../ports/transport.ts";
-import { Twins } from "./twins.ts";
+import { CloneDetector } from "./twins.ts";
 
 const id = "a".repeat(32);
 
@@ -13,7 +13,7 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
   const clock: Clock = { now: () => now, wallMs: () => now, at: () => () => {} };
   const say = (message: string): void => void said.push(message);
   const logger: Logger = { error: say, warn: say, info: say, debug: () => {}, child: () => logger };
-  const twins = new Twins(
+  const twins = new CloneDetector(
     {
       clock,
       logger,
@@ -33,8 +33,8 @@ test.each([
   ["of two that started together, that with the greater address", 5_000, 5_900, "second"],
 ] as const)("the copy is %s", async (_what, firstMs, secondMs, copy) => {
   const second = machine("b:1", secondMs, () => new Uint8Array());
-  const first = machine("a:1", firstMs, (payload) => second.twins.answer(id, payload));
-  await first.twins.ask(["b:1"]);
+  const first = machine("a:1", firstMs, (payload) => second.twins.respond(id, payload));
+  await first.twins.check(["b:1"]);
   const [ended, stays] = copy === "first" ? [first, second] : [second, first];
   expect(ended.said).toEqual([`copy of ${copy === "first" ? "b:1" : "a:1"}`]);
   expect(stays.said).toEqual([expect.stringContaining("it is a copy of this one"), "original"]);
@@ -44,11 +44,11 @@ test("nothing is reported when no other machine responds", async () => {
   const gone = machine("a:1", 1, () => {
     throw new TransportError("failed", { code: "unreachable", peer: id });
   });
-  await gone.twins.ask(["b:1"]);
+  await gone.twins.check(["b:1"]);
   expect(gone.said).toEqual([]);
 });
 
 test("a request from a machine with a different identity is refused", () => {
   const { twins } = machine("a:1", 1, () => new Uint8Array());
-  expect(() => twins.answer("b".repeat(32), new Uint8Array())).toThrow("the same identity");
+  expect(() => twins.respond("b".repeat(32), new Uint8Array())).toThrow("the same identity");
 });

@@ -12,17 +12,17 @@ import { type Address, type Transport } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
 
 /** This RPC is sent only to a machine with this node's own identity. */
-export const twinMethod = "fleet.twin";
+export const cloneCheckMethod = "fleet.twin";
 
 const timeoutMs = 1_000;
 /** Uptimes that differ by less than this count as equal, and the address breaks the tie. */
-const closeMs = 2_000;
+const uptimeToleranceMs = 2_000;
 
 const startSchema = v.object({ address: v.string(), upForMs: v.number() });
 const verdictSchema = v.object({ isCopy: v.boolean() });
 type Start = v.InferOutput<typeof startSchema>;
 
-export interface TwinsPorts {
+export interface CloneDetectorPorts {
   readonly transport: Pick<Transport, "call">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -32,14 +32,17 @@ export interface TwinsPorts {
   readonly isOriginal: () => void;
 }
 
-export class Twins {
-  readonly #ports: TwinsPorts;
+export class CloneDetector {
+  readonly #ports: CloneDetectorPorts;
   readonly #self: { readonly id: NodeId; readonly address: Address };
   readonly #startedAt: number;
-  #isAsking = false;
+  #isChecking = false;
   #isCopy = false;
 
-  constructor(ports: TwinsPorts, options: { readonly id: NodeId; readonly addresses: readonly Address[] }) {
+  constructor(
+    ports: CloneDetectorPorts,
+    options: { readonly id: NodeId; readonly addresses: readonly Address[] },
+  ) {
     this.#ports = ports;
     this.#self = { id: options.id, address: options.addresses[0] ?? "" };
     this.#startedAt = ports.clock.now();
@@ -47,30 +50,32 @@ export class Twins {
 
   /** True if this machine is the copy, or a check is still in progress. */
   get mayBeCopy(): boolean {
-    return this.#isCopy || this.#isAsking;
+    return this.#isCopy || this.#isChecking;
   }
 
   /**
    * Checks addresses at which gossip reports this node. Usually they are just its old addresses, where no
    * machine or a different one responds. Never rejects.
    */
-  async ask(addresses: readonly Address[]): Promise<void> {
-    if (this.#isAsking) return;
-    this.#isAsking = true;
+  async check(addresses: readonly Address[]): Promise<void> {
+    if (this.#isChecking) return;
+    this.#isChecking = true;
     const { transport, logger } = this.#ports;
     try {
       const own = encode(this.#start());
-      const answer = await transport.call({ id: this.#self.id, addresses }, twinMethod, own, { timeoutMs });
-      this.#settle(decodeAs(verdictSchema, answer).isCopy, addresses[0] ?? "");
+      const respond = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
+        timeoutMs,
+      });
+      this.#settle(decodeAs(verdictSchema, respond).isCopy, addresses[0] ?? "");
     } catch (error) {
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {
-      this.#isAsking = false;
+      this.#isChecking = false;
     }
   }
 
   /** Handles the other machine's check. The response says whether the caller is the copy. */
-  answer(from: NodeId, payload: Uint8Array): Uint8Array {
+  respond(from: NodeId, payload: Uint8Array): Uint8Array {
     if (from !== this.#self.id)
       throw new Error("only a machine with the same identity may send this request");
     const other = decodeAs(startSchema, payload);
@@ -102,5 +107,5 @@ export class Twins {
 
 function isFirst(own: Start, other: Start): boolean {
   const earlierMs = own.upForMs - other.upForMs;
-  return Math.abs(earlierMs) > closeMs ? earlierMs > 0 : own.address < other.address;
+  return Math.abs(earlierMs) > uptimeToleranceMs ? earlierMs > 0 : own.address < other.address;
 }

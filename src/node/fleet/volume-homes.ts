@@ -37,14 +37,14 @@ export interface VolumeHomesPorts {
   readonly membership: { everybody(): readonly MemberRecord[]; readonly isSettled: boolean };
 }
 
-const askTimeoutMs = 300;
+const requestTimeoutMs = 300;
 const searchPauseMs = 20;
 
 export class VolumeHomes {
   readonly #ports: VolumeHomesPorts;
   readonly #self: NodeId;
   /** Volumes claimed in this agent run, for promises requested since it started. */
-  readonly #taken = new Set<SharedVolume>();
+  readonly #claimed = new Set<SharedVolume>();
 
   constructor(ports: VolumeHomesPorts, self: NodeId) {
     this.#ports = ports;
@@ -63,24 +63,24 @@ export class VolumeHomes {
   }
 
   /** Like `elsewhere`, but first claims the unassigned volumes for this node. */
-  async take(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
-    return this.#firstElsewhere(volumes, (volume) => this.#take(volume));
+  async claim(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
+    return this.#firstElsewhere(volumes, (volume) => this.#claim(volume));
   }
 
   /**
    * Call this before creating the volume's directory. Rejects with VolumeError if another node has the volume
    * by now, or if that cannot be determined yet.
    */
-  async make(volume: SharedVolume): Promise<void> {
+  async beforeCreate(volume: SharedVolume): Promise<void> {
     const { clock, membership } = this.#ports;
-    if (!this.#taken.has(volume)) {
+    if (!this.#claimed.has(volume)) {
       while (!membership.isSettled) await pause(clock, searchPauseMs);
-      if (!this.#seesMost())
+      if (!this.#seesMajority())
         throw failure(volume, "another machine may have it, and too few machines are up to find out");
     }
-    const taken = await this.#take(volume);
-    const isToMake = taken.node === this.#self && !taken.isMade;
-    const home = isToMake ? await this.#keep({ ...taken, isMade: true }) : taken;
+    const claimed = await this.#claim(volume);
+    const isToMake = claimed.node === this.#self && !claimed.isMade;
+    const home = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
     if (home.node === this.#self) return;
     throw new VolumeError(`${volume} is on ${this.#nameOf(home.node)}`, { code: "elsewhere", volume });
   }
@@ -88,29 +88,29 @@ export class VolumeHomes {
   /**
    * Registers this node for a volume directory that already exists on disk, unless the volume has a record.
    */
-  async found(volume: SharedVolume): Promise<void> {
+  async registerExisting(volume: SharedVolume): Promise<void> {
     if ((await this.#known(volume)) === undefined)
-      await this.#keep({ ...this.#here(volume, 1), isMade: true });
+      await this.#publish({ ...this.#here(volume, 1), isMade: true });
   }
 
   /** Records that the volume has moved to this node. Rejects if the directory nodes cannot be updated. */
   async arrived(volume: SharedVolume, epoch: number): Promise<void> {
-    this.#noted(await this.#keep({ ...this.#here(volume, epoch), isMade: true }));
+    this.#noted(await this.#publish({ ...this.#here(volume, epoch), isMade: true }));
   }
 
   /**
    * Marks the data as deleted or abandoned, so that the volume can be created elsewhere. Does nothing unless
    * `node` has the volume.
    */
-  async giveUp(volume: SharedVolume, node: NodeId): Promise<void> {
-    this.#taken.delete(volume);
+  async abandon(volume: SharedVolume, node: NodeId): Promise<void> {
+    this.#claimed.delete(volume);
     const home = await this.#known(volume);
-    if (home?.node === node && !home.isGivenUp) await this.#keep({ ...home, isGivenUp: true });
+    if (home?.node === node && !home.isGivenUp) await this.#publish({ ...home, isGivenUp: true });
   }
 
   async #firstElsewhere(
     volumes: readonly SharedVolume[],
-    look: (volume: SharedVolume) => Promise<VolumeHome | undefined>,
+    resolveHome: (volume: SharedVolume) => Promise<VolumeHome | undefined>,
   ): Promise<Refusal | undefined> {
     for (const volume of volumes) {
       const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
@@ -119,7 +119,7 @@ export class VolumeHomes {
         detail,
       });
       try {
-        const home = await look(volume);
+        const home = await resolveHome(volume);
         if (home === undefined || home.node === this.#self) continue;
         const refusal = refuse("policy", `${volume} is on ${this.#nameOf(home.node)}`);
         return home.isMade ? { ...refusal, home: home.node } : refusal;
@@ -132,7 +132,7 @@ export class VolumeHomes {
   }
 
   /** Returns the volume's record, after claiming the volume for this node if it was unassigned. */
-  async #take(volume: SharedVolume): Promise<VolumeHome> {
+  async #claim(volume: SharedVolume): Promise<VolumeHome> {
     const known = await this.#known(volume);
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
     const claim = await this.#ports.directory.claimEntry(
@@ -141,7 +141,7 @@ export class VolumeHomes {
     );
     if (claim === undefined)
       throw new ProblemError({ code: "unreachable", message: "the directory lookup timed out" });
-    return this.#noted(claim.entry.node === this.#self ? await this.#keep(claim.entry) : claim.entry);
+    return this.#noted(claim.entry.node === this.#self ? await this.#publish(claim.entry) : claim.entry);
   }
 
   async #known(volume: SharedVolume): Promise<VolumeHome | undefined> {
@@ -149,12 +149,12 @@ export class VolumeHomes {
   }
 
   /** Publishes the record, and resolves with the one that the directory nodes hold afterwards. */
-  async #keep(home: VolumeHome): Promise<VolumeHome> {
+  async #publish(home: VolumeHome): Promise<VolumeHome> {
     return (await this.#ports.directory.put(refOf(home.volume), home))[0] ?? home;
   }
 
   #noted(home: VolumeHome): VolumeHome {
-    if (home.node === this.#self) this.#taken.add(home.volume);
+    if (home.node === this.#self) this.#claimed.add(home.volume);
     return home;
   }
 
@@ -164,7 +164,7 @@ export class VolumeHomes {
     const member = this.#ports.membership.everybody().find(({ id }) => id === node);
     if (member === undefined || member.status === "dead" || member.status === "left") return true;
     try {
-      return !(await this.#ports.peers.call(node, methods.keepsVolume, { volume }, askTimeoutMs)).isKept;
+      return !(await this.#ports.peers.call(node, methods.keepsVolume, { volume }, requestTimeoutMs)).isKept;
     } catch {
       return false;
     }
@@ -183,7 +183,7 @@ export class VolumeHomes {
     };
   }
 
-  #seesMost(): boolean {
+  #seesMajority(): boolean {
     const fleet = this.#ports.membership.everybody().filter(({ status }) => status !== "left");
     return fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
   }

@@ -39,7 +39,7 @@ export class AwaitedDeployments {
     const before = this.#waiting.get(id);
     const waits = isCurrentSteward && state !== undefined && awaitedIn(state).length > 0;
     if (!waits) {
-      if (before !== undefined) this.#end(id, before);
+      if (before !== undefined) this.#stopWaiting(id, before);
       return;
     }
     const { awaits, awaitedVersions: versions, stewardTerm: term } = state;
@@ -52,25 +52,25 @@ export class AwaitedDeployments {
     );
     const waiting = { group, term, awaits, versions, names };
     for (const deployment of names.keys()) this.#ports.follow(deployment);
-    if (before !== undefined) this.#end(id, before);
+    if (before !== undefined) this.#stopWaiting(id, before);
     this.#waiting.set(id, waiting);
     for (const deployment of names.keys()) {
       const followed = this.#ports.current(deployment);
-      if (followed !== undefined) tell(waiting, followed);
+      if (followed !== undefined) notify(waiting, followed);
     }
   }
 
   changed(followed: Followed): void {
-    for (const waiting of this.#waiting.values()) tell(waiting, followed);
+    for (const waiting of this.#waiting.values()) notify(waiting, followed);
   }
 
-  #end(id: GroupId, { names }: Waiting): void {
+  #stopWaiting(id: GroupId, { names }: Waiting): void {
     this.#waiting.delete(id);
     for (const deployment of names.keys()) this.#ports.unfollow(deployment);
   }
 }
 
-function tell({ group, names }: Waiting, followed: Followed): void {
+function notify({ group, names }: Waiting, followed: Followed): void {
   const deployment = names.get(followed.deployment);
   // A stale report from a lost leader may describe a deployment that no longer exists.
   if (deployment === undefined || !followed.isFresh) return;

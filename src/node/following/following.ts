@@ -31,7 +31,7 @@ import type { Peers } from "../peers/peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import { Turn, type Work } from "../turn/turn.ts";
 import { AwaitedDeployments } from "./awaited-deployments.ts";
-import { Takers, type FollowingListener } from "./takers.ts";
+import { EndpointListeners, type FollowingListener } from "./takers.ts";
 
 export type { Followed };
 
@@ -56,17 +56,17 @@ export class Following {
   readonly #self: NodeId;
   readonly #machine: FollowingMachine;
   readonly #lane: MachineLane<FollowingInput, FollowingEffect>;
-  readonly #takers: Takers;
+  readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
   /** The number of local followers of each deployment. */
-  readonly #wanted = new Map<DeploymentId, number>();
+  readonly #followerCounts = new Map<DeploymentId, number>();
   /** The cohorts that this node leads, each with the state that was last published. */
   readonly #leading = new Map<GroupId, CohortState>();
   /**
    * The led cohorts with unpublished changes. They are published in one batch, however many log entries were
    * applied.
    */
-  readonly #news = new Set<GroupId>();
+  readonly #dirty = new Set<GroupId>();
   readonly #waits = new Map<number, () => void>();
   #isDoubted: (deployment: DeploymentId) => boolean = () => false;
   #nextWait = 1;
@@ -84,7 +84,7 @@ export class Following {
       { machine: this.#machine, timeout: { kind: "timeout" }, work: (effect) => this.#work(effect) },
     );
     this.#awaited = new AwaitedDeployments(this);
-    this.#takers = new Takers({
+    this.#listeners = new EndpointListeners({
       ...ports,
       current: (deployment) =>
         this.current(deployment) ?? { deployment, endpoints: undefined, isFresh: true },
@@ -95,15 +95,15 @@ export class Following {
 
   /** Starts following a deployment. Calls are reference-counted, so pair each with one `unfollow`. */
   follow(deployment: DeploymentId): void {
-    const others = this.#wanted.get(deployment) ?? 0;
-    this.#wanted.set(deployment, others + 1);
+    const others = this.#followerCounts.get(deployment) ?? 0;
+    this.#followerCounts.set(deployment, others + 1);
     if (others === 0) this.#lane.feed({ kind: "follow", deployment });
   }
 
   unfollow(deployment: DeploymentId): void {
-    const others = (this.#wanted.get(deployment) ?? 0) - 1;
-    if (others > 0) this.#wanted.set(deployment, others);
-    else if (this.#wanted.delete(deployment)) this.#lane.feed({ kind: "unfollow", deployment });
+    const others = (this.#followerCounts.get(deployment) ?? 0) - 1;
+    if (others > 0) this.#followerCounts.set(deployment, others);
+    else if (this.#followerCounts.delete(deployment)) this.#lane.feed({ kind: "unfollow", deployment });
   }
 
   /** Returns undefined if this node does not follow the deployment. */
@@ -117,7 +117,7 @@ export class Following {
 
   /** Adds a listener, and returns a function that removes it. */
   listen(listener: FollowingListener): () => void {
-    return this.#takers.listen(listener);
+    return this.#listeners.listen(listener);
   }
 
   /**
@@ -125,7 +125,7 @@ export class Following {
    * route to it.
    */
   listenLast(listener: FollowingListener): void {
-    this.#takers.listenLast(listener);
+    this.#listeners.listenLast(listener);
   }
 
   /**
@@ -157,22 +157,22 @@ export class Following {
   stepped(group: Group): void {
     const { id, state, isCurrentSteward, steward } = group;
     this.#awaited.stepped(group);
-    const told = this.#leading.get(id);
+    const published = this.#leading.get(id);
     if (isCurrentSteward && state !== undefined) {
-      if (told === state) return;
+      if (published === state) return;
       this.#leading.set(id, state);
-      if (this.#news.size === 0) this.#lane.feedWith(() => this.#takeNews());
-      this.#news.add(id);
-    } else if (told !== undefined) {
+      if (this.#dirty.size === 0) this.#lane.feedWith(() => this.#drainDirty());
+      this.#dirty.add(id);
+    } else if (published !== undefined) {
       this.#leading.delete(id);
       const known = steward === undefined || steward === this.#self ? {} : { steward };
       this.#lane.feed({ kind: "led", group: id, ...known });
     }
   }
 
-  #takeNews(): FollowingInput {
-    const states = [...this.#news].flatMap((id) => this.#leading.get(id) ?? []);
-    this.#news.clear();
+  #drainDirty(): FollowingInput {
+    const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
+    this.#dirty.clear();
     const listings = states.map((state) => ({
       ...listingOf(state),
       isFounded: state.stewardTerm === foundingTerm,
@@ -192,7 +192,7 @@ export class Following {
 
   /** Handles a message from a peer. Throws WireError if the payload is malformed. */
   receive(from: NodeId, payload: Uint8Array): void {
-    this.#take(from, decodeAs(followingMessageSchema, payload));
+    this.#deliver(from, decodeAs(followingMessageSchema, payload));
   }
 
   close(): void {
@@ -202,15 +202,15 @@ export class Following {
     this.#waits.clear();
   }
 
-  #take(from: NodeId, message: FollowingMessage): void {
+  #deliver(from: NodeId, message: FollowingMessage): void {
     this.#lane.feed({ kind: "message", from, message });
   }
 
   #work(effect: FollowingEffect): Work {
-    return { kind: "do", run: () => this.#carryOut(effect) };
+    return { kind: "do", run: () => this.#execute(effect) };
   }
 
-  #carryOut(effect: FollowingEffect): void {
+  #execute(effect: FollowingEffect): void {
     switch (effect.kind) {
       case "send":
         return this.#send(effect.to, effect.message);
@@ -219,7 +219,7 @@ export class Following {
       case "refer":
         return this.#refer(effect.to, effect.group);
       case "changed":
-        return this.#takers.changed(effect.deployment, effect.debt === undefined ? [] : [effect.debt]);
+        return this.#listeners.changed(effect.deployment, effect.debt === undefined ? [] : [effect.debt]);
       case "settled":
         if (effect.late.length > 0)
           this.#ports.logger.warn("some nodes may still route connections to replicas that are stopping", {
@@ -231,7 +231,7 @@ export class Following {
   }
 
   #send(to: readonly NodeId[], message: FollowingMessage): void {
-    if (to.includes(this.#self)) this.#take(this.#self, message);
+    if (to.includes(this.#self)) this.#deliver(this.#self, message);
     const others = to.filter((node) => node !== this.#self);
     if (others.length > 0) this.#ports.peers.postEach(others, followingChannel, message);
   }

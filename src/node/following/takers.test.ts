@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Debt } from "../../core/following/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { Takers } from "./takers.ts";
+import { EndpointListeners } from "./takers.ts";
 
 const web = "d".repeat(32);
 const debtOf = (index: number): Debt => ({ to: "a".repeat(32), group: `${web}.1.00000000`, index });
@@ -26,7 +26,7 @@ function rig() {
       return () => {};
     },
   };
-  const takers = new Takers({
+  const takers = new EndpointListeners({
     ...{ clock, logger },
     current: (deployment) => ({ deployment, endpoints: undefined, isFresh: true }),
     taken: ({ index }) => void taken.push(index),

@@ -7,7 +7,7 @@ import type { Followed } from "../../core/following/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { within } from "../turn/within.ts";
+import { withTimeout } from "../turn/within.ts";
 
 /**
  * Called for each change. The returned promise is awaited before the change is acknowledged to the
@@ -15,7 +15,7 @@ import { within } from "../turn/within.ts";
  */
 export type FollowingListener = (followed: Followed) => void | Promise<void>;
 
-export interface TakersPorts {
+export interface EndpointListenersPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly current: (deployment: DeploymentId) => Followed;
@@ -23,10 +23,10 @@ export interface TakersPorts {
 }
 
 /** Equal to the leader's own timeout, after which withholding the ack achieves nothing. */
-const takenTimeoutMs = 2_000;
+const ackTimeoutMs = 2_000;
 
-export class Takers {
-  readonly #ports: TakersPorts;
+export class EndpointListeners {
+  readonly #ports: EndpointListenersPorts;
   readonly #listeners = new Set<FollowingListener>();
   readonly #last = new Set<FollowingListener>();
   /**
@@ -35,7 +35,7 @@ export class Takers {
    */
   readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: Debt[] }>();
 
-  constructor(ports: TakersPorts) {
+  constructor(ports: EndpointListenersPorts) {
     this.#ports = ports;
   }
 
@@ -60,16 +60,16 @@ export class Takers {
       return;
     }
     const followed = this.#ports.current(deployment);
-    const pending = tell(this.#listeners, followed);
+    const pending = notify(this.#listeners, followed);
     if (pending.length > 0) void this.#await(followed, pending, debts);
     else this.#finish(followed, debts);
   }
 
   #finish(followed: Followed, debts: readonly Debt[]): void {
-    const pay = (): void => debts.forEach((debt) => this.#ports.taken(debt));
-    const pending = tell(this.#last, followed);
-    if (pending.length === 0) pay();
-    else void Promise.allSettled(pending).then(pay);
+    const ack = (): void => debts.forEach((debt) => this.#ports.taken(debt));
+    const pending = notify(this.#last, followed);
+    if (pending.length === 0) ack();
+    else void Promise.allSettled(pending).then(ack);
   }
 
   async #await(followed: Followed, pending: readonly Promise<void>[], debts: readonly Debt[]): Promise<void> {
@@ -78,7 +78,7 @@ export class Takers {
     const busy = { isNews: false, debts: [] };
     this.#busy.set(deployment, busy);
     try {
-      await within(clock, takenTimeoutMs, Promise.all(pending), () => new Error("timed out"));
+      await withTimeout(clock, ackTimeoutMs, Promise.all(pending), () => new Error("timed out"));
     } catch (error) {
       logger.warn("failed to apply an endpoint change; connections may still go to removed replicas", {
         deployment,
@@ -91,7 +91,7 @@ export class Takers {
   }
 }
 
-function tell(listeners: ReadonlySet<FollowingListener>, followed: Followed): readonly Promise<void>[] {
+function notify(listeners: ReadonlySet<FollowingListener>, followed: Followed): readonly Promise<void>[] {
   return [...listeners].flatMap((listener) => {
     try {
       return listener(followed) ?? [];

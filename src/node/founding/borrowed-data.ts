@@ -2,14 +2,14 @@
 import { homesAmong } from "../../core/cohort/places/homes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 
 /**
  * Returns the node with the replica's data, or undefined if there is none. This also works while the
  * deployment is stopped.
  */
-export async function borrowedHome(
-  dataPlaces: Pick<DataPlaces, "of">,
+export async function sourceDataNode(
+  dataPlaces: Pick<DataLocations, "of">,
   {
     namespace,
     from,

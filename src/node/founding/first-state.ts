@@ -20,21 +20,21 @@ import { isNearOthers } from "../../model/place.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/template.ts";
 import { encode } from "../../wire/codec.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import { callFor, type Volunteers } from "./volunteers.ts";
+import { placementRequestFor, type OfferResults } from "./volunteers.ts";
 import type { AwaitedVersions } from "../../model/version-order.ts";
-import { borrowedHome } from "./borrowed-data.ts";
+import { sourceDataNode } from "./borrowed-data.ts";
 import type { StoreState } from "../../core/cohort/store/state.ts";
 
-export interface FirstPlacesPorts {
+export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
-  readonly dataPlaces: Pick<DataPlaces, "of">;
+  readonly dataPlaces: Pick<DataLocations, "of">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
 }
 
 /** The deployment or store to create. */
-export interface FirstSpec {
+export interface InitialSpec {
   readonly deployment: DeploymentId;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
@@ -57,7 +57,7 @@ export interface FirstSpec {
   readonly left?: { readonly state: CohortState; readonly cause: string };
 }
 
-export interface FirstPlaces {
+export interface InitialPlacement {
   /** The nodes that are awarded the first replicas, in replica order. */
   readonly places: readonly NodeId[];
   /** The nodes that already have data for its replicas. */
@@ -77,14 +77,14 @@ export interface FirstPlaces {
  * Maximum number of replicas placed at creation. With more, the bootstrap snapshot would grow and delay the
  * response.
  */
-const placesMax = 16;
+const initialPlacementsMax = 16;
 const noHomes: Homes = new Map();
 
-export async function firstPlaces(
-  { policy, dataPlaces, volumeHomes }: FirstPlacesPorts,
-  { deployment, spec, mayWait, hasBegun }: FirstSpec,
-  { offers, refusals, awaited }: Volunteers,
-): Promise<FirstPlaces> {
+export async function initialPlacement(
+  { policy, dataPlaces, volumeHomes }: InitialPlacementPorts,
+  { deployment, spec, mayWait, hasBegun }: InitialSpec,
+  { offers, refusals, awaited }: OfferResults,
+): Promise<InitialPlacement> {
   const { template, replicas } = spec;
   const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeHomes.of(volume)));
   const shared = found.filter((home) => home !== undefined);
@@ -94,14 +94,15 @@ export async function firstPlaces(
     node === undefined || (own.size > 0 && keepsOwnData(template))
       ? own
       : new Map(Array.from({ length: replicas }, (_, replica) => [replica, node]));
-  const places = policy.assign(offers, callFor(deployment, spec));
+  const places = policy.assign(offers, placementRequestFor(deployment, spec));
   const isWaiting = spec.after !== undefined && hasBegun !== true;
   // A host directory may exist on a machine that was not sampled.
   const isElsewhere = shared.length > 0 || refusals.some(({ reason }) => reason === "path");
   const isMoreImportant = refusals.some(({ displaces }) => displaces !== undefined);
   return {
     // If there is existing data, leave scheduling to the leader, which tracks the replicas that wait for it.
-    places: replicas <= placesMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
+    places:
+      replicas <= initialPlacementsMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
     homes,
     placeable: places.length,
     mayWait:
@@ -118,24 +119,24 @@ export async function firstPlaces(
 }
 
 async function ownHomes(
-  dataPlaces: Pick<DataPlaces, "of">,
+  dataPlaces: Pick<DataLocations, "of">,
   deployment: DeploymentId,
   { namespace, template, replicas }: DeploymentSpec,
 ): Promise<Homes> {
   const { from, replica = 0 } = template.oneOff ?? {};
   if (from === undefined) return homesAmong(await dataPlaces.of(deployment), replicas);
-  const node = await borrowedHome(dataPlaces, { namespace, from, replica });
+  const node = await sourceDataNode(dataPlaces, { namespace, from, replica });
   return node === undefined ? noHomes : new Map([[0, node]]);
 }
 
-export interface FirstState {
+export interface InitialState {
   readonly charter: Charter;
   readonly state: CohortState;
   /** The encoded state that each voter receives. */
   readonly snapshot: Snapshot;
 }
 
-export function firstState(
+export function initialState(
   charter: Charter,
   {
     deployment,
@@ -149,10 +150,10 @@ export function firstState(
     afterVersions,
     store,
     left,
-  }: FirstSpec,
-  { places, homes }: FirstPlaces,
+  }: InitialSpec,
+  { places, homes }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
-): FirstState {
+): InitialState {
   const { group, epoch, founder, voters } = charter;
   const state =
     left === undefined

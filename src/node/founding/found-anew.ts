@@ -17,30 +17,30 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { methods } from "../../wire/calls.ts";
 import { stateIn } from "../cohorts/log-form.ts";
-import { found, type FoundingPorts } from "./founding.ts";
-import { causeOfFounding, type NamingPorts } from "./recovery-words.ts";
+import { bootstrapCohort, type BootstrapPorts } from "./founding.ts";
+import { recoveryCause, type NamingPorts } from "./recovery-words.ts";
 
-export interface FoundAnewPorts extends FoundingPorts, Pick<NamingPorts, "view"> {}
+export interface RecoverCohortPorts extends BootstrapPorts, Pick<NamingPorts, "view"> {}
 
 /** Maximum number of live nodes to query, in addition to the voters. */
-const askedMax = 256;
-const askMs = 1_500;
+const queriedMax = 256;
+const queryTimeoutMs = 1_500;
 
-export async function gatherRemains(
-  { peers, fleet, logger }: FoundAnewPorts,
+export async function gatherSurvivingState(
+  { peers, fleet, logger }: RecoverCohortPorts,
   { deployment, voters }: Extract<Question, { readonly kind: "gather" }>,
 ): Promise<Answer> {
-  const toAsk = () => fleet().alive.filter(({ id }, at) => at < askedMax || voters.includes(id));
+  const toAsk = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
   const asked = toAsk();
   const calls = peers.callEach(
     asked.map(({ id }) => id),
     methods.remains,
     { deployment },
-    askMs,
+    queryTimeoutMs,
   );
   const remains: NodeRemains[] = [];
   const silent: NodeId[] = [];
-  const heard = asked.map(async ({ id: node, name }, at) => {
+  const responses = asked.map(async ({ id: node, name }, at) => {
     try {
       const { newest, held } = await defined(calls[at], "a call for each machine");
       remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, held });
@@ -52,7 +52,7 @@ export async function gatherRemains(
       silent.push(node);
     }
   });
-  await Promise.all(heard);
+  await Promise.all(responses);
   // A6: a voter that has returned in the meantime must not count as lost, because its log may be the newest.
   for (const { id } of toAsk()) if (!asked.some((node) => node.id === id)) silent.push(id);
   return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
@@ -64,7 +64,10 @@ export function readNewest({ charter, newest }: Extract<Question, { readonly kin
   return { kind: "read", known: charterWithDeclaration(state), isExclusive: spec.guarantee === "exclusive" };
 }
 
-export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outcome<WriteAnswer, Problem>> {
+export async function recoverCohort(
+  ports: RecoverCohortPorts,
+  left: Left,
+): Promise<Outcome<WriteAnswer, Problem>> {
   const { charter, newest, remains } = left;
   const known =
     newest === undefined
@@ -72,8 +75,8 @@ export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outc
       : withRuns(stateIn(newest.state), charter, newest.node);
   const state = withHeld(known, remains);
   const { spec, templateHash, epoch, deployment } = state;
-  const cause = causeOfFounding(ports, left);
-  const outcome = await found(ports, {
+  const cause = recoveryCause(ports, left);
+  const outcome = await bootstrapCohort(ports, {
     ...{ deployment, spec, templateHash, epoch: epoch + 1, volunteers: undefined },
     ...{ requestId: "anew", mayWait: true, hasBegun: true, isOpen: true },
     left: { state, cause },

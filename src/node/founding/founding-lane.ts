@@ -15,9 +15,9 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Directory } from "../fleet/directory.ts";
-import { askWitnesses, type WitnessPorts } from "./witnesses.ts";
+import { queryWitnesses, type WitnessPorts } from "./witnesses.ts";
 
-export interface FoundingLanePorts extends WitnessPorts {
+export interface BootstrapDriverPorts extends WitnessPorts {
   readonly directory: Directory;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -30,7 +30,7 @@ export type RoleEffect = Exclude<
   { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
 >;
 
-export interface FoundingLaneOptions {
+export interface BootstrapDriverOptions {
   readonly isFleetKnown: () => boolean;
   /** Returns true once this node is no longer responsible for the bootstrap. */
   readonly isOver?: () => boolean;
@@ -39,7 +39,7 @@ export interface FoundingLaneOptions {
    * by the bootstrap node for one by their leader.
    */
   readonly isElected?: (group: GroupId) => boolean;
-  readonly carryOut: (effect: RoleEffect) => Promise<void>;
+  readonly runEffect: (effect: RoleEffect) => Promise<void>;
   /** Called if the bootstrap ends without a result. */
   readonly failed: (error: unknown) => void;
 }
@@ -47,9 +47,9 @@ export interface FoundingLaneOptions {
 const searchPauseMs = 20;
 const abandonTimeoutMs = 1_500;
 
-export class FoundingLane {
-  readonly #ports: FoundingLanePorts;
-  readonly #options: FoundingLaneOptions;
+export class BootstrapDriver {
+  readonly #ports: BootstrapDriverPorts;
+  readonly #options: BootstrapDriverOptions;
   readonly #machine: FoundingMachine;
   readonly #effects: FoundingEffect[] = [];
   #isRunning = false;
@@ -57,7 +57,7 @@ export class FoundingLane {
   #cancelTimer: (() => void) | undefined;
   #directoryError: unknown;
 
-  constructor(ports: FoundingLanePorts, options: FoundingLaneOptions) {
+  constructor(ports: BootstrapDriverPorts, options: BootstrapDriverOptions) {
     this.#ports = ports;
     this.#options = options;
     this.#machine = new FoundingMachine(ports.peers.self);
@@ -82,7 +82,7 @@ export class FoundingLane {
   async #run(): Promise<void> {
     this.#isRunning = true;
     for (let next = this.#effects.shift(); next !== undefined; next = this.#effects.shift()) {
-      this.#carryOut(next).catch((error: unknown) => this.#fail(error));
+      this.#runEffect(next).catch((error: unknown) => this.#fail(error));
       // Yield, so that an effect's work is queued in the node's turn before the next effect starts.
       await Promise.resolve();
     }
@@ -101,24 +101,24 @@ export class FoundingLane {
     this.#cancelTimer =
       deadline === undefined
         ? undefined
-        : this.#ports.clock.at(deadline, () => this.#goOn({ kind: "timeout" }));
+        : this.#ports.clock.at(deadline, () => this.#advance({ kind: "timeout" }));
   }
 
-  #goOn(input: FoundingInput): void {
+  #advance(input: FoundingInput): void {
     if (this.#isClosed) return;
     if (this.#options.isOver?.() === true)
       this.#fail(new Error("this node is no longer responsible for creating the cohort"));
     else this.feed(input);
   }
 
-  async #carryOut(effect: FoundingEffect): Promise<void> {
+  async #runEffect(effect: FoundingEffect): Promise<void> {
     switch (effect.kind) {
       case "search":
         return this.#search();
       case "ask-witnesses":
-        return this.#goOn({
+        return this.#advance({
           kind: "witnessed",
-          testimonies: await askWitnesses(this.#ports, effect.deployment),
+          testimonies: await queryWitnesses(this.#ports, effect.deployment),
         });
       case "claim":
         return this.#claim(effect.charter);
@@ -127,30 +127,30 @@ export class FoundingLane {
       case "abandon":
         return this.#abandon(effect.charter);
       default:
-        return this.#options.carryOut(effect);
+        return this.#options.runEffect(effect);
     }
   }
 
   async #search(): Promise<void> {
     while (!this.#isClosed && !this.#options.isFleetKnown() && this.#options.isOver?.() !== true)
       await pause(this.#ports.clock, searchPauseMs);
-    this.#goOn({ kind: "fleet-met" });
+    this.#advance({ kind: "fleet-met" });
   }
 
   async #claim(charter: Charter): Promise<void> {
-    const claim = await this.#asked(this.#ports.directory.claim(charter));
+    const claim = await this.#orUndefined(this.#ports.directory.claim(charter));
     const { alive, suspect } = this.#ports.fleet();
     const idsOf = (members: readonly { readonly id: NodeId }[]) => members.map(({ id }) => id);
     this.feed({ kind: "claimed", claim, alive: idsOf(alive), suspect: idsOf(suspect) });
   }
 
   async #publish(charter: Charter): Promise<void> {
-    const seen = await this.#asked(this.#ports.directory.publish(charter));
+    const seen = await this.#orUndefined(this.#ports.directory.publish(charter));
     this.feed({ kind: "charter-seen", charter: seen });
   }
 
   /** Resolves to undefined if the directory call fails, for example because the local disk is too slow. */
-  async #asked<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
+  async #orUndefined<Result>(answer: Promise<Result>): Promise<Result | undefined> {
     try {
       return await answer;
     } catch (error) {

@@ -7,17 +7,17 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { callFor, type Volunteers } from "./volunteers.ts";
+import { placementRequestFor, type OfferResults } from "./volunteers.ts";
 import { cohortWords, isStore } from "../../model/store.ts";
 
-export interface AskedFor {
+export interface RequestedDeployment {
   readonly deployment: DeploymentId;
   readonly spec: DeploymentSpec;
 }
 
 type Policy = Pick<PlacementPolicy, "explain">;
 
-export function fullProblem(spec: DeploymentSpec): Problem {
+export function namespaceFullProblem(spec: DeploymentSpec): Problem {
   return {
     code: "conflict",
     message: `${deploymentName(spec)} was not created: the namespace ${spec.namespace} has reached its limit of 9,000 deployments`,
@@ -25,8 +25,12 @@ export function fullProblem(spec: DeploymentSpec): Problem {
   };
 }
 
-export function unplaceableProblem(policy: Policy, asked: AskedFor, { refusals }: Volunteers): Problem {
-  const { lines } = policy.explain(refusals, [], callFor(asked.deployment, asked.spec));
+export function unplaceableProblem(
+  policy: Policy,
+  asked: RequestedDeployment,
+  { refusals }: OfferResults,
+): Problem {
+  const { lines } = policy.explain(refusals, [], placementRequestFor(asked.deployment, asked.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
   const next = isMisplaced
     ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
@@ -38,7 +42,7 @@ export function unplaceableProblem(policy: Policy, asked: AskedFor, { refusals }
   };
 }
 
-export function nobodyProblem(spec: DeploymentSpec, failure: string | undefined): Problem {
+export function noResponseProblem(spec: DeploymentSpec, failure: string | undefined): Problem {
   const because = failure === undefined ? "" : ` (${failure})`;
   return {
     code: "unreachable",
@@ -61,7 +65,7 @@ export function unwitnessedProblem(
 }
 
 /** Converts a failure reported by the bootstrap state machine into an API error. */
-export function obstacleProblem(
+export function bootstrapProblem(
   spec: DeploymentSpec,
   obstacle: Exclude<Obstacle, { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }>,
 ): Problem {
@@ -104,11 +108,11 @@ export function obstacleProblem(
 
 export function waitingNote(
   policy: Policy,
-  { deployment, spec }: AskedFor,
+  { deployment, spec }: RequestedDeployment,
   placeable: number,
-  { refusals, offers, awaited }: Volunteers,
+  { refusals, offers, awaited }: OfferResults,
 ): string {
-  const { lines } = policy.explain(refusals, offers, callFor(deployment, spec));
+  const { lines } = policy.explain(refusals, offers, placementRequestFor(deployment, spec));
   const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
   return `${spec.replicas - placeable} of ${spec.replicas} replicas are not scheduled yet: ${[...lines, ...away].join("; ")}`;
 }

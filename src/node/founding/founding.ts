@@ -20,37 +20,37 @@ import { protocolOfSpec } from "../../model/protocol.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/calls.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import {
-  firstPlaces,
-  firstState,
-  type FirstPlaces,
-  type FirstPlacesPorts,
-  type FirstSpec,
-  type FirstState,
+  initialPlacement,
+  initialState,
+  type InitialPlacement,
+  type InitialPlacementPorts,
+  type InitialSpec,
+  type InitialState,
 } from "./first-state.ts";
-import { FoundingLane, type RoleEffect } from "./founding-lane.ts";
+import { BootstrapDriver, type RoleEffect } from "./founding-lane.ts";
 import {
-  fullProblem,
-  nobodyProblem,
-  obstacleProblem,
+  namespaceFullProblem,
+  noResponseProblem,
+  bootstrapProblem,
   unplaceableProblem,
   unwitnessedProblem,
   waitingNote,
 } from "./founding-words.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { WitnessPorts } from "./witnesses.ts";
-import { callForVolunteers, type Volunteers, type VolunteersPorts } from "./volunteers.ts";
+import { requestOffers, type OfferResults, type OfferRequestPorts } from "./volunteers.ts";
 
-export interface FoundingPorts extends VolunteersPorts, FirstPlacesPorts, WitnessPorts {
+export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
   readonly directory: Directory;
   readonly groups: Groups;
   readonly entropy: Entropy;
-  readonly dataPlaces: DataPlaces;
-  readonly volumeHomes: Pick<VolumeHomes, "of" | "giveUp">;
+  readonly dataPlaces: DataLocations;
+  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly namespaces: Pick<Namespaces, "admit">;
   /**
    * True while this node is searching for its fleet. A deployment that it does not know may then still exist.
@@ -58,47 +58,47 @@ export interface FoundingPorts extends VolunteersPorts, FirstPlacesPorts, Witnes
   readonly isSearching: () => boolean;
 }
 
-export interface FoundingRequest extends FirstSpec {
+export interface BootstrapRequest extends InitialSpec {
   /** The tombstone's epoch plus one, or 1 if there is no tombstone. */
   readonly epoch: number;
   /** The responses to the request for offers, if it was already sent. */
-  readonly volunteers: Promise<Volunteers> | undefined;
+  readonly volunteers: Promise<OfferResults> | undefined;
   /** Creates a new namespace as open, because it was open before the restore. */
   readonly isOpen?: true;
 }
 
-const foundTimeoutMs = 1_500;
+const bootstrapTimeoutMs = 1_500;
 
-export async function found(
-  ports: FoundingPorts,
-  request: FoundingRequest,
+export async function bootstrapCohort(
+  ports: BootstrapPorts,
+  request: BootstrapRequest,
 ): Promise<Outcome<WriteAnswer, Problem>> {
-  return new Sponsor(ports, request).answer();
+  return new BootstrapNode(ports, request).result();
 }
 
-class Sponsor {
-  readonly #ports: FoundingPorts;
-  readonly #request: FoundingRequest;
-  readonly #lane: FoundingLane;
-  readonly #answer = Promise.withResolvers<Outcome<WriteAnswer, Problem>>();
-  #volunteers: Volunteers | undefined;
-  #first: FirstPlaces | undefined;
-  #founded: FirstState | undefined;
+class BootstrapNode {
+  readonly #ports: BootstrapPorts;
+  readonly #request: BootstrapRequest;
+  readonly #lane: BootstrapDriver;
+  readonly #result = Promise.withResolvers<Outcome<WriteAnswer, Problem>>();
+  #volunteers: OfferResults | undefined;
+  #first: InitialPlacement | undefined;
+  #initialState: InitialState | undefined;
   /** The error behind the `objected` input that the state machine received. */
   #objection: Problem | undefined;
 
-  constructor(ports: FoundingPorts, request: FoundingRequest) {
+  constructor(ports: BootstrapPorts, request: BootstrapRequest) {
     this.#ports = ports;
     this.#request = request;
-    this.#lane = new FoundingLane(ports, {
+    this.#lane = new BootstrapDriver(ports, {
       isFleetKnown: () => !ports.isSearching(),
       isElected: (group) => ports.groups.get(group)?.isSteward === true,
-      carryOut: (effect) => this.#carryOut(effect),
-      failed: (error) => this.#answer.reject(error),
+      runEffect: (effect) => this.#runEffect(effect),
+      failed: (error) => this.#result.reject(error),
     });
   }
 
-  async answer(): Promise<Outcome<WriteAnswer, Problem>> {
+  async result(): Promise<Outcome<WriteAnswer, Problem>> {
     const { deployment, epoch, spec, left } = this.#request;
     const random = Buffer.from(this.#ports.entropy.bytes(4)).toString("hex");
     const { namespace, name } = spec;
@@ -115,7 +115,7 @@ class Sponsor {
       ...ancestry,
       ...declaration,
     });
-    return this.#answer.promise;
+    return this.#result.promise;
   }
 
   /**
@@ -132,34 +132,34 @@ class Sponsor {
     return declaration === undefined ? {} : { declaration };
   }
 
-  async #carryOut(effect: RoleEffect): Promise<void> {
+  async #runEffect(effect: RoleEffect): Promise<void> {
     switch (effect.kind) {
       case "call":
-        return this.#call(effect.isAgain);
+        return this.#requestOffers(effect.isAgain);
       case "admit":
         return this.#admit();
       case "found":
-        return this.#found(effect);
+        return this.#bootstrapCohort(effect);
       case "award":
         return this.#award();
       case "lead":
         return this.#lead(effect.node);
       case "accept":
-        return this.#answer.resolve(ok(this.#accepted(effect.charter)));
+        return this.#result.resolve(ok(this.#accepted(effect.charter)));
       case "refuse":
         return this.#refuse(effect.obstacle);
     }
   }
 
-  async #call(isAgain: boolean): Promise<void> {
+  async #requestOffers(isAgain: boolean): Promise<void> {
     const { deployment, spec } = this.#request;
     const asked = isAgain ? undefined : this.#request.volunteers;
-    if (this.#ports.directory.isFull(spec.namespace)) return this.#object(fullProblem(spec));
-    const volunteers = await (asked ?? callForVolunteers(this.#ports, deployment, spec, isAgain));
-    const first = await firstPlaces(this.#ports, this.#request, volunteers);
+    if (this.#ports.directory.isFull(spec.namespace)) return this.#object(namespaceFullProblem(spec));
+    const volunteers = await (asked ?? requestOffers(this.#ports, deployment, spec, isAgain));
+    const first = await initialPlacement(this.#ports, this.#request, volunteers);
     this.#volunteers = volunteers;
     this.#first = first;
-    const nodes = this.#staying(this.#knowing(volunteers.answered));
+    const nodes = this.#withoutLeaving(this.#withProtocolSupport(volunteers.answered));
     const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
@@ -169,7 +169,7 @@ class Sponsor {
    * Filters out nodes whose release is too old for the spec. One may have joined since the deployment was
    * first declared.
    */
-  #knowing(nodes: readonly NodeId[]): readonly NodeId[] {
+  #withProtocolSupport(nodes: readonly NodeId[]): readonly NodeId[] {
     const { spec, left } = this.#request;
     const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
     const behind = this.#ports.fleet().alive.filter((node) => !knows(node, version));
@@ -180,10 +180,10 @@ class Sponsor {
    * Filters out leaving nodes, unless no others remain. Such a node does not know about this bootstrap, and
    * may be gone before the cohort can replace it as a voter.
    */
-  #staying(nodes: readonly NodeId[]): readonly NodeId[] {
+  #withoutLeaving(nodes: readonly NodeId[]): readonly NodeId[] {
     const leaving = this.#ports.membership.everybody().filter(({ meta }) => meta.condition === "leaving");
-    const staying = nodes.filter((node) => !leaving.some(({ id }) => id === node));
-    return staying.length > 0 ? staying : nodes;
+    const withoutLeaving = nodes.filter((node) => !leaving.some(({ id }) => id === node));
+    return withoutLeaving.length > 0 ? withoutLeaving : nodes;
   }
 
   async #admit(): Promise<void> {
@@ -199,12 +199,12 @@ class Sponsor {
   }
 
   /** Sends the same initial state to all voters: first to the others, then to this node. */
-  #found({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
+  #bootstrapCohort({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the initial placement");
-    this.#founded ??= firstState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
-    const request = { charter, snapshot: this.#founded.snapshot, lead };
-    const calls = peers.callEach(nodes, methods.found, request, foundTimeoutMs);
+    this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
+    const request = { charter, snapshot: this.#initialState.snapshot, lead };
+    const calls = peers.callEach(nodes, methods.found, request, bootstrapTimeoutMs);
     for (const [at, node] of nodes.entries())
       defined(calls[at], "a call for each node").then(
         () => this.#lane.feed({ kind: "durable", node }),
@@ -221,7 +221,7 @@ class Sponsor {
     const { peers, logger } = this.#ports;
     // In a recovery, the new leader takes care of the existing promises.
     if (this.#request.left !== undefined) return;
-    const { state, charter } = defined(this.#founded, "the initial state");
+    const { state, charter } = defined(this.#initialState, "the initial state");
     const { group, deployment, epoch, founder, voters } = charter;
     const { place } = state.spec;
     const cohort = {
@@ -229,17 +229,17 @@ class Sponsor {
       ...(place === undefined ? {} : { place }),
     };
     for (const [node, promises] of firstAwards(state))
-      peers.call(node, methods.award, { cohort, promises }, foundTimeoutMs).catch((error: unknown) => {
+      peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {
         logger.debug("failed to send an initial award", { node, error: String(error) });
       });
   }
 
   #lead(node: NodeId): void {
     const { peers, groups, logger } = this.#ports;
-    const { state, charter } = defined(this.#founded, "the initial state");
+    const { state, charter } = defined(this.#initialState, "the initial state");
     const { group } = charter;
     if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
-    peers.call(node, methods.lead, { group }, foundTimeoutMs).catch((error: unknown) => {
+    peers.call(node, methods.lead, { group }, bootstrapTimeoutMs).catch((error: unknown) => {
       // Without this call, the voters elect a leader themselves shortly afterwards.
       logger.debug("failed to reach the first leader", { node, error: String(error) });
     });
@@ -260,16 +260,16 @@ class Sponsor {
     this.#lane.close();
     const { directoryError } = this.#lane;
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
-      return this.#answer.reject(directoryError);
-    this.#answer.resolve(refused(this.#problemOf(obstacle)));
+      return this.#result.reject(directoryError);
+    this.#result.resolve(refused(this.#problemOf(obstacle)));
   }
 
   #problemOf(obstacle: Obstacle): Problem {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
     if (obstacle.kind === "unwitnessed")
       return unwitnessedProblem(this.#request.spec, obstacle.silent, this.#ports.membership.everybody());
-    if (obstacle.kind === "nobody") return nobodyProblem(this.#request.spec, this.#volunteers?.failure);
-    if (obstacle.kind !== "unplaceable") return obstacleProblem(this.#request.spec, obstacle);
+    if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#volunteers?.failure);
+    if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);
     return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#volunteers, "volunteers"));
   }
 }

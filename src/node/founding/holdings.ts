@@ -24,7 +24,7 @@ export interface HoldingsPorts {
   readonly directory: Directory;
 }
 
-export function hereOf({ groups, book: promiseTable }: HoldingsPorts, group: GroupId): Here {
+export function localStateOf({ groups, book: promiseTable }: HoldingsPorts, group: GroupId): Here {
   const member = groups.get(group);
   const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {
@@ -66,9 +66,16 @@ function keptOf({
   standing,
   isSteward,
   isCurrentSteward,
-  isHeadless,
+  isLeaderless,
 }: Group): Survey["members"][number] {
-  return { serial, charter, isSteward, isCurrentSteward, isHeadless, isUntouched: isUntouched(standing) };
+  return {
+    serial,
+    charter,
+    isSteward,
+    isCurrentSteward,
+    isHeadless: isLeaderless,
+    isUntouched: isUntouched(standing),
+  };
 }
 
 function memberOf(member: Group): Member {

@@ -6,23 +6,23 @@
  * they respond.
  */
 import type { Group } from "../cohorts/group.ts";
-import { FoundingLane, type FoundingLanePorts } from "./founding-lane.ts";
+import { BootstrapDriver, type BootstrapDriverPorts } from "./founding-lane.ts";
 
-export interface LateFoundingPorts extends FoundingLanePorts {
-  readonly membership: FoundingLanePorts["membership"] & { readonly isSettled: boolean };
+export interface LateBootstrapPorts extends BootstrapDriverPorts {
+  readonly membership: BootstrapDriverPorts["membership"] & { readonly isSettled: boolean };
 }
 
 /**
  * Resolves to true, and publishes the cohort, if it is the deployment's valid one. If another cohort is, this
  * one is cancelled. Also resolves to false if this node loses leadership first. Never rejects.
  */
-export async function settleFounding(ports: LateFoundingPorts, group: Group): Promise<boolean> {
+export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
   const { charter, state } = group;
   return new Promise((resolve) => {
-    const lane = new FoundingLane(ports, {
+    const lane = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
       isOver: () => !group.isSteward,
-      carryOut: async ({ kind }) => {
+      runEffect: async ({ kind }) => {
         if (kind === "refuse")
           ports.logger.info("an unconfirmed cohort was superseded and is discarded", {
             group: charter.group,

@@ -8,15 +8,15 @@ import { shortId, type GroupId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
-import { askForChange } from "../cohorts/ask-for-change.ts";
+import { requestChange } from "../cohorts/ask-for-change.ts";
 import { pollVoters } from "../cohorts/is-led.ts";
-import { askSteward } from "../cohorts/steward-route.ts";
+import { callSteward } from "../cohorts/steward-route.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import { heldOf } from "../promises/inheritance.ts";
-import { gatherRemains, readNewest, type FoundAnewPorts } from "./found-anew.ts";
+import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./found-anew.ts";
 
-export interface AnswerPorts extends FoundAnewPorts {
+export interface RecoveryQueryPorts extends RecoverCohortPorts {
   readonly book: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
   readonly machineNetwork: {
     readonly isLinked: (addresses: readonly string[]) => boolean;
@@ -26,11 +26,11 @@ export interface AnswerPorts extends FoundAnewPorts {
   readonly transport: Pick<Transport, "addresses">;
 }
 
-export const askMs = 1_000;
+export const queryTimeoutMs = 1_000;
 const settlePauseMs = 20;
 
-export async function answerTo(
-  ports: AnswerPorts,
+export async function runRecoveryQuery(
+  ports: RecoveryQueryPorts,
   group: GroupId,
   question: Exclude<Question, { readonly kind: "found-anew" }>,
 ): Promise<Answer> {
@@ -42,7 +42,7 @@ export async function answerTo(
       await groups.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":
-      await meetFleet(ports, group, question.withinMs);
+      await waitForFleet(ports, group, question.withinMs);
       return { kind };
     case "look-up": {
       const own = question.mayBeOwnCopy === true ? directory.held(question.deployment) : undefined;
@@ -54,7 +54,11 @@ export async function answerTo(
     case "poll":
       return {
         kind,
-        words: await pollVoters(peers, question.cohort, question.isPatient === true ? askMs : undefined),
+        words: await pollVoters(
+          peers,
+          question.cohort,
+          question.isPatient === true ? queryTimeoutMs : undefined,
+        ),
       };
     case "hand-over":
       return { kind, reply: await handOver(ports, group, question.to) };
@@ -62,11 +66,11 @@ export async function answerTo(
       const { charter, requestId } = question;
       return {
         kind,
-        reply: await askFor(ports, charter, { requestId, change: reminderOf(charter, peers.self) }),
+        reply: await proposeTo(ports, charter, { requestId, change: reminderOf(charter, peers.self) }),
       };
     }
     case "ask-steward":
-      return { kind, reply: await askFor(ports, question.of, question) };
+      return { kind, reply: await proposeTo(ports, question.of, question) };
     case "propose": {
       const outcome = await groups.get(group)?.change(question.requestId, question.change);
       return { kind, isTaken: outcome?.ok === true };
@@ -84,7 +88,7 @@ export async function answerTo(
       return { kind, isLinked: ports.machineNetwork.isLinked(own) };
     }
     case "gather":
-      return gatherRemains(ports, question);
+      return gatherSurvivingState(ports, question);
     case "read":
       return readNewest(question);
     default:
@@ -92,8 +96,8 @@ export async function answerTo(
   }
 }
 
-async function meetFleet(
-  { clock, membership, groups }: AnswerPorts,
+async function waitForFleet(
+  { clock, membership, groups }: RecoveryQueryPorts,
   group: GroupId,
   withinMs: number,
 ): Promise<void> {
@@ -102,14 +106,14 @@ async function meetFleet(
     await pause(clock, settlePauseMs);
 }
 
-async function handOver(ports: AnswerPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
+async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
   const { groups, book: promiseTable, peers, clock } = ports;
   const member = groups.get(group);
   const state = member?.remains()?.state ?? member?.state;
   const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
   const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
   if (state === undefined)
-    return askFor(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });
+    return proposeTo(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });
   const { spec, templateHash, pins, status } = state;
   const declared = {
     spec,
@@ -118,18 +122,18 @@ async function handOver(ports: AnswerPorts, group: GroupId, to: CohortAddress): 
     isDeleted: status !== "active",
     ...(state.job === undefined ? {} : { job: state.job }),
   };
-  return askFor(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
+  return proposeTo(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
 }
 
-async function askFor(
-  ports: AnswerPorts,
+async function proposeTo(
+  ports: RecoveryQueryPorts,
   cohort: CohortAddress,
   { requestId, change }: { readonly requestId: string; readonly change: UserChange },
 ): Promise<StewardReply> {
   const { peers, clock } = ports;
   const request = { group: cohort.group, requestId, change };
-  const answer = await askSteward(ports, cohort, clock.now() + askMs, (node, timeoutMs) =>
-    askForChange(peers, node, request, timeoutMs),
+  const answer = await callSteward(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
+    requestChange(peers, node, request, timeoutMs),
   );
   if (answer.ok) return answer.value.ok ? "taken" : "not-taken";
   return answer.error.isStale ? "forgotten" : "not-taken";

@@ -57,7 +57,7 @@ export function refusalProblem(
 }
 
 /** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
-export function causeOfFounding(ports: NamingPorts, { newest, remains, lost, voters }: Left): string {
+export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: Left): string {
   // Use the responses on which the decision was based, because membership may have changed since.
   const answered = new Set(remains.map(({ node }) => node));
   const dead = lost.filter((node) => !answered.has(node)).map((node) => nodeNameOf(ports.view, node));

@@ -22,13 +22,13 @@ import type { Problem } from "../../model/problem.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Group } from "../cohorts/group.ts";
-import { foundAnew } from "./found-anew.ts";
-import { fleetInputOf, hereOf, surveyOf, type HoldingsPorts } from "./holdings.ts";
-import { settleFounding, type LateFoundingPorts } from "./late-founding.ts";
-import { answerTo, askMs, type AnswerPorts } from "./recovery-answers.ts";
+import { recoverCohort } from "./found-anew.ts";
+import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./holdings.ts";
+import { settleBootstrap, type LateBootstrapPorts } from "./late-founding.ts";
+import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-answers.ts";
 import { logRecovery, refusalProblem } from "./recovery-words.ts";
 
-export type RecoveryPorts = AnswerPorts & HoldingsPorts & LateFoundingPorts;
+export type RecoveryPorts = RecoveryQueryPorts & HoldingsPorts & LateBootstrapPorts;
 
 type Recovered = Outcome<WriteAnswer, Problem>;
 
@@ -56,7 +56,7 @@ export class Recovery {
     this.#isClosed = true;
     this.#cancelTimer?.();
     for (const answer of this.#elected.values()) answer(false);
-    for (const answer of this.#userRequests.values()) answer(agentEnds);
+    for (const answer of this.#userRequests.values()) answer(shuttingDown);
   }
 
   fleetChanged(fleet: Members): void {
@@ -78,7 +78,7 @@ export class Recovery {
   /** Resolves to whether a member that was elected before it was confirmed may lead. Never rejects. */
   async confirm(member: Group): Promise<boolean> {
     if (this.#isClosed) return false;
-    if (isUntouched(member.standing)) return settleFounding(this.#ports, member);
+    if (isUntouched(member.standing)) return settleBootstrap(this.#ports, member);
     return new Promise((resolve) => {
       const request = ++this.#requests;
       this.#elected.set(request, resolve);
@@ -86,8 +86,8 @@ export class Recovery {
     });
   }
 
-  async byWord(charter: Charter, mayRunTwice: boolean): Promise<Recovered> {
-    if (this.#isClosed) return agentEnds;
+  async recoverManually(charter: Charter, mayRunTwice: boolean): Promise<Recovered> {
+    if (this.#isClosed) return shuttingDown;
     return new Promise((resolve) => {
       const request = ++this.#requests;
       this.#userRequests.set(request, resolve);
@@ -98,18 +98,18 @@ export class Recovery {
   #feed(input: RecoveryInput): void {
     const { clock } = this.#ports;
     if (this.#isClosed) return;
-    for (const effect of this.#machine.step(input, clock.now())) this.#carryOut(effect);
+    for (const effect of this.#machine.step(input, clock.now())) this.#runEffect(effect);
     this.#cancelTimer?.();
     const deadline = this.#machine.deadline();
     this.#cancelTimer =
       deadline === undefined ? undefined : clock.at(deadline, () => this.#feed({ kind: "timeout" }));
   }
 
-  #carryOut(effect: RecoveryEffect): void {
+  #runEffect(effect: RecoveryEffect): void {
     const { groups, book: promiseTable, peers, machineNetwork, logger } = this.#ports;
     switch (effect.kind) {
       case "ask":
-        return void this.#ask(effect);
+        return void this.#query(effect);
       case "survey":
         return queueMicrotask(() => this.#survey());
       case "stand":
@@ -119,7 +119,7 @@ export class Recovery {
       case "tell-steward": {
         const { steward, group, requestId, change } = effect;
         const request = { group, requestId, change, isRelayed: true };
-        return void peers.call(steward, methods.change, request, askMs).catch(() => undefined);
+        return void peers.call(steward, methods.change, request, queryTimeoutMs).catch(() => undefined);
       }
       case "probe-gateways":
         return machineNetwork.askGateways();
@@ -145,27 +145,31 @@ export class Recovery {
    * Runs a query. `here` is read synchronously with the step that receives it, so nothing can change before
    * that step's effects start.
    */
-  async #ask({ ticket, group, question }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
+  async #query({
+    ticket,
+    group,
+    question,
+  }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
     let input: RecoveryInput;
     try {
-      const answer = await this.#answerTo(group, question);
-      input = { kind: "answer", ticket, answer, here: hereOf(this.#ports, group) };
+      const answer = await this.#runQuery(group, question);
+      input = { kind: "answer", ticket, answer, here: localStateOf(this.#ports, group) };
     } catch (error) {
       input = { kind: "failed", ticket, error: String(error) };
     }
     this.#feed(input);
   }
 
-  async #answerTo(group: GroupId, question: Question): Promise<Answer> {
-    if (question.kind !== "found-anew") return answerTo(this.#ports, group, question);
-    const founding = foundAnew(this.#ports, question.left);
+  async #runQuery(group: GroupId, question: Question): Promise<Answer> {
+    if (question.kind !== "found-anew") return runRecoveryQuery(this.#ports, group, question);
+    const founding = recoverCohort(this.#ports, question.left);
     if (question.request !== undefined) reply(this.#userRequests, question.request, founding);
     const outcome = await founding;
     return { kind: "found-anew", refusal: outcome.ok ? undefined : outcome.error.message };
   }
 }
 
-const agentEnds: Recovered = refused({
+const shuttingDown: Recovered = refused({
   code: "unreachable",
   message: "the agent is shutting down",
   next: "use another node",

@@ -14,10 +14,10 @@ import { callNeedsOf } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
-import { judged } from "../fleet/fleet-picture.ts";
+import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
 import type { Peers } from "../peers/peers.ts";
 
-export interface VolunteersPorts {
+export interface OfferRequestPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -26,7 +26,7 @@ export interface VolunteersPorts {
   readonly membership: { everybody(): readonly MemberRecord[] };
 }
 
-export interface Volunteers {
+export interface OfferResults {
   readonly offers: readonly Offer[];
   readonly refusals: readonly Refusal[];
   /** All nodes that responded, those with offers first. */
@@ -42,23 +42,23 @@ export interface Volunteers {
 /** The first timeout is short, because one unresponsive machine delays every creation by that much. */
 const timeoutsMs = { first: 400, again: 3_200 };
 
-export function callFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
+export function placementRequestFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
   return { deployment, count: Math.max(1, spec.replicas), ...callNeedsOf(spec) };
 }
 
 /** Resolves once every sampled node has responded or timed out. Never rejects, and reserves nothing. */
-export async function callForVolunteers(
-  ports: VolunteersPorts,
+export async function requestOffers(
+  ports: OfferRequestPorts,
   deployment: DeploymentId,
   spec: DeploymentSpec,
   isAgain = false,
-): Promise<Volunteers> {
-  const request = callFor(deployment, spec);
+): Promise<OfferResults> {
+  const request = placementRequestFor(deployment, spec);
   const timeoutMs = isAgain ? timeoutsMs.again : timeoutsMs.first;
-  const { first: drawn } = ports.policy.sample(ports.fleet().alive, request);
+  const { first: sampled } = ports.policy.sample(ports.fleet().alive, request);
   // Always include this node if the spec mounts a host directory, because the user usually means this
   // machine.
-  const first = request.paths === undefined ? drawn : [...new Set([ports.peers.self, ...drawn])];
+  const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
   const answers = new Map<NodeId, CallAnswer>();
   let failure: string | undefined;
   const pending = first.map(async (node) => {
@@ -86,9 +86,9 @@ export async function callForVolunteers(
   const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
   const awaited = ports.membership
     .everybody()
-    .map((member) => judged(member, ports.peers.self))
+    .map((member) => withEffectiveStatus(member, ports.peers.self))
     .filter(({ id, status }) => !answers.has(id) && (status !== "alive" || first.includes(id)))
-    .filter((member) => !isHopeless && wouldDo(member, request));
+    .filter((member) => !isHopeless && wouldFit(member, request));
   return {
     awaited: awaited.map(({ name }) => name).toSorted(),
     offers,
@@ -102,7 +102,7 @@ export async function callForVolunteers(
  * Returns true if the member would be suitable once it is back. Its full capacity counts, because its
  * replicas may have moved elsewhere by then.
  */
-function wouldDo({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
+function wouldFit({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
   const { condition, labels, taints = [] } = meta;
   if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
     return false;

@@ -14,23 +14,23 @@ export interface WitnessPorts {
   readonly membership: { everybody(): readonly MemberRecord[] };
 }
 
-const answerTimeoutMs = 400;
+const responseTimeoutMs = 400;
 /**
  * Maximum number of nodes to query. It is large enough to include some older machines even after many were
  * added at once.
  */
-const askedMax = 256;
+const queriedMax = 256;
 
 /** Returns one result per queried node, the nearest node first. */
-export async function askWitnesses(
+export async function queryWitnesses(
   { peers, membership }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly Testimony[]> {
   const members = membership.everybody().filter(({ status }) => status !== "left");
-  const asked = nearestIds(deployment, members.map(({ id }) => id).toSorted(), askedMax);
+  const asked = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
   const testimonies = asked.map(async (node): Promise<Testimony> => {
     try {
-      const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, answerTimeoutMs);
+      const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };
       return { node, kind: isNew === true ? "new" : "none" };
     } catch {

@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createFleet, foundFleet } from "./found.ts";
+import { createFleet, bootstrapFleet } from "./found.ts";
 import { loadIdentity } from "./identity.ts";
 import { nodeIdOfKey } from "./keys.ts";
 
@@ -65,9 +65,9 @@ test.skipIf(!hasOpenssl)("openssl verifies the certificates under the strict rul
 test("a second fleet cannot be created in the same directory", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-founding-"));
   try {
-    const identity = await foundFleet(directory, { name: "muster", nowMs });
+    const identity = await bootstrapFleet(directory, { name: "muster", nowMs });
     expect(await loadIdentity(directory)).toEqual(identity);
-    await expect(foundFleet(directory, { name: "muster", nowMs })).rejects.toThrow(
+    await expect(bootstrapFleet(directory, { name: "muster", nowMs })).rejects.toThrow(
       `cannot create a fleet in ${directory}: ${directory}/identity already holds an identity`,
     );
   } finally {

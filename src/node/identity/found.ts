@@ -15,7 +15,7 @@ interface FleetOptions {
  * Creates a fleet and saves the identity of its first member in the data directory. Rejects with
  * IdentityError `failed`.
  */
-export async function foundFleet(dataDirectory: string, options: FleetOptions): Promise<Identity> {
+export async function bootstrapFleet(dataDirectory: string, options: FleetOptions): Promise<Identity> {
   try {
     return saveIdentity(dataDirectory, await createFleet(options));
   } catch (cause) {

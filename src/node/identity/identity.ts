@@ -70,7 +70,7 @@ const fileNames = {
 };
 
 /** Deletes the identity from the data directory, durably. */
-export function forgetIdentity(dataDirectory: string): void {
+export function deleteIdentity(dataDirectory: string): void {
   rmSync(join(dataDirectory, identityDirectory), { recursive: true, force: true });
   sync(dataDirectory);
 }
@@ -89,7 +89,7 @@ export function copyMessage(dataDirectory: string, original: string): string {
 }
 
 /** Marks this machine as a clone, so that the next start fails with `copied`. */
-export function disownIdentity(dataDirectory: string, original: string): void {
+export function markIdentityAsClone(dataDirectory: string, original: string): void {
   const path = join(dataDirectory, identityDirectory, fileNames.copyOf);
   writeFileSync(path, `${original}\n`, { mode: 0o600 });
 }

@@ -7,39 +7,40 @@ import type { MadeInvite } from "../../model/views.ts";
 import type { Store } from "../../ports/store.ts";
 import { endingInviteSchema, madeInviteSchema } from "../../wire/invites.ts";
 import type { Invite, NewInvite } from "./invite.ts";
-import { NotedList } from "./noted-list.ts";
+import { ExpiringList } from "./noted-list.ts";
 
-export interface EndingInvite {
+export interface ExpiringInvite {
   readonly id: string;
   readonly expiresAtMs: number;
 }
 
 export class InviteStore {
-  readonly #made: NotedList<MadeInvite>;
-  readonly #spent: NotedList<EndingInvite & { readonly publicKey: string }>;
-  readonly #takenBack: NotedList<EndingInvite>;
+  readonly #created: ExpiringList<MadeInvite>;
+  readonly #spent: ExpiringList<ExpiringInvite & { readonly publicKey: string }>;
+  readonly #revoked: ExpiringList<ExpiringInvite>;
 
   constructor(store: Pick<Store, "get" | "commit">) {
-    this.#made = new NotedList(store, { key: "made-invites", entry: madeInviteSchema });
-    this.#spent = new NotedList(store, {
+    this.#created = new ExpiringList(store, { key: "made-invites", entry: madeInviteSchema });
+    this.#spent = new ExpiringList(store, {
       key: "spent-invites",
       entry: v.object({ ...endingInviteSchema.entries, publicKey: v.string() }),
     });
-    this.#takenBack = new NotedList(store, { key: "invites-taken-back", entry: endingInviteSchema });
+    this.#revoked = new ExpiringList(store, { key: "invites-taken-back", entry: endingInviteSchema });
   }
 
   /** Records a new invite, and returns its token and expiry. */
-  async note({ token, made }: NewInvite): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
-    await this.#made.add(made, made.madeAtMs);
-    return { token, expiresAtMs: made.expiresAtMs };
+  async record({
+    token,
+    made: created,
+  }: NewInvite): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
+    await this.#created.add(created, created.madeAtMs);
+    return { token, expiresAtMs: created.expiresAtMs };
   }
 
   /** Returns the invites that this member created and that are still valid. */
-  async good(nowMs: number): Promise<readonly MadeInvite[]> {
-    const over = new Set(
-      [...(await this.#spent.all()), ...(await this.#takenBack.all())].map(({ id }) => id),
-    );
-    return (await this.#made.all()).filter(({ id, expiresAtMs }) => expiresAtMs >= nowMs && !over.has(id));
+  async listValid(nowMs: number): Promise<readonly MadeInvite[]> {
+    const over = new Set([...(await this.#spent.all()), ...(await this.#revoked.all())].map(({ id }) => id));
+    return (await this.#created.all()).filter(({ id, expiresAtMs }) => expiresAtMs >= nowMs && !over.has(id));
   }
 
   /**
@@ -51,11 +52,11 @@ export class InviteStore {
     return (await this.#spent.add({ id, expiresAtMs, publicKey }, nowMs)).publicKey === publicKey;
   }
 
-  async takeBack({ id, expiresAtMs }: EndingInvite, nowMs: number): Promise<void> {
-    await this.#takenBack.add({ id, expiresAtMs }, nowMs);
+  async revoke({ id, expiresAtMs }: ExpiringInvite, nowMs: number): Promise<void> {
+    await this.#revoked.add({ id, expiresAtMs }, nowMs);
   }
 
-  takenBack(): Promise<readonly EndingInvite[]> {
-    return this.#takenBack.all();
+  revoked(): Promise<readonly ExpiringInvite[]> {
+    return this.#revoked.all();
   }
 }

@@ -126,12 +126,15 @@ export function verifyInvite(
   if (!isSignedText(fleet.key, purposes.get(head) ?? "", body, Buffer.from(signature, "base64url")))
     throw new IdentityError("bad-token", "the invite was not signed by this fleet");
   if (fleet.nowMs > invite.expiresAtMs)
-    throw voidInvite("expired", `the invite expired at ${new Date(invite.expiresAtMs).toISOString()}`);
+    throw invalidInviteError(
+      "expired",
+      `the invite expired at ${new Date(invite.expiresAtMs).toISOString()}`,
+    );
   return invite;
 }
 
 /** Returns the error for an invite that no member may accept. */
-export function voidInvite(code: "expired" | "refused", why: string): IdentityError {
+export function invalidInviteError(code: "expired" | "refused", why: string): IdentityError {
   const message = `${why}; create a new one with ${commandName("invite")}`;
   return new IdentityError(code, message, { isObjection: true });
 }

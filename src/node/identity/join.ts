@@ -22,7 +22,7 @@ import {
   type Identity,
 } from "./identity.ts";
 import { IdentityError } from "./identity-error.ts";
-import { parseInvite, verifyInvite, voidInvite, type Invite } from "./invite.ts";
+import { parseInvite, verifyInvite, invalidInviteError, type Invite } from "./invite.ts";
 import { createKeyPem, isSignedText, parsePublicKey, publicKeyOf, signText } from "./keys.ts";
 import type { InviteStore } from "./invite-book.ts";
 
@@ -48,9 +48,9 @@ export type JoinDial = (
 ) => Promise<Uint8Array>;
 
 /** Timeout for the member at one address to respond. */
-const reachMs = 5_000;
+const dialTimeoutMs = 5_000;
 /** How long to retry unresponsive members. Machines that boot together keep each other waiting. */
-const silenceMs = 20_000;
+const retryWindowMs = 20_000;
 /** How long other members have to object after the first one has admitted the machine. */
 const objectionMs = 1_000;
 const purpose = "muster join 1";
@@ -71,7 +71,7 @@ const requestSchema = v.object({
    */
   knowsKeyChanges: v.exactOptional(v.boolean()),
 });
-const answerSchema = v.object({
+const responseSchema = v.object({
   certificatePem: v.string(),
   rootPem: v.string(),
   issuingKeyPem: v.string(),
@@ -129,10 +129,10 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
   const addresses = [...new Set(options.addresses.length > 0 ? options.addresses : invite.addresses)];
   const { fingerprint } = invite;
   const kin = known === undefined ? {} : { kin: fingerprintOf(known.chain.founding.rootPem) };
-  const { address, answer } = await patientAnswer(addresses, (asked) =>
-    ports.dial(asked, { fingerprint, ...kin, request, timeoutMs: reachMs }),
+  const { address, answer } = await requestWithRetries(addresses, (asked) =>
+    ports.dial(asked, { fingerprint, ...kin, request, timeoutMs: dialTimeoutMs }),
   );
-  return settle(options.dataDirectory, { keyPem, answer, address, fingerprint, known });
+  return completeJoin(options.dataDirectory, { keyPem, answer, address, fingerprint, known });
 }
 
 interface Failure {
@@ -140,15 +140,15 @@ interface Failure {
   readonly text: string;
 }
 
-/** Retries all addresses for up to `silenceMs` while one of them times out. Rejects with IdentityError. */
-async function patientAnswer(
+/** Retries all addresses for up to `retryWindowMs` while one of them times out. Rejects with IdentityError. */
+async function requestWithRetries(
   addresses: readonly Address[],
-  ask: (address: Address) => Promise<Uint8Array>,
+  send: (address: Address) => Promise<Uint8Array>,
 ): Promise<{ readonly address: Address; readonly answer: Uint8Array }> {
-  const until = performance.now() + silenceMs;
+  const until = performance.now() + retryWindowMs;
   for (;;) {
     try {
-      return await unopposedAnswer(addresses, ask);
+      return await firstUnopposedResponse(addresses, send);
     } catch (error) {
       const isSilent = error instanceof IdentityError && error.cause === silent;
       if (!isSilent || performance.now() >= until) throw error;
@@ -162,9 +162,9 @@ async function patientAnswer(
  * key is certified twice, which is harmless.
  * Rejects with IdentityError if a member objects or all requests fail.
  */
-async function unopposedAnswer(
+async function firstUnopposedResponse(
   addresses: readonly Address[],
-  ask: (address: Address) => Promise<Uint8Array>,
+  send: (address: Address) => Promise<Uint8Array>,
 ): Promise<{ readonly address: Address; readonly answer: Uint8Array }> {
   const answers: { readonly address: Address; readonly answer: Uint8Array }[] = [];
   const failures: Failure[] = [];
@@ -172,7 +172,7 @@ async function unopposedAnswer(
   const enough = Promise.withResolvers<void>();
   const asked = addresses.map(async (address) => {
     try {
-      answers.push({ address, answer: await ask(address) });
+      answers.push({ address, answer: await send(address) });
       setTimeout(enough.resolve, objectionMs).unref();
     } catch (error) {
       const reason = errorMessage(error);
@@ -193,10 +193,10 @@ function isObjection(error: unknown): boolean {
 }
 
 /** Rejoins under the existing identity, and stores the fleet's current keys. */
-async function comeBack(
+async function rejoin(
   dataDirectory: string,
   known: Identity,
-  { chain, certificatePem }: v.InferOutput<typeof answerSchema>,
+  { chain, certificatePem }: v.InferOutput<typeof responseSchema>,
 ): Promise<Identity> {
   if (chain?.founding.rootPem !== known.chain.founding.rootPem)
     throw new IdentityError(
@@ -207,7 +207,7 @@ async function comeBack(
   return defined(await loadIdentity(dataDirectory), "the identity that was written just now");
 }
 
-async function settle(
+async function completeJoin(
   dataDirectory: string,
   joined: {
     readonly keyPem: string;
@@ -217,10 +217,10 @@ async function settle(
     readonly known: Identity | undefined;
   },
 ): Promise<Joined> {
-  let answer: v.InferOutput<typeof answerSchema>;
+  let answer: v.InferOutput<typeof responseSchema>;
   try {
     const parsed: unknown = JSON.parse(new TextDecoder().decode(joined.answer));
-    answer = v.parse(answerSchema, parsed);
+    answer = v.parse(responseSchema, parsed);
   } catch (cause) {
     throw new IdentityError("refused", `${joined.address} sent an invalid response`, { cause });
   }
@@ -236,7 +236,7 @@ async function settle(
           datagramKey: new Uint8Array(Buffer.from(answer.datagramKey, "hex")),
           ...(answer.chain === undefined ? {} : { chain: answer.chain }),
         })
-      : await comeBack(dataDirectory, joined.known, answer);
+      : await rejoin(dataDirectory, joined.known, answer);
   // The first member is the one that responded, so the dialled address is known to reach it.
   const [first, ...others] = answer.members;
   const admittedBy = { address: joined.address, ...(answer.name === undefined ? {} : { name: answer.name }) };
@@ -298,7 +298,7 @@ export class JoinService {
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
     const { rootPem, issuingKeyPem, datagramKey, fingerprint } = issuerOf(this.#identity, chain);
-    refuseEarlier(token, chain);
+    rejectRotatedInvite(token, chain);
     const fleetKey = new X509Certificate(rootPem).publicKey;
     const invite = verifyInvite(token, { key: fleetKey, fingerprint, nowMs });
     const raw = new Uint8Array(Buffer.from(publicKey, "base64url"));
@@ -311,9 +311,10 @@ export class JoinService {
         `the fleet has forgotten this machine; after ${commandName("leave")} it can join as a new one`,
         { isObjection: true },
       );
-    if (await this.#ports.isTakenBack(invite.id)) throw voidInvite("refused", "the invite was revoked");
+    if (await this.#ports.isTakenBack(invite.id))
+      throw invalidInviteError("refused", "the invite was revoked");
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
-    const answer: v.InferOutput<typeof answerSchema> = {
+    const answer: v.InferOutput<typeof responseSchema> = {
       certificatePem: await issueNodeCertificate({
         id: nodeIdOf(raw),
         publicKey: raw,
@@ -329,7 +330,7 @@ export class JoinService {
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
     if (this.#ports.chain() !== chain)
-      throw voidInvite("refused", "the fleet's keys changed during the join");
+      throw invalidInviteError("refused", "the fleet's keys changed during the join");
     return new TextEncoder().encode(JSON.stringify(answer));
   }
 
@@ -338,18 +339,18 @@ export class JoinService {
     if (invite.admitter !== this.#identity.id)
       throw new IdentityError("refused", "this invite is valid only at the machine that created it");
     if (!(await this.#ports.book.spend(invite, publicKey, nowMs)))
-      throw voidInvite("refused", "the invite is single-use and has already been used");
+      throw invalidInviteError("refused", "the invite is single-use and has already been used");
   }
 }
 
 /**
  * Rejects an invite signed with earlier keys, because a machine that was removed since may have created it.
  */
-function refuseEarlier(token: string, { founding, changes }: KeyChain): void {
+function rejectRotatedInvite(token: string, { founding, changes }: KeyChain): void {
   const { fingerprint } = parseInvite(token);
   const earlier = [founding, ...changes].slice(0, -1);
   if (earlier.some(({ rootPem }) => fingerprintOf(rootPem) === fingerprint))
-    throw voidInvite(
+    throw invalidInviteError(
       "expired",
       "the invite was created before a machine was forgotten, which changed the fleet's keys",
     );

@@ -5,12 +5,12 @@
 import * as v from "valibot";
 import type { Store } from "../../ports/store.ts";
 
-interface Ending {
+interface Expiring {
   readonly id: string;
   readonly expiresAtMs: number;
 }
 
-export class NotedList<T extends Ending> {
+export class ExpiringList<T extends Expiring> {
   readonly #store: Pick<Store, "get" | "commit">;
   readonly #key: string;
   readonly #schema: v.GenericSchema<unknown, readonly T[]>;

@@ -7,14 +7,14 @@ import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { PeerAddress } from "../../ports/transport.ts";
 import type { NodeOptions } from "../options.ts";
-import { foundFleet } from "./found.ts";
+import { bootstrapFleet } from "./found.ts";
 import { IdentityError } from "./identity-error.ts";
 import { fingerprintOf, loadIdentity, type Identity } from "./identity.ts";
 import { parseInvite } from "./invite.ts";
 import { joinFleet, type JoinDial } from "./join.ts";
 
 /** A fleet that this node is about to create. `save` writes the identity of its first member. */
-export interface FleetInMaking {
+export interface PendingFleet {
   save(dataDirectory: string): Promise<void>;
 }
 
@@ -39,11 +39,11 @@ export interface OwnIdentityPorts {
 export async function identityFor(
   { dial, logger }: OwnIdentityPorts,
   options: Pick<NodeOptions, "dataDirectory" | "invite" | "join">,
-  fleet?: FleetInMaking,
+  fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
   const { dataDirectory, invite } = options;
   const known = await loadIdentity(dataDirectory);
-  if (known !== undefined && (invite === undefined || isOf(known, invite)))
+  if (known !== undefined && (invite === undefined || isInviteForOwnFleet(known, invite)))
     return { identity: known, seeds: [], isFounder: false };
   if (invite === undefined) {
     if (options.join.length > 0) {
@@ -53,7 +53,7 @@ export async function identityFor(
         ...advise`run \`${{ kind: "invite" }}\` on any of its nodes and pass the token with --invite`,
       });
     }
-    if (fleet === undefined) await foundFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
+    if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
     else await fleet.save(dataDirectory);
     const identity = defined(await loadIdentity(dataDirectory), "the identity that was made just now");
     return { identity, seeds: [], isFounder: true };
@@ -65,7 +65,7 @@ export async function identityFor(
     return { identity, seeds: members, isFounder: false, admittedBy };
   } catch (error) {
     if (known === undefined || !(error instanceof IdentityError)) throw error;
-    if (error.code === "wrong-fleet") throw otherFleet(dataDirectory, error);
+    if (error.code === "wrong-fleet") throw otherFleetError(dataDirectory, error);
     // The machine may still be a member, and the rest of its fleet may be about to start too.
     logger.warn("could not join with the invite; starting with the existing identity", {
       reason: error.message,
@@ -78,7 +78,7 @@ export async function identityFor(
  * Returns true if the invite is for this node's fleet or cannot be parsed. An existing member ignores such an
  * invite.
  */
-function isOf({ chain }: Identity, token: string): boolean {
+function isInviteForOwnFleet({ chain }: Identity, token: string): boolean {
   try {
     const { fingerprint } = parseInvite(token);
     return rootsOf(chain).some((root) => fingerprintOf(root) === fingerprint);
@@ -91,7 +91,7 @@ function isOf({ chain }: Identity, token: string): boolean {
  * Returns the error for an invite to another fleet. An identity belongs to one fleet, and an invite only lets
  * it rejoin that fleet after a key rotation.
  */
-function otherFleet(dataDirectory: string, cause: IdentityError): ProblemError {
+function otherFleetError(dataDirectory: string, cause: IdentityError): ProblemError {
   const problem = {
     code: "conflict",
     message: `the invite appears to be for a different fleet than the one that ${dataDirectory} belongs to: ${cause.message}`,

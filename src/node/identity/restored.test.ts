@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { singleContainer } from "../../model/template.ts";
 import { createFleet } from "./found.ts";
-import { disownIdentity, loadIdentity, saveIdentity } from "./identity.ts";
-import { forgetRestored, readRestored, restoredFiles } from "./restored.ts";
+import { markIdentityAsClone, loadIdentity, saveIdentity } from "./identity.ts";
+import { deleteRestored, readRestored, restoredFiles } from "./restored.ts";
 
 const data = mkdtempSync(join(tmpdir(), "muster-restored-"));
 afterAll(() => rmSync(data, { recursive: true }));
@@ -24,13 +24,13 @@ test("the pending restore is saved with the identity, and a killed writer's file
   );
   expect(readdirSync(data)).toEqual(["identity"]);
   expect(readRestored(data)).toEqual(restored);
-  forgetRestored(data);
+  deleteRestored(data);
   expect(readRestored(data)).toBeUndefined();
   expect(await loadIdentity(data)).toEqual(saved);
 });
 
 test("a cloned machine refuses to start and explains how to fix it", async () => {
-  disownIdentity(data, "10.0.0.1:7440");
+  markIdentityAsClone(data, "10.0.0.1:7440");
   const refusal = await loadIdentity(data).catch((error: unknown) => String(error));
   expect(refusal).toContain("a copy of the one at 10.0.0.1:7440");
   expect(refusal).toContain(`remove ${join(data, "identity")}`);

@@ -87,7 +87,7 @@ export function readRestored(dataDirectory: string): Restored | undefined {
   return v.parse(restoredSchema, JSON.parse(text));
 }
 
-export function forgetRestored(dataDirectory: string): void {
+export function deleteRestored(dataDirectory: string): void {
   rmSync(pathIn(dataDirectory), { force: true });
 }
 

@@ -33,7 +33,7 @@ export function deploymentMetrics(
     return { ...view, runs: state.job?.runs ?? [] };
   });
   // The run history always keeps the last successful and the last failed run.
-  const lastEnd = (name: string, help: string, fits: (run: Run) => boolean): MetricFamily => ({
+  const lastRunTimestamp = (name: string, help: string, fits: (run: Run) => boolean): MetricFamily => ({
     type: "gauge",
     name,
     help,
@@ -71,12 +71,12 @@ export function deploymentMetrics(
       "1 if a deployment is healthy or only has work in progress, else 0.",
       ({ troubles: problems }) => Number(problems.every(({ needs }) => needs === "time")),
     ),
-    lastEnd(
+    lastRunTimestamp(
       "muster_job_last_success_timestamp_seconds",
       "Time when a job's last successful run finished; 0 if there is none.",
       ({ result }) => result === "ok",
     ),
-    lastEnd(
+    lastRunTimestamp(
       "muster_job_last_failure_timestamp_seconds",
       "Time when a job's last failed or lost run ended; 0 if there is none.",
       hasFailed,
@@ -114,7 +114,7 @@ export function deploymentMetrics(
  * Directory nodes report a deployment even when its cohort is unresponsive, which distinguishes an outage
  * from a deletion.
  */
-export function guardedDeployments(charters: readonly Charter[]): MetricFamily {
+export function declaredDeployments(charters: readonly Charter[]): MetricFamily {
   return {
     type: "gauge",
     name: "muster_deployment_declared",

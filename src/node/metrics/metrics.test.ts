@@ -42,12 +42,12 @@ test("the restart count sums over all promises and excludes restarts under an ea
     containers: [],
   });
   const total = () => valueOf(count.families(), "muster_instance_restarts_total");
-  count.seen(report("a", "admitted", 0));
-  count.seen(report("a", "running", 0));
-  count.seen(report("a", "running", 2));
-  count.seen(report("a", "stopped", 2));
-  count.seen(report("old", "running", 40));
-  count.seen(report("old", "running", 41));
+  count.observe(report("a", "admitted", 0));
+  count.observe(report("a", "running", 0));
+  count.observe(report("a", "running", 2));
+  count.observe(report("a", "stopped", 2));
+  count.observe(report("old", "running", 40));
+  count.observe(report("old", "running", 41));
   expect(total()).toBe(3);
 });
 

@@ -14,7 +14,7 @@ export class RestartCount {
    * Counts a report and returns it. The first report of a promise from an earlier agent run includes that
    * run's restarts, which are skipped.
    */
-  seen(report: InstanceReport): InstanceReport {
+  observe(report: InstanceReport): InstanceReport {
     const { promise, phase, restarts } = report;
     const known = this.#known.get(promise) ?? (phase === "admitted" ? 0 : restarts);
     this.#total += Math.max(0, restarts - known);

@@ -9,10 +9,10 @@ import type { DeploymentView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { within } from "../turn/within.ts";
+import { withTimeout } from "../turn/within.ts";
 
-const freshMs = 5_000;
-const patienceMs = 2_000;
+const cacheTtlMs = 5_000;
+const timeoutMs = 2_000;
 
 export interface ScrapedDeploymentsPorts {
   readonly clock: Clock;
@@ -22,8 +22,8 @@ export interface ScrapedDeploymentsPorts {
 
 export class ScrapedDeployments {
   readonly #ports: ScrapedDeploymentsPorts;
-  #known: readonly DeploymentView[] = [];
-  #asking: Promise<void> | undefined;
+  #cached: readonly DeploymentView[] = [];
+  #refreshing: Promise<void> | undefined;
   #freshUntil = -Infinity;
 
   constructor(ports: ScrapedDeploymentsPorts) {
@@ -33,24 +33,24 @@ export class ScrapedDeployments {
   /** Returns the deployments that have the scrape label, valid or not. Never rejects. */
   async all(): Promise<readonly DeploymentView[]> {
     const { clock } = this.#ports;
-    if (clock.now() < this.#freshUntil) return this.#known;
-    this.#asking ??= this.#ask().finally(() => {
-      this.#asking = undefined;
-      this.#freshUntil = clock.now() + freshMs;
+    if (clock.now() < this.#freshUntil) return this.#cached;
+    this.#refreshing ??= this.#refresh().finally(() => {
+      this.#refreshing = undefined;
+      this.#freshUntil = clock.now() + cacheTtlMs;
     });
-    await within(clock, patienceMs, this.#asking, () => new Error("late")).catch(() => {});
-    return this.#known;
+    await withTimeout(clock, timeoutMs, this.#refreshing, () => new Error("late")).catch(() => {});
+    return this.#cached;
   }
 
-  async #ask(): Promise<void> {
+  async #refresh(): Promise<void> {
     const { deployments, logger } = this.#ports;
     try {
       // An unknown deployment keeps its last targets: its replicas still run.
       const views = (await deployments.list(undefined)).flatMap((listed) =>
-        isKnown(listed) ? listed : this.#known.filter(({ id }) => id === listed.id),
+        isKnown(listed) ? listed : this.#cached.filter(({ id }) => id === listed.id),
       );
-      const seen = new Set(this.#known.map(versionOf));
-      this.#known = views.filter((view) => {
+      const seen = new Set(this.#cached.map(versionOf));
+      this.#cached = views.filter((view) => {
         const place = scrapePlaceOf(view.spec.template);
         if (place?.ok === false && !seen.has(versionOf(view)))
           logger.warn("deployment not scraped", { deployment: deploymentName(view), reason: place.error });

@@ -22,9 +22,11 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
     const isSelf = member.id === self.id;
     // An agent gossips no metrics address in its first second. Without a guess, every restart and upgrade
     // would remove targets.
-    const isUntold = life === undefined;
-    const listen = isSelf ? self.metricsListen : (metricsListen ?? (isUntold ? guess(self) : undefined));
-    const target = listen === undefined ? undefined : reachedAt(listen, member, isSelf);
+    const isNotYetGossiped = life === undefined;
+    const listen = isSelf
+      ? self.metricsListen
+      : (metricsListen ?? (isNotYetGossiped ? guessMetricsAddress(self) : undefined));
+    const target = listen === undefined ? undefined : scrapeAddress(listen, member, isSelf);
     if (target === undefined) return [];
     return { targets: [target], labels: { __meta_muster_kind: "node", ...placeLabels(member.name, member) } };
   });
@@ -34,14 +36,14 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
  * Guesses a peer's metrics address from this node's, because machines of a fleet are usually configured
  * alike.
  */
-function guess({ metricsListen }: Self): string | undefined {
+function guessMetricsAddress({ metricsListen }: Self): string | undefined {
   if (metricsListen === undefined) return undefined;
   const { host, port } = split(metricsListen);
   return isLoopback(host) ? undefined : `${host === "0.0.0.0" ? host : "[::]"}:${port}`;
 }
 
 /** Returns the address to scrape, or undefined if the scraper cannot reach the listener. */
-function reachedAt(listen: string, member: MemberRecord, isSelf: boolean): string | undefined {
+function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): string | undefined {
   const { host, port } = split(listen);
   // The kernel chose the port, and only the listener knows it.
   if (port === "0") return undefined;

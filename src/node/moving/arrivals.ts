@@ -9,16 +9,16 @@ import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import { mounts, unfinished } from "./fence.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { askTimeoutMs } from "./targets.ts";
-import { tellParties, type TellingPorts } from "./telling.ts";
+import { notifyCohorts, type NotifyCohortsPorts } from "./telling.ts";
 
-export interface ArrivalsPorts extends TellingPorts {
+export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly ledger: LedgerLane;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -26,14 +26,14 @@ export interface ArrivalsPorts extends TellingPorts {
   readonly book: PromiseTableDriver;
   readonly copier: VolumeCopier;
   readonly volumes: Pick<VolumeStore, "owners">;
-  readonly dataPlaces: Pick<DataPlaces, "enter">;
+  readonly dataPlaces: Pick<DataLocations, "register">;
   readonly volumeHomes: Pick<VolumeHomes, "arrived">;
 }
 
 const done: StepResult = { kind: "done" };
 /** Headroom on the target's disk, because the data may grow during the move. */
-const roomFactor = 1.1;
-const lookMs = 10;
+const headroomFactor = 1.1;
+const pollIntervalMs = 10;
 /** Shorter than the source's RPC timeout. The source retries. */
 const installWaitMs = 2_000;
 
@@ -58,23 +58,23 @@ export class Arrivals {
     await ledger.take({ kind: "expect", move });
     if (ledger.machine.arrivals.get(move.id)?.step !== "expect")
       return "is already part of another move of these volumes";
-    const refusal = await this.#inTheWay(move, bytes);
+    const refusal = await this.#reasonToReject(move, bytes);
     if (refusal !== undefined) await ledger.take({ kind: "drop", id: move.id });
     return refusal;
   }
 
-  async #inTheWay({ cargo: moveSet }: Move, bytes = 0): Promise<string | undefined> {
+  async #reasonToReject({ cargo: moveSet }: Move, bytes = 0): Promise<string | undefined> {
     const { book: promiseTable, volumes, copier } = this.#ports;
     const own = (await volumes.owners()).flatMap(({ owner, volumes: names }) =>
       names.map((volume) => volumeKey({ owner, volume })),
     );
-    const twin = moveSet.volumes.find((volume) => own.includes(volumeKey(volume)));
+    const duplicate = moveSet.volumes.find((volume) => own.includes(volumeKey(volume)));
     const user = unfinished(promiseTable).find((terms) => mounts(terms, moveSet));
     if (user !== undefined)
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
-    if (twin !== undefined)
-      return `already has a volume ${volumeWords(twin)}; run ${removeVolumeCommand(twin.owner, twin.volume)} on that node to remove it`;
-    const [room, needed] = [await copier.room(), Math.ceil(bytes * roomFactor)];
+    if (duplicate !== undefined)
+      return `already has a volume ${volumeWords(duplicate)}; run ${removeVolumeCommand(duplicate.owner, duplicate.volume)} on that node to remove it`;
+    const [room, needed] = [await copier.room(), Math.ceil(bytes * headroomFactor)];
     return room >= needed
       ? undefined
       : `has ${formatMemory(room)} of free disk space, but the data needs ${formatMemory(needed)}`;
@@ -92,7 +92,7 @@ export class Arrivals {
     const isWhole = move.cargo.volumes.every((volume) => whole.includes(volumeKey(volume)));
     await ledger.take(isWhole ? { kind: "take", move } : { kind: "drop", id: move.id });
     // The source keeps its copy in place until this node has installed its own.
-    for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, lookMs)) {
+    for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, pollIntervalMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
       if (step === "tell" || step === "outlast") return undefined;
       if (step !== "install") return "discarded its copy of the data";
@@ -106,8 +106,8 @@ export class Arrivals {
       case "expect":
       case "outlast": {
         const { moves } = await peers.call(move.from, methods.moves, {}, askTimeoutMs);
-        const goesOn = moves.some((one) => one.id === move.id && !isOver(one));
-        return goesOn ? { kind: "wait", reason: "the source node is still working on the move" } : done;
+        const isActive = moves.some((one) => one.id === move.id && !isOver(one));
+        return isActive ? { kind: "wait", reason: "the source node is still working on the move" } : done;
       }
       case "install": {
         const atMs = clock.wallMs();
@@ -118,7 +118,7 @@ export class Arrivals {
         return done;
       }
       case "tell":
-        await this.#tell(move);
+        await this.#announce(move);
         return done;
       case "drop":
         await copier.drop(move.id);
@@ -130,17 +130,17 @@ export class Arrivals {
    * Updates the directory before notifying the cohorts, because this node queries the directory when they
    * award their replicas.
    */
-  async #tell(move: Move): Promise<void> {
+  async #announce(move: Move): Promise<void> {
     const { volumeHomes, dataPlaces, clock } = this.#ports;
     const { epochs, parties, volumes } = move.cargo;
     await Promise.all(epochs.map(({ volume, epoch }) => volumeHomes.arrived(volume, epoch)));
-    const entered = parties
+    const registrations = parties
       .filter(({ deployment }) => volumes.some(({ owner }) => owner.deployment === deployment))
       .flatMap(({ deployment, slots }) =>
         slots.map((replica) =>
-          dataPlaces.enter(deployment, { node: move.to, replica, atMs: clock.wallMs() }),
+          dataPlaces.register(deployment, { node: move.to, replica, atMs: clock.wallMs() }),
         ),
       );
-    await Promise.all([...entered, tellParties(this.#ports, move, "moved")]);
+    await Promise.all([...registrations, notifyCohorts(this.#ports, move, "moved")]);
   }
 }

@@ -13,23 +13,23 @@ import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/calls.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
 import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import { mounts, movedReason, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
-import { askTimeoutMs, bringImages, offersOf, type TargetPorts } from "./targets.ts";
-import { tellParties, type TellingPorts } from "./telling.ts";
+import { askTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
+import { notifyCohorts, type NotifyCohortsPorts } from "./telling.ts";
 
-export interface DeparturesPorts extends PlanningPorts, TargetPorts, TellingPorts {
+export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohortsPorts {
   readonly copier: VolumeCopier;
   readonly copies: VolumeCopies;
-  readonly dataPlaces: Pick<DataPlaces, "of" | "strike">;
+  readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
   readonly logger: Logger;
 }
 
 /**
  * In-memory state of a move, known only to the agent run that started it. A restarted agent does not need it.
  */
-export interface Undertaking {
+export interface MoveContext {
   readonly request: MoveRequest & Confinement;
   readonly plan: Plan;
   readonly bytes: number | undefined;
@@ -39,7 +39,7 @@ export interface Undertaking {
 }
 
 const done: StepResult = { kind: "done" };
-const lookMs = 20;
+const pollIntervalMs = 20;
 /** Extra time on top of the containers' stop timeouts. */
 const stopGraceMs = 30_000;
 /**
@@ -47,11 +47,11 @@ const stopGraceMs = 30_000;
  * informative history line.
  */
 const releaseWaitMs = 3_000;
-const tellsMax = 5;
+const notifyAttemptsMax = 5;
 
 export class Departures {
   /** Keyed by move ID. */
-  readonly undertakings = new Map<string, Undertaking>();
+  readonly undertakings = new Map<string, MoveContext>();
   readonly #ports: DeparturesPorts;
 
   constructor(ports: DeparturesPorts) {
@@ -70,10 +70,10 @@ export class Departures {
   ): Promise<StepResult> {
     switch (step) {
       case "prepare":
-        return (await this.#unfit(move, this.#undertaking(move).plan, signal)) ?? done;
+        return (await this.#unfit(move, this.#contextOf(move).plan, signal)) ?? done;
       case "announce":
-        this.#undertaking(move).isAnnounced = true;
-        await tellParties(this.#ports, move, "moving");
+        this.#contextOf(move).isAnnounced = true;
+        await notifyCohorts(this.#ports, move, "moving");
         return done;
       case "pass":
       case "last-pass":
@@ -87,27 +87,27 @@ export class Departures {
       case "set-aside":
         return this.#setAside(move);
       case "let-go":
-        return this.#letGo(move, signal);
+        return this.#release(move, signal);
       case "undo":
-        return this.#undo(move, reason, signal);
+        return this.#rollBack(move, reason, signal);
     }
   }
 
-  #undertaking({ id }: Move): Undertaking {
+  #contextOf({ id }: Move): MoveContext {
     return defined(this.undertakings.get(id), "a move that this agent started");
   }
 
   async #unfit({ to }: Move, plan: Plan, signal: AbortSignal): Promise<StepResult | undefined> {
     const offers = await offersOf(this.#ports, to, plan);
-    const reason = offers.ok ? await bringImages(this.#ports, to, plan, signal) : offers.error;
+    const reason = offers.ok ? await pullImages(this.#ports, to, plan, signal) : offers.error;
     return reason === undefined
       ? undefined
       : { kind: "failed", reason: `${nodeNameOf(this.#ports.view, to)}: ${reason}` };
   }
 
   async #pass(move: Move, isLast: boolean, signal: AbortSignal): Promise<StepResult> {
-    const undertaking = this.#undertaking(move);
-    const transfer = (undertaking.transfer ??= await this.#ports.copies.open(
+    const contextOf = this.#contextOf(move);
+    const transfer = (contextOf.transfer ??= await this.#ports.copies.open(
       move.to,
       move.id,
       move.cargo.volumes,
@@ -124,7 +124,7 @@ export class Departures {
    */
   async #check(move: Move, signal: AbortSignal): Promise<StepResult> {
     try {
-      const plan = await planMove(this.#ports, this.#undertaking(move).request, move.from);
+      const plan = await planMove(this.#ports, this.#contextOf(move).request, move.from);
       const unfit = await this.#unfit(move, plan, signal);
       if (unfit !== undefined) return unfit;
       const reason = reasonToWait(this.#ports, plan);
@@ -138,15 +138,15 @@ export class Departures {
   /** Waits for the replicas to stop. The fence halted them when this step began. */
   async #stop({ cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { book: promiseTable, clock } = this.#ports;
-    const isMeant = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
+    const isAffected = (terms: PromiseTerms): boolean => mounts(terms, moveSet);
     const stopsMs = promiseTable
       .entries()
-      .filter(({ terms }) => isMeant(terms))
+      .filter(({ terms }) => isAffected(terms))
       .map(({ terms: { template } }) => template.stopTimeoutMs * template.containers.length);
     const until = clock.now() + Math.max(0, ...stopsMs) + stopGraceMs;
-    while (!signal.aborted && !(await promiseTable.isStill(isMeant))) {
+    while (!signal.aborted && !(await promiseTable.isStill(isAffected))) {
       if (clock.now() > until) return { kind: "failed", reason: "a replica did not stop in time" };
-      await pause(clock, lookMs, signal);
+      await pause(clock, pollIntervalMs, signal);
     }
     return done;
   }
@@ -173,15 +173,16 @@ export class Departures {
     for (const { deployment, slots } of moveSet.parties)
       for (const place of await dataPlaces.of(deployment))
         if (place.node === from && (place.replica === undefined || slots.includes(place.replica)))
-          await dataPlaces.strike(deployment, place);
+          await dataPlaces.unregister(deployment, place);
     return done;
   }
 
-  async #letGo({ id, cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
+  async #release({ id, cargo: moveSet }: Move, signal: AbortSignal): Promise<StepResult> {
     const { book: promiseTable, clock, logger } = this.#ports;
     const left = () => unfinished(promiseTable).flatMap((terms) => (mounts(terms, moveSet) ? terms.id : []));
     const until = clock.now() + releaseWaitMs;
-    while (left().length > 0 && clock.now() < until && !signal.aborted) await pause(clock, lookMs, signal);
+    while (left().length > 0 && clock.now() < until && !signal.aborted)
+      await pause(clock, pollIntervalMs, signal);
     // The supervisor gets this input before the hold is lifted, and persists the two in that order.
     promiseTable.giveBack(left(), movedReason);
     logger.info("volumes released after a move", { move: id });
@@ -192,16 +193,16 @@ export class Departures {
    * Rolls back a move. Notifications are best effort, because the target also finds out by polling and a
    * missing history line is harmless.
    */
-  async #undo(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
+  async #rollBack(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;
-    const undertaking = this.undertakings.get(move.id);
+    const contextOf = this.undertakings.get(move.id);
     logger.info("volume move abandoned", { move: move.id, reason });
-    undertaking?.transfer?.close();
+    contextOf?.transfer?.close();
     void peers.call(move.to, methods.dropMove, { id: move.id }, askTimeoutMs).catch(() => undefined);
-    if (undertaking !== undefined && undertaking.isAnnounced !== true) return done;
-    for (let attempt = 1; attempt <= tellsMax && !signal.aborted; attempt++)
+    if (contextOf !== undefined && contextOf.isAnnounced !== true) return done;
+    for (let attempt = 1; attempt <= notifyAttemptsMax && !signal.aborted; attempt++)
       try {
-        await tellParties(this.#ports, move, "stayed", reason);
+        await notifyCohorts(this.#ports, move, "stayed", reason);
         break;
       } catch {
         await pause(clock, askTimeoutMs, signal);

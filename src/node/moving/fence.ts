@@ -31,7 +31,7 @@ export class Fence {
   readonly #ports: FencePorts;
   readonly #self: NodeId;
   /** A fingerprint of the hold that was last sent to the supervisor. */
-  #told = "";
+  #lastHold = "";
 
   constructor(ports: FencePorts, self: NodeId) {
     this.#ports = ports;
@@ -44,8 +44,8 @@ export class Fence {
     const held = ledger.machine.held();
     const { forwardings } = ledger.machine;
     const text = [...held, ...[...forwardings.keys()].map((key) => `gone ${key}`)].join();
-    if (text === this.#told) return;
-    this.#told = text;
+    if (text === this.#lastHold) return;
+    this.#lastHold = text;
     promiseTable.hold(
       (terms) =>
         placesOf(terms).some(({ key }) => held.has(key)) ||
@@ -100,7 +100,7 @@ export class Fence {
     const node = this.#self;
     try {
       for (const forwarding of gone) {
-        const home = await this.#homeBy(forwarding, terms);
+        const home = await this.#newLocationOf(forwarding, terms);
         if (home === undefined) continue;
         const left = await this.#leftBehind(terms);
         // Without `hasMoved`, the slot stays bound to this node, and waits until its own volumes have moved
@@ -143,7 +143,7 @@ export class Fence {
    * Returns the node that has the moved data. Returns undefined if that data has been abandoned, so that an
    * empty volume on this node is safe.
    */
-  async #homeBy({ key, to, epoch }: Forwarding, terms: PromiseTerms): Promise<NodeId | undefined> {
+  async #newLocationOf({ key, to, epoch }: Forwarding, terms: PromiseTerms): Promise<NodeId | undefined> {
     const { volumeHomes, deployments } = this.#ports;
     const place = placesOf(terms).find((one) => one.key === key);
     if (epoch !== undefined && place !== undefined) {

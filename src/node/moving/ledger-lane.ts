@@ -9,12 +9,12 @@ import { moveSchema } from "../../wire/moving.ts";
 import { countSchema, idSchema } from "../../wire/scalars.ts";
 import type { Checked } from "../../wire/template.ts";
 import { MachineLane, type LanePorts } from "../turn/machine-lane.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 import type { Work } from "../turn/turn.ts";
 
 export type StepEffect = Extract<MovingEffect, { readonly kind: "step" }>;
 
-export interface LedgerLanePorts extends LanePorts, RememberedPorts {
+export interface LedgerLanePorts extends LanePorts, PersistedRecordPorts {
   readonly standing: Standing;
   /** Performs one step. A rejection fails the step. `signal` aborts when the next step of the move begins. */
   readonly perform: (effect: StepEffect, signal: AbortSignal) => Promise<StepResult>;
@@ -35,7 +35,7 @@ export class LedgerLane {
   readonly #ports: LedgerLanePorts;
   readonly #lane: MachineLane<MovingInput, MovingEffect>;
   /** The running step of each move, keyed by move ID. */
-  readonly #atWork = new Map<string, AbortController>();
+  readonly #runningSteps = new Map<string, AbortController>();
 
   constructor(ports: LedgerLanePorts) {
     this.#ports = ports;
@@ -49,14 +49,14 @@ export class LedgerLane {
   }
 
   async start(): Promise<void> {
-    const stored = new Remembered(this.#ports, { key, schema: ledgerSchema, subject: "volume moves" });
+    const stored = new PersistedRecord(this.#ports, { key, schema: ledgerSchema, subject: "volume moves" });
     const ledger = await stored.read();
     if (ledger !== undefined) await this.take({ kind: "start", ledger });
   }
 
   close(): void {
     this.#lane.close();
-    for (const step of this.#atWork.values()) step.abort();
+    for (const step of this.#runningSteps.values()) step.abort();
   }
 
   /** Feeds an input to the state machine, and resolves once all of its consequences are durable. */
@@ -69,8 +69,8 @@ export class LedgerLane {
    * Reads the state machine and resolves once that state is durable, so the result is safe to send to other
    * nodes.
    */
-  seen<T>(look: (machine: MovingMachine) => T): Promise<T> {
-    return this.#lane.seen(() => look(this.machine));
+  seen<T>(read: (machine: MovingMachine) => T): Promise<T> {
+    return this.#lane.readDurable(() => read(this.machine));
   }
 
   #work(effect: MovingEffect): Work {
@@ -88,8 +88,8 @@ export class LedgerLane {
   async #perform(effect: StepEffect): Promise<void> {
     const { step, move } = effect;
     const work = new AbortController();
-    this.#atWork.get(move.id)?.abort();
-    this.#atWork.set(move.id, work);
+    this.#runningSteps.get(move.id)?.abort();
+    this.#runningSteps.set(move.id, work);
     const { logger, perform } = this.#ports;
     logger.debug("running a volume move step", { move: move.id, step });
     const result = await perform(effect, work.signal).catch((error: unknown): StepResult => ({
@@ -99,7 +99,7 @@ export class LedgerLane {
     if (work.signal.aborted) return;
     if (result.kind === "failed")
       logger.info("volume move step failed", { move: move.id, step, reason: result.reason });
-    this.#atWork.delete(move.id);
+    this.#runningSteps.delete(move.id);
     this.#lane.feed({ kind: "stepped", id: move.id, step, result });
   }
 }

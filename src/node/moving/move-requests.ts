@@ -24,7 +24,7 @@ import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/calls.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
 import type { Membership } from "../fleet/membership.ts";
-import { askMembers } from "../peers/ask-members.ts";
+import { queryMembers } from "../peers/ask-members.ts";
 import type { Departures } from "./departures.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { planMove, type Plan, type PlanningPorts } from "./planning.ts";
@@ -64,7 +64,7 @@ export class MoveRequests implements MovesApi {
       const [is, wanted] = [source.value, from].map((node) => nodeNameOf(this.#ports.view, node));
       return refused({ code: "not-found", message: `the current data is on ${is}, not on ${wanted}` });
     }
-    return this.#ask(source.value, (node) =>
+    return this.#callSource(source.value, (node) =>
       this.#ports.peers.call(node, methods.beginMove, { ...request, ...asker }, beginTimeoutMs),
     );
   }
@@ -74,7 +74,7 @@ export class MoveRequests implements MovesApi {
     { by }: Asker,
   ): Promise<Outcome<MoveView, Problem>> {
     if (this.#ports.view.member(from) === undefined) return refused(noMove(id));
-    return this.#ask(from, (node) =>
+    return this.#callSource(from, (node) =>
       this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, askTimeoutMs),
     );
   }
@@ -82,13 +82,13 @@ export class MoveRequests implements MovesApi {
   async list(from?: NodeId): Promise<MovesView> {
     const { peers, membership } = this.#ports;
     const members = membership.everybody().filter(({ id }) => id === (from ?? id));
-    const { answers, unreachable } = await askMembers(members, ({ id }) =>
+    const { answers, unreachable } = await queryMembers(members, ({ id }) =>
       peers.call(id, methods.moves, {}, askTimeoutMs),
     );
     return { moves: answers.flatMap(({ moves }) => moves), unreachable };
   }
 
-  async #ask(
+  async #callSource(
     node: NodeId,
     call: (node: NodeId) => Promise<Outcome<MoveView, Problem>>,
   ): Promise<Outcome<MoveView, Problem>> {
@@ -138,10 +138,10 @@ export class MoveRequests implements MovesApi {
 
   async #begin({ by, ...request }: MoveRequest & Asker): Promise<MoveView> {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
-    const wanted = request.to === undefined ? undefined : this.#named(request.to);
+    const wanted = request.to === undefined ? undefined : this.#findTarget(request.to);
     const plan = await planMove(this.#ports, request, peers.self);
     const { cargo: moveSet } = plan;
-    const running = this.#joined(moveSet, wanted);
+    const running = this.#existingMove(moveSet, wanted);
     if (running !== undefined) return running;
     const sizes = await Promise.all(moveSet.volumes.map((volume) => copier.sizeOf(volume)));
     const bytes = sizes.reduce(
@@ -149,7 +149,7 @@ export class MoveRequests implements MovesApi {
       0,
     );
     const id = entropy.bytes(8).toHex();
-    const move = await this.#agreed(
+    const move = await this.#chooseTarget(
       { id, from: peers.self, cargo: moveSet, ...byField(by) },
       { plan, bytes, wanted },
     );
@@ -167,23 +167,25 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  #named(wanted: string): MemberRecord {
+  #findTarget(wanted: string): MemberRecord {
     const members = this.#ports.membership.everybody().filter(({ status }) => status !== "left");
-    const named = calledSo(members, wanted);
+    const findTarget = calledSo(members, wanted);
     const found =
-      named.length > 0 ? named : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
+      findTarget.length > 0
+        ? findTarget
+        : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
     const [member] = found;
-    const look = advise`${{ kind: "list-nodes" }} lists the nodes`;
+    const hint = advise`${{ kind: "list-nodes" }} lists the nodes`;
     if (member === undefined || found.length > 1)
       throw new ProblemError({
         code: "not-found",
         message: `${found.length > 1 ? "more than one" : "no"} node is named ${wanted}`,
-        ...look,
+        ...hint,
       });
     if (member.id === this.#ports.peers.self)
       throw new ProblemError({ code: "invalid-request", message: `the data is already on ${member.name}` });
     if (member.status === "dead")
-      throw new ProblemError({ code: "unreachable", message: `${member.name} is dead`, ...look });
+      throw new ProblemError({ code: "unreachable", message: `${member.name} is dead`, ...hint });
     return member;
   }
 
@@ -191,7 +193,7 @@ export class MoveRequests implements MovesApi {
    * Returns the running move of these volumes if it satisfies the request. Throws if it conflicts with the
    * request.
    */
-  #joined(moveSet: MoveSet, wanted: MemberRecord | undefined): MoveView | undefined {
+  #existingMove(moveSet: MoveSet, wanted: MemberRecord | undefined): MoveView | undefined {
     const { ledger, view, viewOf } = this.#ports;
     const move = ledger.machine.moveOf(moveSet);
     if (move === undefined) return undefined;
@@ -205,7 +207,7 @@ export class MoveRequests implements MovesApi {
   }
 
   /** Returns a move to the best node that accepts both the replicas and the data. */
-  async #agreed(
+  async #chooseTarget(
     begun: Omit<Move, "to">,
     {
       plan,
@@ -220,14 +222,14 @@ export class MoveRequests implements MovesApi {
         ({ id, status, meta }) => id !== peers.self && status === "alive" && meta.condition === undefined,
       )
       .toSorted((a, b) => b.meta.freeMemoryBytes - a.meta.freeMemoryBytes || (a.name < b.name ? -1 : 1));
-    const asked = await Promise.all(
+    const responses = await Promise.all(
       (wanted === undefined ? open.slice(0, candidatesMax) : [wanted]).map(async ({ id, name }) => ({
         ...{ id, name },
         answer: await offersOf(this.#ports, id, plan),
       })),
     );
-    const reasons = asked.flatMap(({ name, answer }) => (answer.ok ? [] : `${name}: ${answer.error}`));
-    const fitting = asked.flatMap(({ answer, ...node }) =>
+    const reasons = responses.flatMap(({ name, answer }) => (answer.ok ? [] : `${name}: ${answer.error}`));
+    const fitting = responses.flatMap(({ answer, ...node }) =>
       answer.ok ? { ...node, offers: answer.value } : [],
     );
     for (const { id, name } of fitting.toSorted((a, b) => compareOffers(a.offers, b.offers))) {

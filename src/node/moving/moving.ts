@@ -22,7 +22,7 @@ export type MovingPorts = Omit<
   "ledger" | "copies" | "departures" | "viewOf" | "standing" | "perform" | "stepped"
 > & { readonly keyring: Pick<Keyring, "isForgotten"> };
 
-const tidyIntervalMs = 3_600_000;
+const cleanupIntervalMs = 3_600_000;
 
 export class Moving {
   readonly requests: MoveRequests;
@@ -33,7 +33,7 @@ export class Moving {
   readonly #departures: Departures;
   readonly #arrivals: Arrivals;
   readonly #isOpen = Promise.withResolvers<void>();
-  #cancelTidying: (() => void) | undefined;
+  #cancelCleanup: (() => void) | undefined;
 
   constructor(ports: MovingPorts) {
     this.#ports = ports;
@@ -85,11 +85,11 @@ export class Moving {
   /** Allows move steps to run. Call this once the promise table is loaded and peers are reachable. */
   open(): void {
     this.#isOpen.resolve();
-    this.#tidy();
+    this.#cleanUp();
   }
 
   close(): void {
-    this.#cancelTidying?.();
+    this.#cancelCleanup?.();
     this.#ledger.close();
     this.#departures.close();
   }
@@ -106,9 +106,9 @@ export class Moving {
     });
   }
 
-  #tidy(): void {
+  #cleanUp(): void {
     const { clock, logger } = this.#ports;
-    this.#cancelTidying = clock.at(clock.now() + tidyIntervalMs, () => this.#tidy());
+    this.#cancelCleanup = clock.at(clock.now() + cleanupIntervalMs, () => this.#cleanUp());
     Promise.all([this.#arrivals.dropLeftovers(), this.#copies.removeExpired()]).catch((error: unknown) => {
       logger.warn("failed to remove leftovers of volume moves", { error: String(error) });
     });

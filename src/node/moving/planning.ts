@@ -26,7 +26,7 @@ import { mounts, placesOf, unfinished } from "./fence.ts";
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
     /** Lists the deployments, waiting for each leader as long as a write would. */
-    listPatiently(namespace: string): Promise<readonly ListedDeployment[]>;
+    listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]>;
   };
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
@@ -52,7 +52,7 @@ export async function planMove(
   const stored = (await ports.volumes.owners()).flatMap(({ owner, volumes }) =>
     volumes.map((volume) => ({ owner, volume })),
   );
-  const deployments = await concerned(ports, request, stored);
+  const deployments = await affectedDeployments(ports, request, stored);
   const { volumes, parties } = moveSetOf(request, { node: self, stored, deployments });
   if (volumes.length === 0)
     throw new ProblemError({
@@ -79,7 +79,7 @@ export async function planMove(
  * Rejects if the state of any of them is unknown, because the move would leave that deployment's other
  * volumes behind.
  */
-async function concerned(
+async function affectedDeployments(
   { deployments }: PlanningPorts,
   { namespace, name }: MoveRequest,
   stored: readonly MoveSetVolume[],
@@ -90,7 +90,7 @@ async function concerned(
     refuseParty(found.value, {});
     if (sharedVolumesOf(found.value.spec).length === 0) return [found.value];
   }
-  const listed = await deployments.listPatiently(namespace);
+  const listed = await deployments.listAwaitingLeaders(namespace);
   const owners = new Set(
     stored.flatMap(({ owner }) => (owner.namespace === namespace ? (owner.name ?? []) : [])),
   );
@@ -140,8 +140,8 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
       code: "invalid-request",
       message: `${deployment} has one replica on each node, so its data cannot move to another node`,
     });
-  const barred = isConfined === true ? viewProblem(view) : undefined;
-  if (barred !== undefined) throw new ProblemError(barred);
+  const denied = isConfined === true ? viewProblem(view) : undefined;
+  if (denied !== undefined) throw new ProblemError(denied);
 }
 
 /**
@@ -159,7 +159,7 @@ export function reasonToWait(
   const users = unfinished(promiseTable).filter((terms) => mounts(terms, moveSet));
   const run = users.find(runsOnce);
   if (run !== undefined) return `a run of ${deploymentName(run)} is active`;
-  const newcomer = users.find((terms) => !isAboard(terms, moveSet));
+  const newcomer = users.find((terms) => !isIncluded(terms, moveSet));
   return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is still starting`;
 }
 
@@ -169,7 +169,7 @@ function runsOnce({ template, run }: PromiseTerms): boolean {
 }
 
 /** Returns whether the move includes the replica's slot and every volume that it mounts. */
-function isAboard(terms: PromiseTerms, { parties, volumes }: MoveSet): boolean {
+function isIncluded(terms: PromiseTerms, { parties, volumes }: MoveSet): boolean {
   const party = parties.find(({ deployment }) => deployment === terms.deployment);
   return (
     party?.slots.includes(terms.replica) === true &&

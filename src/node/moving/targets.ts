@@ -19,7 +19,7 @@ export interface TargetPorts {
 }
 
 export const askTimeoutMs = 3_000;
-const pullPauseMs = 500;
+const pullPollIntervalMs = 500;
 
 /**
  * Returns the node's offers, one per deployment in the move, or a user-facing reason why it cannot run them
@@ -38,11 +38,11 @@ export async function offersOf(
       ({ replica, phase }) => slots.includes(replica) && phase !== "completed",
     );
     const request = { ...needsAmong(view, plan), deployment: view.id, count: Math.max(1, running.length) };
-    const answer = await peers.call(node, methods.call, request, askTimeoutMs).catch(errorMessage);
+    const response = await peers.call(node, methods.call, request, askTimeoutMs).catch(errorMessage);
     const whose = plan.views.length === 1 ? "" : `for ${view.name}: `;
-    if (typeof answer === "string") return refused(answer);
-    if (answer.kind === "refusal") return refused(`${whose}${answer.refusal.detail}`);
-    const { slots: room, free } = answer.offer;
+    if (typeof response === "string") return refused(response);
+    if (response.kind === "refusal") return refused(`${whose}${response.refusal.detail}`);
+    const { slots: room, free } = response.offer;
     if (room < request.count)
       return refused(`${whose}has capacity for only ${room} of ${request.count} replicas`);
     needed.cpuMillis += request.resources.cpuMillis * running.length;
@@ -50,7 +50,7 @@ export async function offersOf(
     if (needed.cpuMillis > free.cpuMillis) return refused("has too little free CPU for all the replicas");
     if (needed.memoryBytes > free.memoryBytes)
       return refused("has too little free memory for all the replicas");
-    offers.push(answer.offer);
+    offers.push(response.offer);
   }
   return ok(offers);
 }
@@ -83,7 +83,7 @@ export function compareOffers(a: readonly Offer[], b: readonly Offer[]): number 
 }
 
 /** Makes the node pull all images. Resolves with undefined on success, or with the reason for a failure. */
-export async function bringImages(
+export async function pullImages(
   { peers, clock }: TargetPorts,
   node: NodeId,
   plan: Plan,
@@ -99,12 +99,12 @@ export async function bringImages(
       ...(place === undefined ? {} : { place }),
     };
     while (!signal.aborted) {
-      const answer = await peers.call(node, methods.prepare, request, askTimeoutMs);
-      if (answer.kind === "ready") break;
-      if (answer.kind === "refusal") return answer.refusal.detail;
-      if (answer.kind === "fault")
-        return `${answer.detail}; without a registry, run ${commandName("load-image")} on that node`;
-      await pause(clock, pullPauseMs, signal);
+      const response = await peers.call(node, methods.prepare, request, askTimeoutMs);
+      if (response.kind === "ready") break;
+      if (response.kind === "refusal") return response.refusal.detail;
+      if (response.kind === "fault")
+        return `${response.detail}; without a registry, run ${commandName("load-image")} on that node`;
+      await pause(clock, pullPollIntervalMs, signal);
     }
   }
   return undefined;

@@ -10,7 +10,7 @@ import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 
-export interface TellingPorts {
+export interface NotifyCohortsPorts {
   readonly view: FleetView;
   readonly change: (
     key: DeploymentKey,
@@ -23,8 +23,8 @@ export interface TellingPorts {
  * Sends a stage of the move to every cohort involved, and rejects with ProblemError if one did not record it.
  * Each stage is idempotent, and deleted deployments are skipped.
  */
-export async function tellParties(
-  { view, change }: TellingPorts,
+export async function notifyCohorts(
+  { view, change }: NotifyCohortsPorts,
   { id, from, to, by, cargo: moveSet }: Move,
   stage: DataMove["stage"],
   reason?: string,

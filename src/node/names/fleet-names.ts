@@ -12,7 +12,7 @@ import {
 } from "./reverse-names.ts";
 import { isKubernetesBranch, kubernetesRecord } from "./kubernetes-names.ts";
 import type { NameDirectory, NamedDeployment, NamedReplica } from "./name-directory.ts";
-import { fleetZone, kubernetesZone, nameOf, readingsOf, type Reading } from "./readings.ts";
+import { fleetZone, kubernetesZone, nameOf, candidatesOf, type NameCandidate } from "./readings.ts";
 
 export interface Lookup {
   /** The queried name, in any letter case and without a trailing dot. */
@@ -44,7 +44,7 @@ export type Resolution =
  * The TTL of DNS records, in seconds. A service address never changes, but a deployment's replicas and the
  * address families that they listen on do.
  */
-export const recordSeconds = 5;
+export const ttlSeconds = 5;
 
 interface Target {
   readonly ipv4: string;
@@ -62,22 +62,30 @@ export class FleetNames {
   /** Never rejects. */
   async find({ name: written, type, home }: Lookup): Promise<Resolution> {
     const name = written.toLowerCase();
-    const asked = { written, type };
-    const reverse = this.#reverse(name, asked);
+    const query = { written, type };
+    const reverse = this.#reverse(name, query);
     if (reverse !== undefined) return reverse;
     const known = kubernetesRecord(name, written);
     if (known !== undefined) return { kind: "found", answers: known.type === type ? [known] : [] };
     if (isKubernetesBranch(name)) return { kind: "branch" };
 
-    const { readings, aliased, namespace, labels } = readingsOf(name, home);
+    const { readings, aliased, namespace, labels } = candidatesOf(name, home);
     // The client's own namespace takes precedence over other namespaces, even while a lookup in it fails.
-    const isAtHome = (reading: Reading): boolean => reading.namespace === home;
-    const isElsewhere = (reading: Reading): boolean => !isAtHome(reading);
+    const isInOwnNamespace = (reading: NameCandidate): boolean => reading.namespace === home;
+    const isInOtherNamespace = (reading: NameCandidate): boolean => !isInOwnNamespace(reading);
     const found =
-      (await this.#byNameOrAlias(readings.filter(isAtHome), aliased.filter(isAtHome), asked)) ??
-      (await this.#byNameOrAlias(readings.filter(isElsewhere), aliased.filter(isElsewhere), asked));
+      (await this.#byNameOrAlias(
+        readings.filter(isInOwnNamespace),
+        aliased.filter(isInOwnNamespace),
+        query,
+      )) ??
+      (await this.#byNameOrAlias(
+        readings.filter(isInOtherNamespace),
+        aliased.filter(isInOtherNamespace),
+        query,
+      ));
     if (found !== undefined && found.kind !== "unavailable") return found;
-    if (labels !== undefined) return found ?? this.#inZone(labels, asked);
+    if (labels !== undefined) return found ?? this.#inZone(labels, query);
     // Any other short name may be external, and external names must resolve regardless of the state of the
     // fleet.
     if (namespace === undefined || !(await this.#directory.hasNamespace(namespace)))
@@ -87,13 +95,13 @@ export class FleetNames {
 
   /** Resolves by deployment name first, then by alias. Returns undefined if neither exists. */
   async #byNameOrAlias(
-    readings: readonly Reading[],
-    aliased: readonly Reading[],
-    asked: Asked,
+    readings: readonly NameCandidate[],
+    aliased: readonly NameCandidate[],
+    query: Query,
   ): Promise<Resolution | undefined> {
-    const named = await this.#first(readings, asked, (one) => this.#named(one));
+    const named = await this.#first(readings, query, (one) => this.#named(one));
     if (named !== undefined && named.kind !== "unavailable") return named;
-    const byAlias = await this.#first(aliased, asked, (one) =>
+    const byAlias = await this.#first(aliased, query, (one) =>
       this.#directory.findAliased(one.namespace, one.name),
     );
     return byAlias ?? named;
@@ -101,9 +109,9 @@ export class FleetNames {
 
   /** Resolves the first candidate interpretation that exists. Returns undefined if none exists. */
   async #first(
-    readings: readonly Reading[],
-    asked: Asked,
-    find: (reading: Reading) => Promise<readonly NamedDeployment[]>,
+    readings: readonly NameCandidate[],
+    query: Query,
+    find: (reading: NameCandidate) => Promise<readonly NamedDeployment[]>,
   ): Promise<Resolution | undefined> {
     let isKnown = false;
     let isUnavailable = false;
@@ -114,8 +122,8 @@ export class FleetNames {
       } catch {
         isUnavailable = true;
       }
-      const found = deployments.flatMap((one) => recordsOf(one, reading, asked) ?? []);
-      if (found.length > 0) return together(found);
+      const found = deployments.flatMap((one) => recordsOf(one, reading, query) ?? []);
+      if (found.length > 0) return merge(found);
       isKnown ||= deployments.length > 0;
     }
     if (isKnown) return { kind: "no-such-name" };
@@ -123,7 +131,7 @@ export class FleetNames {
   }
 
   /** Resolves a name in a fleet zone that is not a deployment. `labels` are the labels before the zone. */
-  async #inZone(labels: readonly string[], { written, type }: Asked): Promise<Resolution> {
+  async #inZone(labels: readonly string[], { written, type }: Query): Promise<Resolution> {
     const last = labels.at(-1);
     // The zone apex exists, but has no records.
     if (last === undefined) return { kind: "found", answers: [] };
@@ -139,13 +147,13 @@ export class FleetNames {
     return { kind: isBranch ? "branch" : "no-such-name" };
   }
 
-  async #named({ namespace, name }: Reading): Promise<readonly NamedDeployment[]> {
+  async #named({ namespace, name }: NameCandidate): Promise<readonly NamedDeployment[]> {
     const deployment = await this.#directory.find(namespace, name);
     return deployment === undefined ? [] : [deployment];
   }
 
   /** Resolves a reverse name. Returns undefined unless it is the reverse name of a fleet address. */
-  #reverse(name: string, { written, type }: Asked): Resolution | undefined {
+  #reverse(name: string, { written, type }: Query): Resolution | undefined {
     const address = addressOfReverse(name);
     const owner = address === undefined ? undefined : this.#directory.ownerOf(address);
     if (owner === undefined && !this.#isOwn(name)) return undefined;
@@ -162,7 +170,7 @@ export class FleetNames {
           );
     return {
       kind: "found",
-      answers: names.map((data) => ({ type, name: written, ttl: recordSeconds, data })),
+      answers: names.map((data) => ({ type, name: written, ttl: ttlSeconds, data })),
     };
   }
 
@@ -172,7 +180,7 @@ export class FleetNames {
   }
 }
 
-interface Asked {
+interface Query {
   readonly written: string;
   readonly type: string;
 }
@@ -180,7 +188,7 @@ interface Asked {
 type Found = Extract<Resolution, { readonly kind: "found" }>;
 
 /** Merges the records of all deployments that share a name. */
-function together(found: readonly Found[]): Found {
+function merge(found: readonly Found[]): Found {
   return {
     kind: "found",
     answers: found.flatMap(({ answers }) => answers),
@@ -191,8 +199,8 @@ function together(found: readonly Found[]): Found {
 /** Returns the records for one deployment, or undefined if it lacks the requested replica or port. */
 function recordsOf(
   deployment: NamedDeployment,
-  reading: Reading,
-  { written, type }: Asked,
+  reading: NameCandidate,
+  { written, type }: Query,
 ): Found | undefined {
   const parts = partsOf(deployment, reading);
   if (parts.length === 0) return undefined;
@@ -216,7 +224,7 @@ function recordsOf(
     answers: named.map(({ name }) => ({
       type,
       name: written,
-      ttl: recordSeconds,
+      ttl: ttlSeconds,
       data: { priority: 0, weight: 0, port, target: name },
     })),
     additionals: named.flatMap(({ name, target }) => addressRecords(name, "ANY", target)),
@@ -225,8 +233,8 @@ function recordsOf(
 
 function partsOf(
   { service, replicas }: NamedDeployment,
-  { part }: Reading,
-): readonly { readonly part: Reading["part"]; readonly target: Target }[] {
+  { part }: NameCandidate,
+): readonly { readonly part: NameCandidate["part"]; readonly target: Target }[] {
   // A connection may go to any replica, so a family that some replica does not listen on would fail
   // intermittently.
   const families = addressFamilies.filter((family) =>
@@ -252,7 +260,7 @@ const recordTypes = { ipv4: "A", ipv6: "AAAA" } as const;
 function addressRecords(name: string, type: string, target: Target): readonly DnsRecord[] {
   return target.families
     .filter((family) => type === recordTypes[family] || type === "ANY")
-    .map((family) => ({ type: recordTypes[family], name, ttl: recordSeconds, data: target[family] }));
+    .map((family) => ({ type: recordTypes[family], name, ttl: ttlSeconds, data: target[family] }));
 }
 
 /**
@@ -261,7 +269,7 @@ function addressRecords(name: string, type: string, target: Target): readonly Dn
  */
 function portOf(
   { ports }: NamedDeployment,
-  wanted: Required<NonNullable<Reading["port"]>>,
+  wanted: Required<NonNullable<NameCandidate["port"]>>,
 ): number | undefined {
   const numbers = new Set(
     ports.filter(({ protocol }) => protocol === wanted.protocol).map(({ container }) => container),

@@ -3,7 +3,7 @@ import { decode, encode, type OptAnswer, type Packet, type RecordType } from "dn
 import fc from "fast-check";
 import { createRng } from "../../core/rng.ts";
 import { defined } from "../../model/assert.ts";
-import { NameAnswers } from "./name-answers.ts";
+import { DnsResponder } from "./name-answers.ts";
 import type { NamedDeployment, NameDirectory } from "./name-directory.ts";
 import { reverseNameOf } from "./reverse-names.ts";
 
@@ -47,7 +47,7 @@ const aliases = new Map([
  * 10.208.4.10 is a replica in `shop`. Deployment lookups fail in the namespace `silent`, and it is unknown
  * whether the namespace `lost` exists.
  */
-function answersOf(...deployments: readonly NamedDeployment[]): NameAnswers {
+function answersOf(...deployments: readonly NamedDeployment[]): DnsResponder {
   const directory: NameDirectory = {
     namespaceAt: (address) => (address === "10.208.4.10" ? "shop" : undefined),
     resolversAt: (address) =>
@@ -70,7 +70,7 @@ function answersOf(...deployments: readonly NamedDeployment[]): NameAnswers {
         [service, ...all].some(({ ipv4, ipv6 }) => ipv4 === address || ipv6 === address),
       ),
   };
-  return new NameAnswers({ directory, rng: createRng(7), logger: { info() {} } });
+  return new DnsResponder({ directory, rng: createRng(7), logger: { info() {} } });
 }
 
 const extension: OptAnswer = {
@@ -91,7 +91,7 @@ interface Asked {
   readonly additionals?: Packet["additionals"];
 }
 
-async function ask(name: string, type: RecordType | "ANY", asked: Asked = {}) {
+async function sendQuery(name: string, type: RecordType | "ANY", asked: Asked = {}) {
   const { of = [web, db], from = "10.208.4.10", isStream = false, additionals = [] } = asked;
   const questions = [{ name, type: type as RecordType }];
   const packet = encode({ type: "query", id: 4_711, flags: 256, questions, additionals });
@@ -103,12 +103,12 @@ async function ask(name: string, type: RecordType | "ANY", asked: Asked = {}) {
 }
 
 /** Returns the sorted records of the response, such as `A 10.223.0.7`, or the failure code. */
-async function told(
+async function resolveRecords(
   name: string,
   type: RecordType | "ANY",
   asked?: Asked,
 ): Promise<readonly string[] | string> {
-  const answer = await ask(name, type, asked);
+  const answer = await sendQuery(name, type, asked);
   if (typeof answer === "string") return answer;
   const code = (answer.flags ?? 0) & 15;
   if (code !== 0)
@@ -122,30 +122,30 @@ const serviceOfWeb = ['A "10.223.0.7"'];
 
 test("a deployment resolves by its name, and by the bare name within its namespace", async () => {
   for (const name of ["web", "web.shop", "web.shop.muster.internal", "WEB.shop.Muster.Internal"])
-    expect(await told(name, "A")).toEqual(serviceOfWeb);
-  expect(await told("web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:ffff:ffff"']);
-  expect(await told("web", "ANY")).toHaveLength(2);
+    expect(await resolveRecords(name, "A")).toEqual(serviceOfWeb);
+  expect(await resolveRecords("web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:ffff:ffff"']);
+  expect(await resolveRecords("web", "ANY")).toHaveLength(2);
   // The host has no namespace. Its external queries are refused, because they would be forwarded back to the
   // host.
-  expect(await told("web", "A", { from: "169.254.1.2" })).toBe("refused");
-  expect(await told("web.shop", "A", { from: "169.254.1.2" })).toEqual(serviceOfWeb);
+  expect(await resolveRecords("web", "A", { from: "169.254.1.2" })).toBe("refused");
+  expect(await resolveRecords("web.shop", "A", { from: "169.254.1.2" })).toEqual(serviceOfWeb);
 });
 
 test("a deployment resolves by its aliases as by its name", async () => {
   const ofDb = ['A "10.223.0.8"'];
   for (const name of ["my_db", "My_DB.shop", "my_db.shop.muster.internal", "my_db.shop.svc.cluster.local"])
-    expect(await told(name, "A")).toEqual(ofDb);
-  expect(await told("2.auth.example.com", "A")).toEqual(['A "10.208.4.12"']);
-  expect(await told("auth.example.com", "A")).toEqual(serviceOfWeb);
+    expect(await resolveRecords(name, "A")).toEqual(ofDb);
+  expect(await resolveRecords("2.auth.example.com", "A")).toEqual(['A "10.208.4.12"']);
+  expect(await resolveRecords("auth.example.com", "A")).toEqual(serviceOfWeb);
   const [service] =
-    (await ask("_5432._tcp.my_db", "SRV").then((one) => typeof one === "object" && one.answers)) || [];
+    (await sendQuery("_5432._tcp.my_db", "SRV").then((one) => typeof one === "object" && one.answers)) || [];
   expect(service).toMatchObject({ data: { port: 5432, target: "db.shop.muster.internal" } });
   // A shared alias resolves to all of its deployments, and a deployment name takes precedence over an alias.
-  expect(await told("all", "A")).toEqual([...serviceOfWeb, ...ofDb]);
-  expect(await told("replicas.all", "A")).toHaveLength(3);
-  expect(await told("web", "A")).toEqual(serviceOfWeb);
-  expect(await told("my_web", "A")).toBe("outside");
-  expect(await told("my_db.blog", "A")).toBe("outside");
+  expect(await resolveRecords("all", "A")).toEqual([...serviceOfWeb, ...ofDb]);
+  expect(await resolveRecords("replicas.all", "A")).toHaveLength(3);
+  expect(await resolveRecords("web", "A")).toEqual(serviceOfWeb);
+  expect(await resolveRecords("my_web", "A")).toBe("outside");
+  expect(await resolveRecords("my_db.blog", "A")).toBe("outside");
 });
 
 test("external names go to the replica's own resolvers, and fail for a replica without outbound access", async () => {
@@ -153,66 +153,72 @@ test("external names go to the replica's own resolvers, and fail for a replica w
   const reply = async (from: string) => answersOf(web).reply({ packet, from, isStream: false });
   expect(await reply("10.208.4.10")).toEqual({ kind: "outside" });
   expect(await reply("10.208.4.11")).toEqual({ kind: "outside", resolvers: ["192.0.2.53"] });
-  expect(await told("example.com", "A", { from: "10.208.4.12" })).toBe("no such name");
-  expect(await told("web.shop", "A", { from: "10.208.4.12" })).toEqual(serviceOfWeb);
+  expect(await resolveRecords("example.com", "A", { from: "10.208.4.12" })).toBe("no such name");
+  expect(await resolveRecords("web.shop", "A", { from: "10.208.4.12" })).toEqual(serviceOfWeb);
 });
 
 test("a single replica resolves by its number and by its host name", async () => {
   for (const name of ["2.web", "web-2.web", "2.web.shop", "2.web.shop.muster.internal"])
-    expect(await told(name, "A")).toEqual(['A "10.208.4.12"']);
-  expect(await told("2.web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:0:3"']);
-  expect(await told("replicas.web", "A")).toEqual(['A "10.208.4.10"', 'A "10.208.4.11"', 'A "10.208.4.12"']);
+    expect(await resolveRecords(name, "A")).toEqual(['A "10.208.4.12"']);
+  expect(await resolveRecords("2.web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:0:3"']);
+  expect(await resolveRecords("replicas.web", "A")).toEqual([
+    'A "10.208.4.10"',
+    'A "10.208.4.11"',
+    'A "10.208.4.12"',
+  ]);
   for (const name of ["3.web", "02.web", "x.web.shop.muster.internal", "1.2.web.shop.muster.internal"])
-    expect(await told(name, "A")).toBe(name === "02.web" ? "outside" : "no such name");
+    expect(await resolveRecords(name, "A")).toBe(name === "02.web" ? "outside" : "no such name");
 });
 
 test("an existing name gets a successful, possibly empty, response for every type", async () => {
   const onlyIpv4 = { ...web, replicas: replicas(2, { families: ["ipv4"] }) };
-  expect(await told("web", "AAAA", { of: [onlyIpv4] })).toEqual([]);
-  expect(await told("web", "A", { of: [onlyIpv4] })).toEqual(serviceOfWeb);
-  expect(await told("1.web", "AAAA", { of: [onlyIpv4] })).toEqual([]);
-  expect(await told("web", "MX")).toEqual([]);
-  expect(await told("muster.internal", "A")).toEqual([]);
-  const answer = await ask("web.shop.muster.internal", "MX");
+  expect(await resolveRecords("web", "AAAA", { of: [onlyIpv4] })).toEqual([]);
+  expect(await resolveRecords("web", "A", { of: [onlyIpv4] })).toEqual(serviceOfWeb);
+  expect(await resolveRecords("1.web", "AAAA", { of: [onlyIpv4] })).toEqual([]);
+  expect(await resolveRecords("web", "MX")).toEqual([]);
+  expect(await resolveRecords("muster.internal", "A")).toEqual([]);
+  const answer = await sendQuery("web.shop.muster.internal", "MX");
   expect(answer).toMatchObject({ authorities: [{ type: "SOA", name: "muster.internal" }] });
 });
 
 test("a service resolves to the address families that all of its replicas listen on", async () => {
   const mixed = { ...web, replicas: [...replicas(2, { families: ["ipv4"] }), ...replicas(1)] };
-  expect(await told("web", "ANY", { of: [mixed] })).toEqual(serviceOfWeb);
+  expect(await resolveRecords("web", "ANY", { of: [mixed] })).toEqual(serviceOfWeb);
   const [first, second] = [replicas(1, { families: ["ipv4"] }), replicas(1, { families: ["ipv6"] })];
-  expect(await told("web", "ANY", { of: [{ ...web, replicas: [...first, ...second] }] })).toHaveLength(2);
+  expect(
+    await resolveRecords("web", "ANY", { of: [{ ...web, replicas: [...first, ...second] }] }),
+  ).toHaveLength(2);
 });
 
 test("a deployment without ready replicas still resolves", async () => {
-  expect(await told("db", "A")).toEqual(['A "10.223.0.8"']);
-  expect(await told("0.db", "A")).toBe("no such name");
+  expect(await resolveRecords("db", "A")).toEqual(['A "10.223.0.8"']);
+  expect(await resolveRecords("0.db", "A")).toBe("no such name");
 });
 
 test("SRV queries return the port and the target", async () => {
   const target = { priority: 0, weight: 0, port: 5432, target: "db.shop.muster.internal" };
   for (const name of ["_5432._tcp.db", "_postgresql._tcp.db", "_5432._tcp.db.shop.muster.internal"])
-    expect(await told(name, "SRV")).toEqual([`SRV ${JSON.stringify(target)}`]);
-  expect(await ask("_5432._tcp.db", "SRV")).toMatchObject({
+    expect(await resolveRecords(name, "SRV")).toEqual([`SRV ${JSON.stringify(target)}`]);
+  expect(await sendQuery("_5432._tcp.db", "SRV")).toMatchObject({
     additionals: [
       { type: "A", name: target.target, data: "10.223.0.8" },
       { type: "AAAA", name: target.target },
     ],
   });
-  expect(await told("_443._tcp.replicas.web", "SRV")).toHaveLength(3);
+  expect(await resolveRecords("_443._tcp.replicas.web", "SRV")).toHaveLength(3);
   // With two ports, a port name is ambiguous.
   for (const name of ["_https._tcp.web", "_5432._udp.db", "_81._tcp.web"])
-    expect(await told(name, "SRV")).toBe("no such name");
-  expect(await told("_5432._tcp.db", "A")).toEqual([]);
+    expect(await resolveRecords(name, "SRV")).toBe("no such name");
+  expect(await resolveRecords("_5432._tcp.db", "A")).toEqual([]);
 });
 
 test("PTR queries return the service or replica that has the address", async () => {
   const names = (name: string) => [`PTR "${name}.muster.internal"`, `PTR "${name}.svc.cluster.local"`];
-  expect(await told("7.0.223.10.in-addr.arpa", "PTR")).toEqual(names("web.shop"));
-  expect(await told("11.4.208.10.in-addr.arpa", "PTR")).toEqual(names("1.web.shop"));
+  expect(await resolveRecords("7.0.223.10.in-addr.arpa", "PTR")).toEqual(names("web.shop"));
+  expect(await resolveRecords("11.4.208.10.in-addr.arpa", "PTR")).toEqual(names("1.web.shop"));
   const ipv6 = "fd123456000000000001000000000002".split("").toReversed().join(".");
-  expect(await told(`${ipv6}.ip6.arpa`, "PTR")).toEqual(names("1.web.shop"));
-  expect(await told("1.1.168.192.in-addr.arpa", "PTR")).toBe("outside");
+  expect(await resolveRecords(`${ipv6}.ip6.arpa`, "PTR")).toEqual(names("1.web.shop"));
+  expect(await resolveRecords("1.1.168.192.in-addr.arpa", "PTR")).toBe("outside");
 });
 
 test("fleet addresses of unfollowed deployments get generic names that resolve back", async () => {
@@ -222,14 +228,14 @@ test("fleet addresses of unfollowed deployments get generic names that resolve b
     ["169.254.1.1", "A", "ip-169-254-1-1"],
     ["fd12:3456::7:0:0:1", "AAAA", "ip-fd12-3456-0-0-7-0-0-1"],
   ] as const) {
-    expect(await told(reverseNameOf(address), "PTR")).toEqual([`PTR "${label}.muster.internal"`]);
-    expect(await told(`${label}.muster.internal`, type)).toEqual([`${type} "${address}"`]);
+    expect(await resolveRecords(reverseNameOf(address), "PTR")).toEqual([`PTR "${label}.muster.internal"`]);
+    expect(await resolveRecords(`${label}.muster.internal`, type)).toEqual([`${type} "${address}"`]);
   }
   for (const address of ["10.208.6.1", "fd12:3457::1"])
-    expect(await told(reverseNameOf(address), "PTR")).toBe("outside");
-  expect(await told("208.10.in-addr.arpa", "PTR")).toBe("outside");
+    expect(await resolveRecords(reverseNameOf(address), "PTR")).toBe("outside");
+  expect(await resolveRecords("208.10.in-addr.arpa", "PTR")).toBe("outside");
   for (const label of ["ip-192-0-2-1", "ip-10-208-5-300", "ip--"])
-    expect(await told(`${label}.muster.internal`, "A")).toBe("no such name");
+    expect(await resolveRecords(`${label}.muster.internal`, "A")).toBe("no such name");
 });
 
 test("names within a fleet namespace are not forwarded upstream", async () => {
@@ -241,10 +247,10 @@ test("names within a fleet namespace are not forwarded upstream", async () => {
     "_80._tcp.gone.shop",
     "gone.shop.svc",
   ])
-    expect([name, await told(name, "A")]).toEqual([name, "no such name"]);
-  expect(await told("db.silent", "A")).toBe("failed");
+    expect([name, await resolveRecords(name, "A")]).toEqual([name, "no such name"]);
+  expect(await resolveRecords("db.silent", "A")).toBe("failed");
   for (const name of ["shop", "www.example.shop", "example.dev", "www.example.silent"])
-    expect([name, await told(name, "A")]).toEqual([name, "outside"]);
+    expect([name, await resolveRecords(name, "A")]).toEqual([name, "outside"]);
 });
 
 test("an empty non-terminal exists, except for clients that would end their search at it", async () => {
@@ -258,28 +264,32 @@ test("an empty non-terminal exists, except for clients that would end their sear
     "shop.pod.cluster.local",
     "4.208.10.in-addr.arpa",
   ])
-    expect([name, await told(name, "A", asked), await told(name, "NS")]).toEqual([name, [], []]);
+    expect([name, await resolveRecords(name, "A", asked), await resolveRecords(name, "NS")]).toEqual([
+      name,
+      [],
+      [],
+    ]);
   for (const name of [
     "none.muster.internal",
     "_udp.db.shop.muster.internal",
     "ample.com.shop.muster.internal",
   ])
-    expect(await told(name, "A", asked)).toBe("no such name");
-  expect(await told("shop.muster.internal", "A")).toBe("no such name");
+    expect(await resolveRecords(name, "A", asked)).toBe("no such name");
+  expect(await resolveRecords("shop.muster.internal", "A")).toBe("no such name");
 });
 
 test("names of the client's namespace come before those of another namespace", async () => {
   const of = [web, { ...db, namespace: "blog", name: "auth" }, { ...db, namespace: "web", name: "tasks" }];
-  expect(await told("auth.blog", "A", { of })).toEqual(serviceOfWeb);
-  expect(await told("tasks.web", "A", { of })).toHaveLength(3);
-  expect(await told("auth.blog.muster.internal", "A", { of })).toEqual(['A "10.223.0.8"']);
-  expect(await told("7.web", "A", { of: [web, { ...db, namespace: "web", name: "7" }] })).toBe(
+  expect(await resolveRecords("auth.blog", "A", { of })).toEqual(serviceOfWeb);
+  expect(await resolveRecords("tasks.web", "A", { of })).toHaveLength(3);
+  expect(await resolveRecords("auth.blog.muster.internal", "A", { of })).toEqual(['A "10.223.0.8"']);
+  expect(await resolveRecords("7.web", "A", { of: [web, { ...db, namespace: "web", name: "7" }] })).toBe(
     "no such name",
   );
 });
 
 test("a query is refused when the replica may reach none of its resolvers", async () => {
-  expect(await told("example.com", "A", { from: "10.208.4.13" })).toBe("refused");
+  expect(await resolveRecords("example.com", "A", { from: "10.208.4.13" })).toBe("refused");
 });
 
 test("tasks is Swarm's alias for replicas, unless a deployment has that name", async () => {
@@ -289,16 +299,16 @@ test("tasks is Swarm's alias for replicas, unless a deployment has that name", a
     "tasks.web.shop.muster.internal",
     "tasks.auth.example.com",
   ])
-    expect(await told(name, "A")).toEqual(await told("replicas.web", "A"));
+    expect(await resolveRecords(name, "A")).toEqual(await resolveRecords("replicas.web", "A"));
   const of = [
     { ...web, name: "shop" },
     { ...db, name: "tasks" },
   ];
-  expect(await told("tasks.shop", "A", { of })).toEqual(['A "10.223.0.8"']);
+  expect(await resolveRecords("tasks.shop", "A", { of })).toEqual(['A "10.223.0.8"']);
 });
 
 test("name compression fits 28 replicas into 512 bytes", async () => {
-  const answer = await ask("replicas.web.shop.muster.internal", "A", {
+  const answer = await sendQuery("replicas.web.shop.muster.internal", "A", {
     of: [{ ...web, replicas: replicas(28) }],
   });
   expect(answer).toMatchObject({
@@ -309,11 +319,11 @@ test("name compression fits 28 replicas into 512 bytes", async () => {
 
 test("external names are forwarded, even if the fleet lookup fails", async () => {
   for (const name of ["example.com", "www.example.com", "printer", "web.lost", "_http._tcp.example.com", "."])
-    expect(await told(name, "A")).toBe("outside");
-  expect(await told("web.lost.muster.internal", "A")).toBe("failed");
+    expect(await resolveRecords(name, "A")).toBe("outside");
+  expect(await resolveRecords("web.lost.muster.internal", "A")).toBe("failed");
   // Search domains generate many nonexistent names. Forwarding them would leak them to external resolvers.
-  expect(await told("example.com.shop.muster.internal", "A")).toBe("no such name");
-  expect(await told("printer.muster.internal", "A")).toBe("no such name");
+  expect(await resolveRecords("example.com.shop.muster.internal", "A")).toBe("no such name");
+  expect(await resolveRecords("printer.muster.internal", "A")).toBe("no such name");
 });
 
 /**
@@ -338,23 +348,23 @@ test.each([
   ["a name that the search domain cluster.local completes", "web.shop.svc", "A", serviceOfWeb],
   ["case does not count", "Web.SHOP.svc.Cluster.Local", "A", serviceOfWeb],
 ] as const)("Kubernetes: %s", async (_, name, type, expected) => {
-  const found = await told(name, type);
+  const found = await resolveRecords(name, type);
   if (typeof expected === "number") expect(found).toHaveLength(expected);
   else expect(found).toEqual(expected);
 });
 
 test("a query in the Kubernetes zone gets targets in that zone", async () => {
   const target = "db.shop.svc.cluster.local";
-  expect(await told(`_5432._tcp.${target}`, "SRV")).toEqual([
+  expect(await resolveRecords(`_5432._tcp.${target}`, "SRV")).toEqual([
     `SRV ${JSON.stringify({ priority: 0, weight: 0, port: 5432, target })}`,
   ]);
 });
 
 test("a large response is truncated over UDP and complete over TCP", async () => {
   const of = [{ ...web, replicas: replicas(100) }];
-  const plain = await ask("replicas.web", "A", { of });
-  const larger = await ask("replicas.web", "A", { of, additionals: [extension] });
-  const whole = await ask("replicas.web", "A", { of, isStream: true });
+  const plain = await sendQuery("replicas.web", "A", { of });
+  const larger = await sendQuery("replicas.web", "A", { of, additionals: [extension] });
+  const whole = await sendQuery("replicas.web", "A", { of, isStream: true });
   if (typeof plain === "string" || typeof larger === "string" || typeof whole === "string")
     throw new Error("no answer");
   expect(plain).toMatchObject({ flag_tc: true, additionals: [] });

@@ -9,11 +9,11 @@ import {
   type DnsQuestion,
   type DnsRecord,
 } from "../../wire/dns-message.ts";
-import { FleetNames, recordSeconds, type Resolution } from "./fleet-names.ts";
+import { FleetNames, ttlSeconds, type Resolution } from "./fleet-names.ts";
 import type { NameDirectory } from "./name-directory.ts";
 import { fleetZone, kubernetesZone } from "./readings.ts";
 
-export interface NameAnswersPorts {
+export interface DnsResponderPorts {
   readonly directory: NameDirectory;
   readonly rng: Rng;
   readonly logger: Pick<Logger, "info">;
@@ -24,12 +24,12 @@ export interface NameAnswersPorts {
  */
 const loggedMax = 100;
 
-export class NameAnswers {
-  readonly #ports: NameAnswersPorts;
+export class DnsResponder {
+  readonly #ports: DnsResponderPorts;
   readonly #names: FleetNames;
   readonly #logged = new Set<string>();
 
-  constructor(ports: NameAnswersPorts) {
+  constructor(ports: DnsResponderPorts) {
     this.#ports = ports;
     this.#names = new FleetNames(ports);
   }
@@ -40,22 +40,22 @@ export class NameAnswers {
     if (read === undefined) return { kind: "silence" };
     if (read.kind === "refusal") return { kind: "answer", packet: read.answer };
     const { question } = read;
-    const answered = (answer: DnsAnswer): NameReply => ({
+    const respond = (answer: DnsAnswer): NameReply => ({
       kind: "answer",
       packet: writeAnswer(question, answer, isStream),
     });
-    if (!question.isInternet) return answered({ code: "refused" });
+    if (!question.isInternet) return respond({ code: "refused" });
     const { name, type } = question;
     const found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
-    if (found.kind !== "outside") return answered(this.#answerOf(question, found));
+    if (found.kind !== "outside") return respond(this.#answerOf(question, found));
     // External queries are forwarded to the host's resolvers, so forwarding the host's own queries would
     // loop.
-    if (isOfMachine(from)) return answered({ code: "refused" });
+    if (isFromHost(from)) return respond({ code: "refused" });
     const resolvers = this.#ports.directory.resolversAt(from);
     if (resolvers === undefined) return { kind: "outside" };
-    if (resolvers.length === 0) return answered({ code: "noSuchName" });
+    if (resolvers.length === 0) return respond({ code: "noSuchName" });
     const reachable = await this.#ports.directory.reachableResolversAt(from);
-    return reachable.length === 0 ? answered({ code: "refused" }) : { kind: "outside", resolvers: reachable };
+    return reachable.length === 0 ? respond({ code: "refused" }) : { kind: "outside", resolvers: reachable };
   }
 
   #answerOf(question: DnsQuestion, resolution: Exclude<Resolution, { kind: "outside" }>): DnsAnswer {
@@ -66,20 +66,20 @@ export class NameAnswers {
       case "branch":
         return { code: maySearch(question) ? "noSuchName" : "fine", authorities: authorityOf(name) };
       case "no-such-name":
-        if (resolution.namespace !== undefined) this.#logHidden(name.toLowerCase(), resolution.namespace);
+        if (resolution.namespace !== undefined) this.#logShadowed(name.toLowerCase(), resolution.namespace);
         return { code: "noSuchName", authorities: authorityOf(name) };
       case "found": {
         // Addresses are shuffled, because some clients always use the first and some use only as many as fit.
         // PTR records keep their order, so that the Muster name comes first.
-        const isOfNames = resolution.answers.some(({ type }) => type === "PTR");
-        const answers = isOfNames ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
+        const isReverse = resolution.answers.some(({ type }) => type === "PTR");
+        const answers = isReverse ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
         const authorities = answers.length === 0 ? authorityOf(name) : [];
         return { code: "fine", answers, authorities, additionals: resolution.additionals ?? [] };
       }
     }
   }
 
-  #logHidden(name: string, namespace: string): void {
+  #logShadowed(name: string, namespace: string): void {
     if (this.#logged.has(name) || this.#logged.size >= loggedMax) return;
     this.#logged.add(name);
     this.#ports.logger.info("name not found in a fleet namespace; not forwarding the query upstream", {
@@ -102,7 +102,7 @@ function maySearch({ type, datagramBytes }: DnsQuestion): boolean {
  * The host's own queries arrive over the link-local connection between the host and its fabric. Replicas have
  * no such addresses.
  */
-function isOfMachine(address: string): boolean {
+function isFromHost(address: string): boolean {
   return address.startsWith("169.254.");
 }
 
@@ -111,11 +111,11 @@ function authorityOf(name: string): readonly DnsRecord[] {
   const zone = [fleetZone, kubernetesZone].find((one) => `.${name.toLowerCase()}`.endsWith(`.${one}`));
   if (zone === undefined) return [];
   const seconds = {
-    refresh: recordSeconds,
-    retry: recordSeconds,
-    expire: recordSeconds,
-    minimum: recordSeconds,
+    refresh: ttlSeconds,
+    retry: ttlSeconds,
+    expire: ttlSeconds,
+    minimum: ttlSeconds,
   };
   const data = { mname: `ns.${zone}`, rname: `hostmaster.${zone}`, serial: 1, ...seconds };
-  return [{ type: "SOA", name: zone, ttl: recordSeconds, data }];
+  return [{ type: "SOA", name: zone, ttl: ttlSeconds, data }];
 }

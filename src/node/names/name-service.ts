@@ -4,8 +4,8 @@ import type { Clock } from "../../ports/clock.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { NameServer } from "../../ports/name-server.ts";
-import { within } from "../turn/within.ts";
-import { NameAnswers } from "./name-answers.ts";
+import { withTimeout } from "../turn/within.ts";
+import { DnsResponder } from "./name-answers.ts";
 import type { NameDirectory } from "./name-directory.ts";
 
 export interface NameServicePorts {
@@ -39,7 +39,7 @@ export class NameService {
   async begin(): Promise<void> {
     const { clock, logger, directory, nameServer } = this.#ports;
     if (nameServer === undefined || this.#hasBegun) return;
-    const answers = new NameAnswers({ directory, logger, rng: createRng(clock.now()) });
+    const answers = new DnsResponder({ directory, logger, rng: createRng(clock.now()) });
     await nameServer.start(async (question) => answers.reply(question));
     this.#hasBegun = true;
     this.#decision.resolve();
@@ -59,7 +59,7 @@ export class NameService {
    */
   async address(): Promise<string | undefined> {
     const late = (): Error => new Error("timed out waiting for the DNS server");
-    await within(this.#ports.clock, decisionMs, this.#decision.promise, late).catch(() => {});
+    await withTimeout(this.#ports.clock, decisionMs, this.#decision.promise, late).catch(() => {});
     return this.#hasBegun ? replicaGateway.ipv4 : undefined;
   }
 }

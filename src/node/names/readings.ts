@@ -21,7 +21,7 @@ export function searchDomainsOf(namespace: string): readonly string[] {
 /** The target of a name: the deployment's service address, all of its replicas, or one replica. */
 export type Addressee = "service" | "replicas" | number;
 
-export interface Reading {
+export interface NameCandidate {
   readonly namespace: string;
   readonly name: string;
   readonly part: Addressee;
@@ -34,10 +34,10 @@ export interface Reading {
   readonly zone: typeof fleetZone | typeof kubernetesZone;
 }
 
-export interface Readings {
-  readonly readings: readonly Reading[];
+export interface NameCandidates {
+  readonly readings: readonly NameCandidate[];
   /** Interpretations that treat the name as an alias, tried if no deployment has the name. */
-  readonly aliased: readonly Reading[];
+  readonly aliased: readonly NameCandidate[];
   /**
    * The namespace that a short name appears to be in. If the fleet has that namespace, the query is not
    * forwarded upstream.
@@ -48,46 +48,48 @@ export interface Readings {
 }
 
 /**
- * Returns the interpretations of `name`, which must be in lower case and have no trailing dot. `home` is the
+ * Returns the interpretations of `name`, which must be in lower case and have no trailing dot. `clientNamespace` is the
  * client's namespace.
  */
-export function readingsOf(name: string, home: string | undefined): Readings {
+export function candidatesOf(name: string, clientNamespace: string | undefined): NameCandidates {
   for (const zone of [fleetZone, kubernetesZone] as const) {
     if (name === zone || name.endsWith(`.${zone}`)) {
       const labels = name === zone ? [] : name.slice(0, -zone.length - 1).split(".");
-      return { labels, ...readingsAt([{ labels, zone }]) };
+      return { labels, ...candidatesAt([{ labels, zone }]) };
     }
   }
   const labels = name.split(".");
   // A partial Kubernetes name, which the search domain `cluster.local` would complete.
   if (labels.length > 2 && labels.at(-1) === "svc")
-    return shortReadings({ labels: labels.slice(0, -1), zone: kubernetesZone });
-  return shortReadings({ labels, zone: fleetZone }, home);
+    return shortNameCandidates({ labels: labels.slice(0, -1), zone: kubernetesZone });
+  return shortNameCandidates({ labels, zone: fleetZone }, clientNamespace);
 }
 
-function shortReadings(written: Place, home?: string): Readings {
-  const { others } = portAhead(written.labels);
-  const atHome = home === undefined ? [] : [{ ...written, labels: [...written.labels, home] }];
+function shortNameCandidates(written: Place, clientNamespace?: string): NameCandidates {
+  const { others } = splitPortLabels(written.labels);
+  const inClientNamespace =
+    clientNamespace === undefined ? [] : [{ ...written, labels: [...written.labels, clientNamespace] }];
   // `tasks` is a plausible deployment name, so `tasks.shop` means that deployment first, and the replicas of
   // `shop` second.
-  const places = others[0] === swarmReplicas ? [written, ...atHome] : [...atHome, written];
+  const places =
+    others[0] === swarmReplicas ? [written, ...inClientNamespace] : [...inClientNamespace, written];
   const [namespace, name, part, ...rest] = others.toReversed();
   const hasForm =
     name !== undefined && rest.length === 0 && (part === undefined || partOf(part, name) !== undefined);
-  return { namespace: hasForm ? namespace : undefined, ...readingsAt(places) };
+  return { namespace: hasForm ? namespace : undefined, ...candidatesAt(places) };
 }
 
 /** A list of labels whose last label is a namespace. */
-interface Place extends Pick<Reading, "zone"> {
+interface Place extends Pick<NameCandidate, "zone"> {
   readonly labels: readonly string[];
 }
 
-function readingsAt(places: readonly Place[]): Pick<Readings, "readings" | "aliased"> {
+function candidatesAt(places: readonly Place[]): Pick<NameCandidates, "readings" | "aliased"> {
   return { readings: places.flatMap(read), aliased: places.flatMap(readAliased) };
 }
 
-function read({ labels, zone }: Place): readonly Reading[] {
-  const { others, ...port } = portAhead(labels);
+function read({ labels, zone }: Place): readonly NameCandidate[] {
+  const { others, ...port } = splitPortLabels(labels);
   const [namespace, name, part, ...rest] = others.toReversed();
   // No deployment can have such a name, so no lookup is needed.
   if (!namespace || !name || name.includes("_") || rest.length > 0) return [];
@@ -98,8 +100,8 @@ function read({ labels, zone }: Place): readonly Reading[] {
 /**
  * Aliases may contain dots, so the first label is tried both as part of the alias and as a replica selector.
  */
-function readAliased({ labels, zone }: Place): readonly Reading[] {
-  const { others, ...port } = portAhead(labels);
+function readAliased({ labels, zone }: Place): readonly NameCandidate[] {
+  const { others, ...port } = splitPortLabels(labels);
   const namespace = others.at(-1);
   const [first = "", ...more] = others.slice(0, -1);
   if (!namespace || first === "") return [];
@@ -108,9 +110,9 @@ function readAliased({ labels, zone }: Place): readonly Reading[] {
   return part === undefined ? [whole] : [whole, { ...whole, name: more.join("."), part }];
 }
 
-function portAhead(
+function splitPortLabels(
   labels: readonly string[],
-): Pick<Reading, "port"> & { readonly others: readonly string[] } {
+): Pick<NameCandidate, "port"> & { readonly others: readonly string[] } {
   const [first = "", second = ""] = labels;
   const alone = protocols.find((one) => first === `_${one}`);
   if (alone !== undefined && !second.startsWith("_"))
@@ -131,7 +133,7 @@ function partOf(label: string, name: string): Addressee | undefined {
 }
 
 /** Returns the fully qualified name of a service or replica. */
-export function nameOf(reading: Reading): string {
+export function nameOf(reading: NameCandidate): string {
   const { namespace, name, part, zone } = reading;
   return `${part === "service" ? "" : `${part}.`}${name}.${namespace}.${zone}`;
 }

@@ -11,7 +11,7 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { chooseBlock, fits, type BlockRoom } from "./blocks.ts";
+import { chooseBlock, fits, type BlockConstraints } from "./blocks.ts";
 
 /** Longer than gossip takes to reach every node. */
 export const youngMs = 5_000;
@@ -26,9 +26,9 @@ export interface OtherClaim {
   readonly isPresent: boolean;
 }
 
-export interface ClaimSurroundings {
+export interface ClaimContext {
   readonly others: readonly OtherClaim[];
-  readonly room: BlockRoom;
+  readonly room: BlockConstraints;
 }
 
 export class BlockClaim {
@@ -54,11 +54,11 @@ export class BlockClaim {
     return this.#disputedSince === undefined ? undefined : this.#disputedSince + yieldMs;
   }
 
-  look({ others, room }: ClaimSurroundings, now: Instant): void {
+  evaluate({ others, room }: ClaimContext, now: Instant): void {
     const held = this.#block === undefined || this.#isLost(others, now) ? undefined : this.#block;
     if (held !== undefined && fits(held, room)) return;
     const claimed = new Set(others.map(({ block }) => block));
-    const bestIn = (where: BlockRoom): number | undefined =>
+    const bestIn = (where: BlockConstraints): number | undefined =>
       held !== undefined && fits(held, where)
         ? held
         : chooseBlock(this.#self, (block) => claimed.has(block), where);

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
 import { usualBlocks } from "../../model/member.ts";
-import { blockOf, blockText, chooseBlock, usualRange } from "./blocks.ts";
+import { blockOf, formatBlock, chooseBlock, defaultRange } from "./blocks.ts";
 
 const node = "00000000000000000000000000000000";
 const none = (): boolean => false;
@@ -11,7 +11,7 @@ const range = (a: number, b: number, c: number, size: number) => ({
 });
 
 /** Returns all blocks that a node would choose, in order. */
-function allOf(avoided: readonly Ipv4Range[], within = usualRange): readonly number[] {
+function allOf(avoided: readonly Ipv4Range[], within = defaultRange): readonly number[] {
   const claimed = new Set<number>();
   let block = chooseBlock(node, none, { range: within, avoided });
   while (block !== undefined) {
@@ -22,7 +22,7 @@ function allOf(avoided: readonly Ipv4Range[], within = usualRange): readonly num
 }
 
 test("a block is 512 addresses of 10.208.0.0/12", () => {
-  expect([0, 1, 127, 128, usualBlocks - 1].map(blockText)).toEqual([
+  expect([0, 1, 127, 128, usualBlocks - 1].map(formatBlock)).toEqual([
     "10.208.0.0/23",
     "10.208.2.0/23",
     "10.208.254.0/23",
@@ -41,20 +41,20 @@ test("a block is 512 addresses of 10.208.0.0/12", () => {
 test("a node can choose every block except the reserved ones", () => {
   const all = allOf([]);
   expect(all).toHaveLength(usualBlocks - 2 * 128);
-  expect(all.map(blockText).filter((text) => /^10\.(210|223)\./.test(text))).toEqual([]);
+  expect(all.map(formatBlock).filter((text) => /^10\.(210|223)\./.test(text))).toEqual([]);
 });
 
 test("blocks that overlap a host route are skipped", () => {
   const office = range(10, 212, 7, 256);
-  expect(allOf([office]).map(blockText)).not.toContain("10.212.6.0/23");
+  expect(allOf([office]).map(formatBlock)).not.toContain("10.212.6.0/23");
   expect(allOf([office])).toHaveLength(usualBlocks - 2 * 128 - 1);
 });
 
 test("a custom range has its own blocks, even if it starts below the default range", () => {
-  expect(allOf([], range(172, 20, 0, 1_024)).map(blockText)).toEqual(["172.20.0.0/23", "172.20.2.0/23"]);
+  expect(allOf([], range(172, 20, 0, 1_024)).map(formatBlock)).toEqual(["172.20.0.0/23", "172.20.2.0/23"]);
   const wide = allOf([], range(10, 192, 0, 2 ** 21));
   expect(wide).toHaveLength(2 * usualBlocks - 2 * 128);
-  expect(wide.map((block) => blockOf(blockText(block).replace("/23", "")))).toEqual([...wide]);
+  expect(wide.map((block) => blockOf(formatBlock(block).replace("/23", "")))).toEqual([...wide]);
 });
 
 test("different nodes start at different blocks", () => {
@@ -62,6 +62,6 @@ test("different nodes start at different blocks", () => {
     Bun.hash(`${index}`).toString(16).padStart(32, "a"),
   );
   expect(
-    new Set(nodes.map((id) => chooseBlock(id, none, { range: usualRange, avoided: [] }))).size,
+    new Set(nodes.map((id) => chooseBlock(id, none, { range: defaultRange, avoided: [] }))).size,
   ).toBeGreaterThan(90);
 });

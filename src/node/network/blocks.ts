@@ -16,7 +16,7 @@ import { usualBlocks } from "../../model/member.ts";
 export const blockSize = 512;
 
 /** 10.208.0.0/12, the default range from which a node chooses its block. */
-export const usualRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
+export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
 /**
  * 10.210.0.0/16 holds replicas that the first release started, and 10.223.0.0/16 holds each node's service
@@ -28,11 +28,11 @@ export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
 }));
 
 export function rangeOf(block: number): Ipv4Range {
-  return { base: (usualRange.base + block * blockSize) >>> 0, size: blockSize };
+  return { base: (defaultRange.base + block * blockSize) >>> 0, size: blockSize };
 }
 
 /** Formats a block in CIDR notation, such as `10.208.4.0/23`. */
-export function blockText(block: number): string {
+export function formatBlock(block: number): string {
   return formatIpv4Range(rangeOf(block));
 }
 
@@ -43,18 +43,18 @@ export function blockOf(ipv4: string): number | undefined {
 }
 
 function blockAt(address: number): number {
-  return Math.floor(((address - usualRange.base) >>> 0) / blockSize);
+  return Math.floor(((address - defaultRange.base) >>> 0) / blockSize);
 }
 
 /** The constraints on a node's block. */
-export interface BlockRoom {
+export interface BlockConstraints {
   /** The allowed range, which must hold at least one block. */
   readonly range: Ipv4Range;
   /** Host networks that the block should not overlap. */
   readonly avoided: readonly Ipv4Range[];
 }
 
-export function fits(block: number, { range, avoided }: BlockRoom): boolean {
+export function fits(block: number, { range, avoided }: BlockConstraints): boolean {
   const own = rangeOf(block);
   const isTaken = (other: Ipv4Range): boolean => overlaps(other, own);
   return contains(range, own) && !reservedRanges.some(isTaken) && !avoided.some(isTaken);
@@ -67,15 +67,15 @@ export function fits(block: number, { range, avoided }: BlockRoom): boolean {
 export function chooseBlock(
   node: NodeId,
   isClaimed: (block: number) => boolean,
-  room: BlockRoom,
+  constraints: BlockConstraints,
 ): number | undefined {
-  const [first, count] = [blockAt(room.range.base), room.range.size / blockSize];
+  const [first, count] = [blockAt(constraints.range.base), constraints.range.size / blockSize];
   const start = Number.parseInt(node.slice(-8), 16);
   // An odd stride visits every block.
   const stride = (Number.parseInt(node.slice(-16, -8), 16) % count) | 1;
   for (let step = 0; step < count; step += 1) {
     const block = (first + ((start + step * stride) % count)) % (2 ** 32 / blockSize);
-    if (!isClaimed(block) && fits(block, room)) return block;
+    if (!isClaimed(block) && fits(block, constraints)) return block;
   }
   return undefined;
 }

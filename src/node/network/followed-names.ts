@@ -6,12 +6,12 @@ import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { Following } from "../following/following.ts";
 import type { NameDirectory, NamedDeployment } from "../names/name-directory.ts";
-import { within } from "../turn/within.ts";
-import type { AskedDeployments } from "./asked-deployments.ts";
+import { withTimeout } from "../turn/within.ts";
+import type { ResolvedDeployments } from "./asked-deployments.ts";
 import type { KnownReach } from "./known-reach.ts";
 import type { OwnResolvers } from "./own-replicas.ts";
 import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
-import type { ServiceTable, ToldService } from "./service-table.ts";
+import type { ServiceTable, SyncedService } from "./service-table.ts";
 
 /** Resolvers typically allow five seconds for a query, and send it twice in that time. */
 const findTimeoutMs = 2_000;
@@ -19,7 +19,7 @@ const findTimeoutMs = 2_000;
 export interface FollowedNamesPorts {
   readonly clock: Clock;
   readonly following: Pick<Following, "current" | "listen">;
-  readonly asked: Pick<AskedDeployments, "ask">;
+  readonly resolved: Pick<ResolvedDeployments, "ask">;
   readonly reach: Pick<KnownReach, "aliased" | "hasAliasBelow">;
   readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
   readonly networks: NameDirectory["networks"];
@@ -40,7 +40,7 @@ export interface FollowedNamesPorts {
 
 interface Known {
   readonly endpoints: DeploymentEndpoints;
-  readonly service: ToldService;
+  readonly service: SyncedService;
   readonly named: NamedDeployment;
 }
 
@@ -75,13 +75,13 @@ export class FollowedNames implements NameDirectory {
   }
 
   async find(namespace: string, name: string): Promise<NamedDeployment | undefined> {
-    const { following, asked, namespaces } = this.#ports;
+    const { following, resolved, namespaces } = this.#ports;
     const deployment = deploymentIdOf(namespace, name);
     // The cached entry is stale if the deployment is no longer followed.
     const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
     if (known === undefined && !(await namespaces.has(namespace))) return undefined;
     if (known === undefined) return this.#follow(deployment, `${namespace}/${name}`);
-    asked.ask(deployment);
+    resolved.ask(deployment);
     return known;
   }
 
@@ -90,16 +90,17 @@ export class FollowedNames implements NameDirectory {
    * used in the error message.
    */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
-    const { following, asked, told, clock } = this.#ports;
-    asked.ask(deployment);
-    const late = (): Error => new Error(`timed out looking up ${title}`);
+    const { following, resolved, told, clock } = this.#ports;
+    resolved.ask(deployment);
+    const timeoutError = (): Error => new Error(`timed out looking up ${title}`);
     const beginning = this.#ports.beginning();
-    if (beginning !== undefined) await within(clock, findTimeoutMs, beginning, late);
+    if (beginning !== undefined) await withTimeout(clock, findTimeoutMs, beginning, timeoutError);
     const isKnown = (): boolean => {
       const followed = following.current(deployment);
       return followed !== undefined && (followed.isFresh || followed.endpoints !== undefined);
     };
-    if (!isKnown()) await within(clock, findTimeoutMs, this.#heard(deployment, isKnown), late);
+    if (!isKnown())
+      await withTimeout(clock, findTimeoutMs, this.#whenKnown(deployment, isKnown), timeoutError);
     await told();
     return this.#named(deployment);
   }
@@ -111,8 +112,8 @@ export class FollowedNames implements NameDirectory {
     const failed = found.find((one) => one.status === "rejected");
     if (deployments.length === 0 && failed !== undefined) throw failed.reason;
     // Check again, because aliases loaded from disk may have been outdated.
-    const isStill = new Set(this.#ports.reach.aliased(namespace, alias));
-    return deployments.filter(({ name }) => isStill.has(name));
+    const current = new Set(this.#ports.reach.aliased(namespace, alias));
+    return deployments.filter(({ name }) => current.has(name));
   }
 
   hasAliasBelow(namespace: string, ending: string): boolean {
@@ -140,7 +141,7 @@ export class FollowedNames implements NameDirectory {
   }
 
   /** Resolves once the deployment's endpoints, or its absence, are known. */
-  #heard(deployment: DeploymentId, isKnown: () => boolean): Promise<void> {
+  #whenKnown(deployment: DeploymentId, isKnown: () => boolean): Promise<void> {
     const { following } = this.#ports;
     return new Promise((resolve) => {
       const stop = following.listen((followed) => {
@@ -166,7 +167,7 @@ export class FollowedNames implements NameDirectory {
   }
 }
 
-function namedOf(endpoints: DeploymentEndpoints, service: ToldService): NamedDeployment {
+function namedOf(endpoints: DeploymentEndpoints, service: SyncedService): NamedDeployment {
   const { namespace, name, ports } = endpoints;
   const families = new Map(endpoints.replicas.map(({ replica, network }) => [replica, network?.families]));
   return {

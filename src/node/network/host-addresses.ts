@@ -3,7 +3,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Instant } from "../../core/machine.ts";
 
 /** Interval between DNS lookups, since a name's address can change. */
-export const lookUpPauseMs = 60_000;
+export const lookUpIntervalMs = 60_000;
 
 export interface HostAddressesPorts {
   readonly clock: Clock;
@@ -23,7 +23,7 @@ export class HostAddresses {
 
   /** The time of the next lookup, or undefined if the cache is empty. */
   get deadline(): Instant | undefined {
-    const times = [...this.#known.values()].map(({ askedAt }) => askedAt + lookUpPauseMs);
+    const times = [...this.#known.values()].map(({ askedAt }) => askedAt + lookUpIntervalMs);
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
@@ -34,7 +34,7 @@ export class HostAddresses {
     const { clock, lookUp, changed } = this.#ports;
     const now = clock.now();
     const known = this.#known.get(host) ?? { askedAt: -Infinity, address: undefined };
-    if (now < known.askedAt + lookUpPauseMs) return known.address;
+    if (now < known.askedAt + lookUpIntervalMs) return known.address;
     known.askedAt = now;
     this.#known.set(host, known);
     void lookUp(host).then((address) => {

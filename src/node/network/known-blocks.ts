@@ -6,32 +6,32 @@ import * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
 import { blockSchema, wireguardSchema } from "../../wire/membership.ts";
 import { idSchema } from "../../wire/scalars.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 const recordSchema = v.array(
   v.union([v.tuple([idSchema, blockSchema, wireguardSchema]), v.tuple([idSchema, blockSchema])]),
 );
 /** Minimum interval between writes, because blocks change constantly while a fleet is forming. */
-const writePauseMs = 5_000;
+const writeIntervalMs = 5_000;
 
 /** A node's gossiped network identity. */
-export interface ToldPlace {
+export interface GossipedBlock {
   readonly block: number;
   /** The WireGuard public key. Absent if the node does not encrypt. */
   readonly key?: string;
 }
 
-export type Blocks = ReadonlyMap<NodeId, ToldPlace>;
+export type Blocks = ReadonlyMap<NodeId, GossipedBlock>;
 
 export class KnownBlocks {
-  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
+  readonly #record: PersistedRecord<v.InferOutput<typeof recordSchema>>;
 
-  constructor(ports: RememberedPorts) {
-    this.#record = new Remembered(ports, {
+  constructor(ports: PersistedRecordPorts) {
+    this.#record = new PersistedRecord(ports, {
       key: "known-blocks",
       schema: recordSchema,
       subject: "the address blocks of other nodes",
-      pauseMs: writePauseMs,
+      pauseMs: writeIntervalMs,
     });
   }
 
@@ -44,7 +44,7 @@ export class KnownBlocks {
 
   /** Schedules a write. `blocks` is read at the time of the write, not now. */
   write(blocks: Blocks): void {
-    this.#record.note(() => recordOf(blocks));
+    this.#record.saveInBackground(() => recordOf(blocks));
   }
 
   close(): void {

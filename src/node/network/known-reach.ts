@@ -10,7 +10,7 @@ import { deploymentName } from "../../model/spec.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import { idSchema, nameSchema, reachEntries } from "../../wire/scalars.ts";
 import type { Followed, Following } from "../following/following.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 const recordSchema = v.array(
   v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
@@ -18,38 +18,38 @@ const recordSchema = v.array(
 /**
  * Time for leaders to push these deployments after startup. The remaining ones are then followed explicitly.
  */
-const tellingMs = 2_000;
+const pushWaitMs = 2_000;
 /** Debounces writes, because an application creates several deployments together. */
-const writePauseMs = 500;
+const writeIntervalMs = 500;
 
 type Known = Pick<DeploymentEndpoints, "deployment" | "namespace" | "name" | "aliases" | "private">;
 
-export interface KnownReachPorts extends RememberedPorts {
+export interface KnownReachPorts extends PersistedRecordPorts {
   readonly following: Pick<Following, "follow" | "unfollow">;
   readonly overlay: Pick<Overlay, "setPrivateDeployments">;
 }
 
 export class KnownReach {
   readonly #ports: KnownReachPorts;
-  readonly #record: Remembered<readonly Known[]>;
+  readonly #record: PersistedRecord<readonly Known[]>;
   readonly #known = new Map<DeploymentId, Known>();
   /** Deployment names by namespace and alias, built lazily. */
-  #named: ReadonlyMap<string, readonly string[]> | undefined;
+  #byAlias: ReadonlyMap<string, readonly string[]> | undefined;
   /** Deployments that are known only from disk and may have been deleted. */
-  readonly #unheard = new Set<DeploymentId>();
+  readonly #unconfirmed = new Set<DeploymentId>();
   /** The unconfirmed deployments that are being followed until a fresh report arrives. */
-  readonly #asked = new Set<DeploymentId>();
-  #cancelAsking = (): void => {};
+  readonly #verifying = new Set<DeploymentId>();
+  #cancelVerify = (): void => {};
   /** The list of private deployments that was last sent to the overlay. */
-  #told: string | undefined;
+  #synced: string | undefined;
 
   constructor(ports: KnownReachPorts) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "known-reach",
       schema: recordSchema,
       subject: "the aliases and privacy settings of deployments",
-      pauseMs: writePauseMs,
+      pauseMs: writeIntervalMs,
     });
   }
 
@@ -57,25 +57,25 @@ export class KnownReach {
     const { clock } = this.#ports;
     for (const one of (await this.#record.read()) ?? []) {
       this.#known.set(one.deployment, one);
-      this.#unheard.add(one.deployment);
+      this.#unconfirmed.add(one.deployment);
     }
-    this.#cancelAsking = clock.at(clock.now() + tellingMs, () => this.#ask());
+    this.#cancelVerify = clock.at(clock.now() + pushWaitMs, () => this.#verify());
   }
 
   close(): void {
     this.#record.close();
-    this.#cancelAsking();
+    this.#cancelVerify();
   }
 
   /** Returns the deployments in the namespace that have this alias. */
   aliased(namespace: string, alias: string): readonly string[] {
-    this.#named ??= namesOf(this.#known.values());
-    return this.#named.get(`${namespace}/${alias}`) ?? [];
+    this.#byAlias ??= namesOf(this.#known.values());
+    return this.#byAlias.get(`${namespace}/${alias}`) ?? [];
   }
 
   hasAliasBelow(namespace: string, ending: string): boolean {
-    this.#named ??= namesOf(this.#known.values());
-    return this.#named
+    this.#byAlias ??= namesOf(this.#known.values());
+    return this.#byAlias
       .keys()
       .some((place) => place.startsWith(`${namespace}/`) && place.endsWith(`.${ending}`));
   }
@@ -84,37 +84,37 @@ export class KnownReach {
    * Records a report. A report without endpoints means that the deployment does not exist or is irrelevant to
    * this node.
    */
-  heard({ deployment, endpoints, isFresh }: Followed): void {
+  update({ deployment, endpoints, isFresh }: Followed): void {
     if (isFresh) {
-      this.#unheard.delete(deployment);
-      if (this.#asked.delete(deployment)) this.#ports.following.unfollow(deployment);
+      this.#unconfirmed.delete(deployment);
+      if (this.#verifying.delete(deployment)) this.#ports.following.unfollow(deployment);
     }
     const before = this.#known.get(deployment);
     const known = endpoints === undefined ? undefined : knownOf(endpoints);
     if (JSON.stringify(known) === JSON.stringify(before)) return;
     if (known === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, known);
-    this.#named = undefined;
-    this.#record.note(() => [...this.#known.values()]);
+    this.#byAlias = undefined;
+    this.#record.saveInBackground(() => [...this.#known.values()]);
   }
 
   /** Sends the list of private deployments to the overlay if it has changed. */
-  async tell(): Promise<void> {
+  async sync(): Promise<void> {
     const names = [...this.#known.values()].flatMap((one) =>
       one.private === true ? [deploymentName(one)] : [],
     );
     const text = names.toSorted().join();
-    if (text === this.#told) return;
+    if (text === this.#synced) return;
     await this.#ports.overlay.setPrivateDeployments(names.toSorted());
-    this.#told = text;
+    this.#synced = text;
   }
 
-  #ask(): void {
-    for (const deployment of this.#unheard) {
-      this.#asked.add(deployment);
+  #verify(): void {
+    for (const deployment of this.#unconfirmed) {
+      this.#verifying.add(deployment);
       this.#ports.following.follow(deployment);
     }
-    this.#unheard.clear();
+    this.#unconfirmed.clear();
   }
 }
 

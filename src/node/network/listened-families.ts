@@ -24,13 +24,13 @@ export interface ListenedFamiliesPorts {
   readonly book: Pick<PromiseTableDriver, "entries" | "get" | "familiesSeen">;
 }
 
-const firstPauseMs = 100;
-const lastPauseMs = 30_000;
+const firstIntervalMs = 100;
+const maxIntervalMs = 30_000;
 /**
  * A poll that is due within this fraction of its interval runs early, with the others, so that an idle node
  * wakes up less often.
  */
-const sharedPart = 1 / 2;
+const coalesceFraction = 1 / 2;
 
 interface Watched {
   readonly endpoint: string;
@@ -61,13 +61,13 @@ export class ListenedFamilies {
         endpoint: endpointIdOf(terms),
         ports: portsOf(terms.template),
         seen: "",
-        pauseMs: firstPauseMs,
+        pauseMs: firstIntervalMs,
         lookAt: now,
       };
       watched.set(terms.id, known);
     }
     this.#watched = watched;
-    this.#wake();
+    this.#schedule();
   }
 
   close(): void {
@@ -75,18 +75,20 @@ export class ListenedFamilies {
     this.#cancel();
   }
 
-  #wake(): void {
+  #schedule(): void {
     this.#cancel();
     if (this.#isClosed || this.#watched.size === 0) return;
-    const at = Math.min(...Array.from(this.#watched.values(), ({ lookAt }) => lookAt));
-    this.#cancel = this.#ports.clock.at(at, () => void this.#look());
+    const at = Math.min(...Array.from(this.#watched.values(), ({ lookAt: pollAt }) => pollAt));
+    this.#cancel = this.#ports.clock.at(at, () => void this.#poll());
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const now = this.#ports.clock.now();
-    const due = [...this.#watched].filter(([, { lookAt, pauseMs }]) => lookAt <= now + pauseMs * sharedPart);
+    const due = [...this.#watched].filter(
+      ([, { lookAt: pollAt, pauseMs }]) => pollAt <= now + pauseMs * coalesceFraction,
+    );
     for (const [promise, watched] of due) {
-      watched.pauseMs = Math.min(watched.pauseMs * 2, lastPauseMs);
+      watched.pauseMs = Math.min(watched.pauseMs * 2, maxIntervalMs);
       watched.lookAt = now + watched.pauseMs;
       try {
         const { fabric } = this.#ports;
@@ -95,7 +97,7 @@ export class ListenedFamilies {
         // IPv6 wildcard succeeds without an IPv6 address.
         const families =
           held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
-        this.#take(promise, watched, families);
+        this.#record(promise, watched, families);
       } catch (error) {
         this.#ports.logger.debug("failed to list a replica's listening sockets", {
           promise,
@@ -103,17 +105,17 @@ export class ListenedFamilies {
         });
       }
     }
-    this.#wake();
+    this.#schedule();
   }
 
-  #take(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
+  #record(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
     // The process is not listening yet, or its sockets are not visible, so keep the previous result.
     if (families === undefined) return;
     const seen = families.join();
     if (seen !== watched.seen) {
       watched.seen = seen;
-      watched.pauseMs = firstPauseMs;
-      watched.lookAt = this.#ports.clock.now() + firstPauseMs;
+      watched.pauseMs = firstIntervalMs;
+      watched.lookAt = this.#ports.clock.now() + firstIntervalMs;
       return;
     }
     const { network } = this.#ports.book.get(promise)?.report ?? {};

@@ -24,27 +24,27 @@ import type {
   PacketQuestion,
   PacketStep,
 } from "../../ports/overlay.ts";
-import { judged } from "../fleet/fleet-picture.ts";
+import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { Followed, Following } from "../following/following.ts";
 import { NameService } from "../names/name-service.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { AskedDeployments } from "./asked-deployments.ts";
-import { blockText } from "./blocks.ts";
+import { ResolvedDeployments } from "./asked-deployments.ts";
+import { formatBlock } from "./blocks.ts";
 import { FollowedNames } from "./followed-names.ts";
 import { HostAddresses } from "./host-addresses.ts";
 import { KnownBlocks } from "./known-blocks.ts";
 import { KnownReach } from "./known-reach.ts";
 import { ListenedFamilies, type ListenedFamiliesPorts } from "./listened-families.ts";
 import { OpenNamespaces } from "./open-namespaces.ts";
-import { OwnPart, type OwnPartPorts } from "./own-part.ts";
+import { OverlayMembership, type OverlayMembershipPorts } from "./own-part.ts";
 import { OwnReplicas } from "./own-replicas.ts";
-import { Passes } from "./passes.ts";
+import { ReconcileLoop } from "./passes.ts";
 import { PeerTable } from "./peer-table.ts";
 import { PortTable, type PublishedPort } from "./port-table.ts";
 import { ServiceTable } from "./service-table.ts";
-import { Surroundings, type SurroundingsPorts } from "./surroundings.ts";
+import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./surroundings.ts";
 
 /** Access to the host's own network configuration. */
 export interface MachineNetwork {
@@ -60,15 +60,15 @@ export interface MachineNetwork {
   readonly isLinked: (addresses: readonly string[]) => boolean;
 }
 
-export interface NetworkPorts extends Omit<OwnPartPorts, "tellRules"> {
+export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> {
   readonly machineNetwork: MachineNetwork;
   readonly overlay: Overlay;
-  readonly gossip: OwnPartPorts["gossip"] & SurroundingsPorts["gossip"];
-  readonly membership: Pick<Membership, "everybody" | "isSettled" | "isCutOff" | "judgesAt">;
+  readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
+  readonly membership: Pick<Membership, "everybody" | "isSettled" | "isCutOff" | "cachedMembersDeadAt">;
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
   readonly book: ListenedFamiliesPorts["book"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
-  readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "hear" | "open" | "listen">;
+  readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
   /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;
@@ -83,7 +83,7 @@ export interface NetworkOptions {
 
 const retryMs = 5_000;
 /** Poll interval while the node waits for its first contact with the fleet. */
-const meetMs = 250;
+const firstContactPollMs = 250;
 /** In a healthy fleet, all leaders have reported within this time after startup. */
 const settleMs = 15_000;
 /**
@@ -97,37 +97,37 @@ export class Network {
   readonly #ports: NetworkPorts;
   readonly #options: NetworkOptions;
   readonly #nameService: NameService;
-  readonly #own: OwnPart;
+  readonly #own: OverlayMembership;
   readonly #replicas: OwnReplicas;
   readonly #listened: ListenedFamilies;
   readonly #peers: PeerTable;
   readonly #blocks: KnownBlocks;
   readonly #published = new PortTable();
   readonly #services: ServiceTable;
-  readonly #asked: AskedDeployments;
+  readonly #resolved: ResolvedDeployments;
   readonly #reach: KnownReach;
   readonly #hosts: HostAddresses;
-  readonly #surroundings: Surroundings;
+  readonly #surroundings: HostNetworkMonitor;
   readonly #openNamespaces: OpenNamespaces;
   /** A fingerprint of each member's network-related fields, as of its last event. */
   readonly #seen = new Map<NodeId, string>();
   /** Dirty flags for the next pass. */
-  #isFleetNews = true;
+  #isFleetDirty = true;
   #isTableDirty = true;
   /**
    * Nodes that do not respond through the overlay. Their agents may still respond, but packets to their
    * replicas are lost.
    */
-  #silent: ReadonlySet<NodeId> = new Set();
-  #arePeersTold = false;
+  #unresponsive: ReadonlySet<NodeId> = new Set();
+  #arePeersSynced = false;
   #otherBlocks: OtherBlocks = { absent: [], overlapping: [] };
-  #toldPeers: readonly OverlayPeer[] = [];
+  #syncedPeers: readonly OverlayPeer[] = [];
   /** True once peers have been configured in this agent run. Services are configured only after that. */
   #hasBegun = false;
   readonly #beginning = Promise.withResolvers<void>();
   /** Resolves once the network configuration from before the restart has been restored. */
   readonly #resumed = Promise.withResolvers<void>();
-  readonly #passes: Passes;
+  readonly #passes: ReconcileLoop;
   #startedAt: Instant;
   #isSettled = false;
   #stopListening = (): void => {};
@@ -135,7 +135,7 @@ export class Network {
    * The time at which to re-evaluate the fleet without an event: when members start to count as dead, or at
    * the next poll for first contact.
    */
-  #lookAt: Instant = Infinity;
+  #recheckAt: Instant = Infinity;
   #failure = "";
   #problem = "it has not contacted its fleet yet";
 
@@ -145,12 +145,12 @@ export class Network {
     this.#ports = ports;
     this.#options = options;
     this.#startedAt = clock.now();
-    this.#passes = new Passes({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
+    this.#passes = new ReconcileLoop({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
     this.#openNamespaces = new OpenNamespaces(ports);
-    this.#own = new OwnPart({ ...ports, tellRules: () => this.#tellRules() }, options);
+    this.#own = new OverlayMembership({ ...ports, syncRules: () => this.#syncRules() }, options);
     this.#replicas = new OwnReplicas(ports.book, fleetPrefix);
     this.#listened = new ListenedFamilies(ports);
-    this.#surroundings = new Surroundings(
+    this.#surroundings = new HostNetworkMonitor(
       { ...ports, networks: machineNetwork.networks, changed: () => this.fleetChanged() },
       options.replicaRange,
     );
@@ -166,14 +166,14 @@ export class Network {
         overlay,
         published: this.#published,
         isReached: (node) => node === id || this.#peers.has(node),
-        isCutOff: (node) => this.#silent.has(node) || ports.membership.isCutOff(node),
+        isCutOff: (node) => this.#unresponsive.has(node) || ports.membership.isCutOff(node),
         blockOf: (node) => (node === id ? this.#own.block : this.#peers.blockOf(node)),
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
       },
       { self: id, fleetPrefix },
     );
-    this.#asked = new AskedDeployments({
+    this.#resolved = new ResolvedDeployments({
       ...ports,
       hasReplicas: () => this.#replicas.deployments.size > 0,
       swept: () => this.#sweep(),
@@ -182,12 +182,13 @@ export class Network {
     this.names = new FollowedNames({
       ...ports,
       reach: this.#reach,
-      asked: this.#asked,
+      resolved: this.#resolved,
       services: this.#services,
       // A replica may be running before this node has learned of its namespace.
       namespaces: {
-        has: async (namespace) => this.#replicas.isHome(namespace) || ports.namespaces.has(namespace),
-        isInUse: async (namespace) => this.#replicas.isHome(namespace) || ports.namespaces.isInUse(namespace),
+        has: async (namespace) => this.#replicas.hasNamespace(namespace) || ports.namespaces.has(namespace),
+        isInUse: async (namespace) =>
+          this.#replicas.hasNamespace(namespace) || ports.namespaces.isInUse(namespace),
       },
       networks: () => this.#networks(),
       namespaceAt: (address) => this.#replicas.namespaceAt(address),
@@ -201,7 +202,7 @@ export class Network {
 
   /**
    * Loads the persisted state. Call this before the node starts gossiping. The first pass sets up the overlay
-   * itself: the API does not wait for that, but replicas that start at boot do (`namesAt`).
+   * itself: the API does not wait for that, but replicas that start at boot do (`dnsServerAddress`).
    */
   async start(): Promise<void> {
     const { clock, following, namespaces, overlay } = this.#ports;
@@ -209,10 +210,10 @@ export class Network {
     await this.#own.start();
     if (this.#own.block === undefined) this.#resumed.resolve();
     this.#peers.remember(await this.#blocks.read());
-    overlay.watchWays(() => void this.#waysChanged());
+    overlay.watchWays(() => void this.#pathsChanged());
     namespaces.listen(() => void this.#passes.changed());
     this.#stopListening = following.listen((followed) => this.#followedChanged(followed));
-    await this.#asked.start();
+    await this.#resolved.start();
     await this.#reach.start();
     for (const followed of following.all()) void this.#followedChanged(followed);
   }
@@ -231,7 +232,7 @@ export class Network {
     this.#listened.close();
     this.#blocks.close();
     this.#reach.close();
-    this.#asked.close();
+    this.#resolved.close();
     await this.#passes.close();
   }
 
@@ -264,7 +265,7 @@ export class Network {
   }
 
   fleetChanged(): void {
-    this.#isFleetNews = true;
+    this.#isFleetDirty = true;
     void this.#passes.changed();
   }
 
@@ -276,7 +277,7 @@ export class Network {
   /** The address range of this node's replicas, once other nodes can reach them. */
   get block(): string | undefined {
     const { joined } = this.#own;
-    return joined === undefined ? undefined : blockText(joined);
+    return joined === undefined ? undefined : formatBlock(joined);
   }
 
   /** A user-facing reason why `block` is undefined. */
@@ -296,7 +297,7 @@ export class Network {
    * Returns the DNS server address for replicas, or undefined if they should not use this node's server.
    * First waits until the previous network configuration has been restored, or restoring it has failed.
    */
-  async namesAt(): Promise<string | undefined> {
+  async dnsServerAddress(): Promise<string | undefined> {
     await this.#resumed.promise;
     return this.#nameService.address();
   }
@@ -336,16 +337,16 @@ export class Network {
   #networks(): readonly string[] {
     const blocks = [this.#own, ...this.#peers.claims].flatMap(({ block }) => block ?? []);
     const services = this.#ports.overlay.serviceNetwork() ?? [];
-    return [fleetNetwork(this.#options.fleetPrefix), ...blocks.map((block) => blockText(block))].concat(
+    return [fleetNetwork(this.#options.fleetPrefix), ...blocks.map((block) => formatBlock(block))].concat(
       services,
     );
   }
 
-  async #waysChanged(): Promise<void> {
+  async #pathsChanged(): Promise<void> {
     const { ways = [] } = await this.#ports.overlay.view();
-    const silent = new Set(ways.flatMap((way) => (way.roundTripMs === undefined ? [way.node] : [])));
-    this.#services.markNodes(silent.symmetricDifference(this.#silent));
-    this.#silent = silent;
+    const unresponsive = new Set(ways.flatMap((way) => (way.roundTripMs === undefined ? [way.node] : [])));
+    this.#services.markNodes(unresponsive.symmetricDifference(this.#unresponsive));
+    this.#unresponsive = unresponsive;
     await this.#passes.changed();
   }
 
@@ -353,7 +354,7 @@ export class Network {
     const { deployment, endpoints, isFresh } = followed;
     // No report has arrived in this agent run, so the previous run's configuration stays in effect.
     if (endpoints === undefined && !isFresh) return Promise.resolve();
-    this.#reach.heard(followed);
+    this.#reach.update(followed);
     this.#services.set(deployment, endpoints);
     this.#services.mark(this.#published.set(deployment, endpoints));
     return this.#passes.changed();
@@ -377,15 +378,15 @@ export class Network {
     const attempt = async (act: () => Promise<void>): Promise<void> =>
       act().catch((error: unknown) => void (failure ||= String(error)));
     if (this.#isTableDirty) this.#readTable();
-    if (this.#isFleetNews || clock.now() >= this.#lookAt) await attempt(() => this.#tellFleet());
+    if (this.#isFleetDirty || clock.now() >= this.#recheckAt) await attempt(() => this.#syncFleet());
     // Start DNS even if joining the overlay failed, because replicas that start now keep their resolver
     // setting for life.
     if (this.#own.block !== undefined) await attempt(() => this.#nameService.begin());
     this.#resumed.resolve();
     if (this.#own.joined !== undefined) {
-      await attempt(() => this.#own.tellKey());
-      await attempt(() => this.#tellRules());
-      if (this.#hasBegun) await attempt(() => this.#services.tell());
+      await attempt(() => this.#own.gossipKey());
+      await attempt(() => this.#syncRules());
+      if (this.#hasBegun) await attempt(() => this.#services.sync());
       if (failure === "") await attempt(() => this.#settle());
     }
     if (failure !== "" && failure !== this.#failure)
@@ -394,42 +395,43 @@ export class Network {
     return failure === "" ? this.#deadline() : clock.now() + retryMs;
   }
 
-  async #tellRules(): Promise<void> {
-    await this.#openNamespaces.tell();
-    await this.#reach.tell();
+  async #syncRules(): Promise<void> {
+    await this.#openNamespaces.sync();
+    await this.#reach.sync();
   }
 
   #readTable(): void {
     this.#isTableDirty = false;
-    this.#services.mark(this.#replicas.look(this.#ports.clock.now()));
+    this.#services.mark(this.#replicas.refresh(this.#ports.clock.now()));
     this.#listened.promiseTableChanged();
     this.#services.mark(this.#published.runHere(this.#replicas.publishedPorts));
   }
 
-  async #tellFleet(): Promise<void> {
+  async #syncFleet(): Promise<void> {
     const { clock, membership, namespaces, gossip } = this.#ports;
     const { id } = this.#options;
-    this.#isFleetNews = false;
-    const members = membership.everybody().map((member): MemberRecord => judged(member, id));
+    this.#isFleetDirty = false;
+    const members = membership.everybody().map((member): MemberRecord => withEffectiveStatus(member, id));
     // Until membership has settled, this node's view of the fleet is incomplete.
     const hasMet = membership.isSettled;
-    this.#lookAt = hasMet ? membership.judgesAt : clock.now() + meetMs;
+    this.#recheckAt = hasMet ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;
     const update = (): void => {
       const changed = this.#peers.update(members, this.#own.block, !hasMet);
       if (changed.length === 0) return;
-      this.#arePeersTold = false;
+      this.#arePeersSynced = false;
       this.#services.markNodes(new Set(changed));
     };
     update();
     const { block } = this.#own;
-    if (hasMet) this.#own.look({ others: this.#peers.claims, room: this.#surroundings.room(members) });
+    if (hasMet)
+      this.#own.evaluate({ others: this.#peers.claims, room: this.#surroundings.blockConstraints(members) });
     if (this.#own.block !== block) update();
-    this.#surroundings.tellOf(this.#peers.claims);
+    this.#surroundings.gossipOverlaps(this.#peers.claims);
     const otherBlocks = this.#surroundings.otherBlocks(this.#peers.claims);
-    if (!Bun.deepEquals(otherBlocks, this.#otherBlocks)) this.#arePeersTold = false;
+    if (!Bun.deepEquals(otherBlocks, this.#otherBlocks)) this.#arePeersSynced = false;
     this.#otherBlocks = otherBlocks;
     if (hasMet) {
-      gossip.blockIs(this.#own.block);
+      gossip.setBlock(this.#own.block);
       this.#problem = "the fleet has no free address block left";
     }
     if (this.#own.block === undefined) {
@@ -437,18 +439,18 @@ export class Network {
       return;
     }
     try {
-      if (hasMet) await namespaces.hear();
+      if (hasMet) await namespaces.ensureLoaded();
       await this.#own.join();
       // Until membership has settled, the kernel state from the previous agent run is more accurate than the
       // persisted peer list.
-      if (this.#arePeersTold || !hasMet) return;
-      this.#arePeersTold = true;
+      if (this.#arePeersSynced || !hasMet) return;
+      this.#arePeersSynced = true;
       this.#hasBegun = true;
       this.#beginning.resolve();
-      await this.#tellPeers();
+      await this.#syncPeers();
     } catch (error) {
-      this.#isFleetNews = true;
-      this.#arePeersTold = false;
+      this.#isFleetDirty = true;
+      this.#arePeersSynced = false;
       throw error;
     }
   }
@@ -457,17 +459,17 @@ export class Network {
    * Configures the peers. A route to a node exists before any service uses it, and until no service uses it
    * any more.
    */
-  async #tellPeers(): Promise<void> {
+  async #syncPeers(): Promise<void> {
     const { overlay } = this.#ports;
     const { peers } = this.#peers;
-    const gone = this.#toldPeers.filter(({ node }) => !this.#peers.has(node));
+    const gone = this.#syncedPeers.filter(({ node }) => !this.#peers.has(node));
     if (gone.length > 0) {
       await overlay.setPeers([...gone, ...peers], this.#otherBlocks);
       // A failure is retried later, and must not keep a departed node in the network.
-      await this.#services.tell().catch(() => undefined);
+      await this.#services.sync().catch(() => undefined);
     }
     await overlay.setPeers(peers, this.#otherBlocks);
-    this.#toldPeers = peers;
+    this.#syncedPeers = peers;
   }
 
   /**
@@ -488,7 +490,7 @@ export class Network {
     return Math.min(
       this.#own.deadline ?? Infinity,
       this.#hosts.deadline ?? Infinity,
-      this.#lookAt,
+      this.#recheckAt,
       untilSettled,
     );
   }

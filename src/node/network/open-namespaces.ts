@@ -9,24 +9,24 @@ export interface OpenNamespacesPorts {
 
 export class OpenNamespaces {
   readonly #ports: OpenNamespacesPorts;
-  #told: string | undefined;
+  #synced: string | undefined;
 
   constructor(ports: OpenNamespacesPorts) {
     this.#ports = ports;
   }
 
-  async tell(): Promise<void> {
+  async sync(): Promise<void> {
     const open = this.#ports.namespaces.open;
     const text = open?.join();
-    if (open === undefined || text === this.#told) return;
+    if (open === undefined || text === this.#synced) return;
     await this.#ports.overlay.setOpenNamespaces(open);
-    this.#told = text;
+    this.#synced = text;
   }
 }
 
 /**
  * Returns whether replicas of the two namespaces can reach each other on all ports, regardless of `allow`.
  */
-export function areTogether(one: string, other: string, open: readonly string[] = []): boolean {
+export function areMutuallyOpen(one: string, other: string, open: readonly string[] = []): boolean {
   return one === other || [one, other].every((namespace) => open.includes(namespace));
 }

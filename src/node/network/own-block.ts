@@ -6,22 +6,22 @@ import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { blockSchema, wireguardSchema } from "../../wire/membership.ts";
-import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
-import { BlockClaim, type ClaimSurroundings } from "./block-claim.ts";
-import { blockText, fits } from "./blocks.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
+import { BlockClaim, type ClaimContext } from "./block-claim.ts";
+import { formatBlock, fits } from "./blocks.ts";
 
 const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
 
 export class OwnBlock {
-  readonly #ports: RememberedPorts;
-  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
+  readonly #ports: PersistedRecordPorts;
+  readonly #record: PersistedRecord<v.InferOutput<typeof recordSchema>>;
   readonly #self: NodeId;
   #claim: BlockClaim;
   #key: string | undefined;
 
-  constructor(ports: RememberedPorts, self: NodeId) {
+  constructor(ports: PersistedRecordPorts, self: NodeId) {
     this.#ports = ports;
-    this.#record = new Remembered(ports, {
+    this.#record = new PersistedRecord(ports, {
       key: "block",
       schema: recordSchema,
       subject: "this node's address block",
@@ -52,7 +52,7 @@ export class OwnBlock {
     return this.#key;
   }
 
-  keyIs(key: string | undefined): void {
+  setKey(key: string | undefined): void {
     this.#key = key;
     this.#write();
   }
@@ -62,27 +62,27 @@ export class OwnBlock {
     return this.#claim.deadline;
   }
 
-  look(around: ClaimSurroundings): void {
+  evaluate(context: ClaimContext): void {
     const { clock, logger } = this.#ports;
     const before = this.#claim.block;
-    this.#claim.look(around, clock.now());
+    this.#claim.evaluate(context, clock.now());
     const { block } = this.#claim;
     if (block === before) return;
     if (before !== undefined)
       logger.warn(
-        fits(before, around.room)
+        fits(before, context.room)
           ? "another node claims the same address block; giving it up"
           : "this node's address block overlaps a host network or is outside the configured range; giving it up",
-        { block: blockText(before) },
+        { block: formatBlock(before) },
       );
     if (block === undefined) logger.error("no free address block is left for this node's replicas");
-    else logger.info("claimed an address block for this node's replicas", { block: blockText(block) });
+    else logger.info("claimed an address block for this node's replicas", { block: formatBlock(block) });
     this.#write();
   }
 
   #write(): void {
     const { block } = this;
     if (block === undefined) return;
-    this.#record.note(() => (this.#key === undefined ? { block } : { block, key: this.#key }));
+    this.#record.saveInBackground(() => (this.#key === undefined ? { block } : { block, key: this.#key }));
   }
 }

@@ -6,31 +6,31 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import type { ClaimSurroundings } from "./block-claim.ts";
-import { blockText } from "./blocks.ts";
-import type { RememberedPorts } from "../turn/remembered.ts";
+import type { ClaimContext } from "./block-claim.ts";
+import { formatBlock } from "./blocks.ts";
+import type { PersistedRecordPorts } from "../turn/remembered.ts";
 import { OwnBlock } from "./own-block.ts";
 
-export interface OwnPartPorts extends RememberedPorts {
+export interface OverlayMembershipPorts extends PersistedRecordPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
   /** Sends the access rules to the overlay. */
-  readonly tellRules: () => Promise<void>;
+  readonly syncRules: () => Promise<void>;
   readonly book: Pick<PromiseTableDriver, "endpointsChanged">;
   /** Gossips this node's block and WireGuard key. */
-  readonly gossip: Pick<MetaGossip, "blockIs" | "wireguardIs">;
+  readonly gossip: Pick<MetaGossip, "setBlock" | "setWireguardKey">;
 }
 
 /** Time for other nodes to receive the block by gossip and configure their kernels. */
-const acquaintedMs = 1_500;
+const propagationMs = 1_500;
 
-export class OwnPart {
-  readonly #ports: OwnPartPorts;
+export class OverlayMembership {
+  readonly #ports: OverlayMembershipPorts;
   readonly #options: { readonly id: NodeId; readonly fleetPrefix: string };
   readonly #own: OwnBlock;
   #joined: number | undefined;
-  #cancelTelling = (): void => {};
+  #cancelReport = (): void => {};
 
-  constructor(ports: OwnPartPorts, options: { readonly id: NodeId; readonly fleetPrefix: string }) {
+  constructor(ports: OverlayMembershipPorts, options: { readonly id: NodeId; readonly fleetPrefix: string }) {
     this.#ports = ports;
     this.#options = options;
     this.#own = new OwnBlock(ports, options.id);
@@ -42,8 +42,8 @@ export class OwnPart {
    */
   async start(): Promise<void> {
     await this.#own.start();
-    this.#ports.gossip.wireguardIs(this.#own.key);
-    this.#ports.gossip.blockIs(this.#own.block);
+    this.#ports.gossip.setWireguardKey(this.#own.key);
+    this.#ports.gossip.setBlock(this.#own.block);
   }
 
   /** The claimed block. */
@@ -61,37 +61,37 @@ export class OwnPart {
     return this.#own.deadline;
   }
 
-  look(around: ClaimSurroundings): void {
-    this.#own.look(around);
+  evaluate(context: ClaimContext): void {
+    this.#own.evaluate(context);
   }
 
   async join(): Promise<void> {
     const { block } = this.#own;
     if (block === undefined || block === this.#joined) return;
-    const { clock, tellRules, overlay, book: promiseTable } = this.#ports;
+    const { clock, syncRules, overlay, book: promiseTable } = this.#ports;
     const { id, fleetPrefix } = this.#options;
     // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
-    await tellRules();
-    await overlay.join({ node: id, fleetPrefix, block: blockText(block) });
+    await syncRules();
+    await overlay.join({ node: id, fleetPrefix, block: formatBlock(block) });
     this.#joined = block;
     // Nodes route to a replica as soon as they learn its address, so delay the report until they all have a
     // route to the block.
-    this.#cancelTelling();
-    this.#cancelTelling = clock.at(clock.now() + acquaintedMs, () => promiseTable.endpointsChanged());
+    this.#cancelReport();
+    this.#cancelReport = clock.at(clock.now() + propagationMs, () => promiseTable.endpointsChanged());
   }
 
   close(): void {
     this.#own.close();
-    this.#cancelTelling();
+    this.#cancelReport();
   }
 
   /**
    * Gossips the current WireGuard key. The key can appear or disappear at any time, along with the kernel
    * module or program that provides WireGuard.
    */
-  async tellKey(): Promise<void> {
+  async gossipKey(): Promise<void> {
     const { key } = await this.#ports.overlay.view();
-    this.#own.keyIs(key);
-    this.#ports.gossip.wireguardIs(key);
+    this.#own.setKey(key);
+    this.#ports.gossip.setWireguardKey(key);
   }
 }

@@ -81,7 +81,7 @@ export class OwnReplicas {
   }
 
   /** Returns whether this node has a replica in the namespace. */
-  isHome(namespace: string): boolean {
+  hasNamespace(namespace: string): boolean {
     return this.#namespaces.values().some((one) => one === namespace);
   }
 
@@ -89,7 +89,7 @@ export class OwnReplicas {
    * Re-reads the promise table. Returns the deployments whose ready local replicas changed, or that started
    * or stopped running on every node.
    */
-  look(now: Instant): ReadonlySet<DeploymentId> {
+  refresh(now: Instant): ReadonlySet<DeploymentId> {
     const ready = new Set<string>();
     const everywhere = new Set<DeploymentId>();
     const namespaces = new Map<string, string>();

@@ -8,32 +8,34 @@ import { methods } from "../../wire/calls.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Network } from "./network.ts";
 
-export interface PacketAnswersPorts {
+export interface TraceHandlerPorts {
   /** Undefined if this node is not part of the overlay network. */
   readonly network: Pick<Network, "names" | "trace" | "problem"> | undefined;
   readonly fabric: Pick<Fabric, "list">;
   readonly peers: Peers;
 }
 
-type Asked = v.InferOutput<typeof methods.packet.request>;
+type TraceCall = v.InferOutput<typeof methods.packet.request>;
 
-export function answerPackets(ports: PacketAnswersPorts): void {
-  ports.peers.handle(methods.packet, async (_from, asked) => {
+export function serveTraceRequests(ports: TraceHandlerPorts): void {
+  ports.peers.handle(methods.packet, async (_from, request) => {
     const { network } = ports;
     if (network === undefined || network.problem !== undefined)
-      return [stop(network?.problem ?? "this node is not part of the overlay network")];
+      return [failedStep(network?.problem ?? "this node is not part of the overlay network")];
     const endpoints = await ports.fabric.list();
     const at = (ipv6: string): Endpoint | undefined => endpoints.find((one) => one.ipv6 === ipv6);
-    const own = asked.part === "arriving" ? asked.to : asked.part === "tunnel" ? undefined : asked.from;
-    if (own !== undefined && at(own) === undefined) return [stop("the replica is no longer on this node")];
-    const question = await questionOf(asked, at, network);
+    const own =
+      request.part === "arriving" ? request.to : request.part === "tunnel" ? undefined : request.from;
+    if (own !== undefined && at(own) === undefined)
+      return [failedStep("the replica is no longer on this node")];
+    const question = await questionOf(request, at, network);
     return question === undefined
-      ? [stop("the deployment's endpoints are unknown")]
+      ? [failedStep("the deployment's endpoints are unknown")]
       : network.trace(question);
   });
 }
 
-function stop(detail: string): PacketStep {
+function failedStep(detail: string): PacketStep {
   return {
     at: "fabric",
     passes: false,
@@ -43,18 +45,18 @@ function stop(detail: string): PacketStep {
 }
 
 async function questionOf(
-  asked: Asked,
+  request: TraceCall,
   at: (ipv6: string) => Endpoint | undefined,
   { names }: Pick<Network, "names">,
 ): Promise<PacketQuestion | undefined> {
-  if (asked.part === "tunnel") return asked;
-  if (asked.part === "arriving") {
-    const to = at(asked.to);
-    return to && { ...asked, to };
+  if (request.part === "tunnel") return request;
+  if (request.part === "arriving") {
+    const to = at(request.to);
+    return to && { ...request, to };
   }
-  const from = asked.from === undefined ? undefined : at(asked.from);
-  if (asked.part === "whole") return { ...asked, from };
-  const { part, to, deployment, isNamed } = asked;
+  const from = request.from === undefined ? undefined : at(request.from);
+  if (request.part === "whole") return { ...request, from };
+  const { part, to, deployment, isNamed } = request;
   if (deployment === undefined) return { part, from, to };
   // Like a DNS query from a replica, this lookup makes the node set up routes to the deployment.
   const named = await names.find(deployment.namespace, deployment.name).catch(() => undefined);

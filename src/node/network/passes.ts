@@ -2,7 +2,7 @@
 import type { Instant } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-export interface PassesPorts {
+export interface ReconcileLoopPorts {
   readonly clock: Clock;
   /** Runs one pass. Returns the time at which another is due even if nothing changes. */
   readonly pass: () => Promise<Instant>;
@@ -10,14 +10,14 @@ export interface PassesPorts {
   readonly due: () => void;
 }
 
-export class Passes {
-  readonly #ports: PassesPorts;
+export class ReconcileLoop {
+  readonly #ports: ReconcileLoopPorts;
   #running: Promise<void> = Promise.resolve();
   #next: Promise<void> | undefined;
   #isOpen = false;
   #cancelTimer = (): void => {};
 
-  constructor(ports: PassesPorts) {
+  constructor(ports: ReconcileLoopPorts) {
     this.#ports = ports;
   }
 

@@ -8,9 +8,9 @@ import type { MemberRecord } from "../../model/member.ts";
 import type { OverlayPeer } from "../../ports/overlay.ts";
 import type { Address } from "../../ports/transport.ts";
 import type { OtherClaim } from "./block-claim.ts";
-import type { Blocks, ToldPlace } from "./known-blocks.ts";
+import type { Blocks, GossipedBlock } from "./known-blocks.ts";
 import type { HostAddresses } from "./host-addresses.ts";
-import { blockText } from "./blocks.ts";
+import { formatBlock } from "./blocks.ts";
 
 export interface PeerTablePorts {
   readonly hosts: Pick<HostAddresses, "of" | "keep">;
@@ -21,7 +21,7 @@ export interface PeerTablePorts {
 export class PeerTable {
   readonly #ports: PeerTablePorts;
   readonly #self: NodeId;
-  readonly #places = new Map<NodeId, ToldPlace>();
+  readonly #places = new Map<NodeId, GossipedBlock>();
   #peers = new Map<NodeId, OverlayPeer>();
   #claims: readonly OtherClaim[] = [];
 
@@ -96,7 +96,7 @@ export class PeerTable {
     ids: ReadonlySet<NodeId>,
     own: number | undefined,
   ): Map<NodeId, OverlayPeer> {
-    const owners = new Map<string, NodeId>(own === undefined ? [] : [[blockText(own), this.#self]]);
+    const owners = new Map<string, NodeId>(own === undefined ? [] : [[formatBlock(own), this.#self]]);
     for (const { node, block } of this.#peers.values())
       if (ids.has(node) && this.#textOf(node) === block && !owners.has(block)) owners.set(block, node);
     const reached = new Map<NodeId, OverlayPeer>();
@@ -117,7 +117,7 @@ export class PeerTable {
 
   #textOf(node: NodeId): string | undefined {
     const block = this.blockOf(node);
-    return block === undefined ? undefined : blockText(block);
+    return block === undefined ? undefined : formatBlock(block);
   }
 
   /** Resolves a member's advertised addresses to IP addresses, preserving their order. */

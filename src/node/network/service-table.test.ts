@@ -65,15 +65,15 @@ test("replicas are omitted if their node is unreachable or not in the overlay", 
     deployment,
     endpointsOf(replicaAt(0, self), replicaAt(1, near), replicaAt(2, far), { replica: 3, node: near }),
   );
-  await services.tell();
+  await services.sync();
   expect(replicas()).toEqual([0, 1, 2]);
   expect(services.get(deployment)?.ipv4).toBe("10.223.0.1");
   reached.delete(far);
   services.markNodes(new Set([far]));
-  await services.tell();
+  await services.sync();
   expect(replicas()).toEqual([0, 1]);
   services.markNodes(new Set([near]));
-  await services.tell();
+  await services.sync();
   expect(told).toHaveLength(2);
 });
 
@@ -81,7 +81,7 @@ test("a deployment that runs on every node prefers the local replica, unless a p
   const { services, everywhere, told } = table();
   const prefers = async (...ports: DeploymentEndpoints["ports"]) => {
     services.set(deployment, { ...endpointsOf(replicaAt(0, self), replicaAt(1, near)), ports });
-    await services.tell();
+    await services.sync();
     return told.at(-1)?.prefersOwn;
   };
   const port = { container: 80, published: 80, protocol: "tcp" } as const;
@@ -97,7 +97,7 @@ test("replicas on partitioned nodes are omitted while other replicas are reachab
   services.set(deployment, endpointsOf(replicaAt(1, near), replicaAt(2, far)));
   const told = async (): Promise<readonly number[] | undefined> => {
     services.markNodes(new Set([near, far]));
-    await services.tell();
+    await services.sync();
     return replicas();
   };
   cutOff.add(far);
@@ -112,48 +112,48 @@ test("replicas on partitioned nodes are omitted while other replicas are reachab
 test("the allow list and its changes are passed to the overlay", async () => {
   const { services, told } = table();
   services.set(deployment, { ...endpointsOf(replicaAt(0, self)), allow: ["blog/web"] });
-  await services.tell();
+  await services.sync();
   services.set(deployment, endpointsOf(replicaAt(0, self)));
-  await services.tell();
+  await services.sync();
   expect(told.map(({ allow }) => allow)).toEqual([["blog/web"], undefined]);
 });
 
 test("a service is created once a replica has a reported, reachable address", async () => {
   const { services, told, replicas, reached } = table();
   services.set(deployment, endpointsOf({ replica: 0, node: self }, { replica: 1, node: near }));
-  await services.tell();
+  await services.sync();
   expect(told).toEqual([]);
   // The node has reported the address, but there is no route to that node yet.
   reached.delete(near);
   services.set(deployment, endpointsOf({ replica: 0, node: self }, replicaAt(1, near)));
-  await services.tell();
+  await services.sync();
   expect(told).toEqual([]);
   reached.add(near);
   services.markNodes(new Set([near]));
-  await services.tell();
+  await services.sync();
   expect(replicas()).toEqual([1]);
 });
 
 test("a published port stays with the local replica while no replica has a reported address", async () => {
   const { services, told, removed } = table();
   services.set(deployment, endpointsOf());
-  await services.tell();
+  await services.sync();
   expect(told).toHaveLength(1);
   services.set(deployment, endpointsOf({ replica: 0, node: self }, { replica: 1, node: near }));
-  await services.tell();
+  await services.sync();
   expect(removed).toEqual([deployment]);
   services.set(deployment, endpointsOf(replicaAt(0, self), replicaAt(1, near)));
-  await services.tell();
+  await services.sync();
   expect(told).toHaveLength(2);
 });
 
 test("a local replica that has exited is removed before its cohort knows", async () => {
   const { services, ready, replicas } = table();
   services.set(deployment, endpointsOf(replicaAt(0, self), replicaAt(1, near)));
-  await services.tell();
+  await services.sync();
   ready.clear();
   services.mark([deployment]);
-  await services.tell();
+  await services.sync();
   expect(replicas()).toEqual([1]);
 });
 
@@ -161,13 +161,13 @@ test("a failed update is retried, and an unfollowed service is removed once", as
   const { services, told, removed, fail } = table();
   services.set(deployment, endpointsOf());
   fail();
-  await expect(services.tell()).rejects.toThrow("as told");
-  await services.tell();
+  await expect(services.sync()).rejects.toThrow("as told");
+  await services.sync();
   expect(told).toHaveLength(1);
   services.set(deployment, undefined);
-  await services.tell();
+  await services.sync();
   services.mark([deployment]);
-  await services.tell();
+  await services.sync();
   expect(removed).toEqual([deployment]);
 });
 
@@ -175,13 +175,13 @@ test("when two replicas share an address after a block conflict, the block owner
   const { services, told } = table();
   const moved = { ...replicaAt(1, far), network: { ipv4: "10.208.2.1" } };
   services.set(deployment, endpointsOf(moved));
-  await services.tell();
+  await services.sync();
   const other = { ...endpointsOf(replicaAt(1, near)), deployment: "b".repeat(32) };
   services.set(other.deployment, other);
-  await services.tell();
+  await services.sync();
   const replicas = () => Object.fromEntries(told.map((one) => [one.deployment[0], one.replicas.length]));
   expect(replicas()).toEqual({ a: 0, b: 1 });
   services.set(other.deployment, undefined);
-  await services.tell();
+  await services.sync();
   expect(replicas()).toEqual({ a: 1, b: 1 });
 });

@@ -24,19 +24,19 @@ export interface ServiceTablePorts {
   readonly isEverywhere: (deployment: DeploymentId) => boolean;
 }
 
-export interface ToldService extends OverlayService, ServicePlace {}
+export interface SyncedService extends OverlayService, ServicePlace {}
 
 export class ServiceTable {
   readonly #ports: ServiceTablePorts;
   readonly #self: NodeId;
   readonly #fleetPrefix: string;
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
-  readonly #told = new Map<DeploymentId, ToldService>();
+  readonly #synced = new Map<DeploymentId, SyncedService>();
   /**
    * Deployments with a replica whose IPv4 address is outside its node's block, and may therefore be assigned
    * to another replica.
    */
-  readonly #astray = new Set<DeploymentId>();
+  readonly #outsideBlock = new Set<DeploymentId>();
   /** The deployments whose service may need an update. */
   #marked = new Set<DeploymentId>();
 
@@ -68,12 +68,12 @@ export class ServiceTable {
   }
 
   /** Returns the service as it is configured in the overlay. */
-  get(deployment: DeploymentId): ToldService | undefined {
-    return this.#told.get(deployment);
+  get(deployment: DeploymentId): SyncedService | undefined {
+    return this.#synced.get(deployment);
   }
 
-  all(): readonly ToldService[] {
-    return [...this.#told.values()];
+  all(): readonly SyncedService[] {
+    return [...this.#synced.values()];
   }
 
   known(): readonly DeploymentId[] {
@@ -86,38 +86,38 @@ export class ServiceTable {
   }
 
   /** Sends pending changes to the overlay. Failed deployments stay marked, and the first error is thrown. */
-  async tell(): Promise<void> {
-    const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#astray);
+  async sync(): Promise<void> {
+    const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#outsideBlock);
     this.#marked = new Set();
     const failures: unknown[] = [];
-    const told = [...marked].map((deployment) =>
-      this.#tellOne(deployment).catch((error: unknown) => {
+    const synced = [...marked].map((deployment) =>
+      this.#syncOne(deployment).catch((error: unknown) => {
         this.#marked.add(deployment);
         failures.push(error);
       }),
     );
-    await Promise.all(told);
+    await Promise.all(synced);
     if (failures.length > 0) throw failures[0];
   }
 
-  async #tellOne(deployment: DeploymentId): Promise<void> {
+  async #syncOne(deployment: DeploymentId): Promise<void> {
     const { overlay } = this.#ports;
     const endpoints = this.#known.get(deployment);
-    const before = this.#told.get(deployment);
+    const before = this.#synced.get(deployment);
     const service = endpoints && this.#serviceOf(endpoints);
-    if (service === undefined || isUntold(endpoints, service)) {
+    if (service === undefined || lacksAddresses(endpoints, service)) {
       if (before === undefined) return;
       await overlay.removeService(deployment);
-      this.#told.delete(deployment);
+      this.#synced.delete(deployment);
       return;
     }
     if (before !== undefined && isSame(before, service)) return;
-    this.#told.set(deployment, { ...service, ...(await overlay.setService(service)) });
+    this.#synced.set(deployment, { ...service, ...(await overlay.setService(service)) });
   }
 
   #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
     const { deployment, namespace, name, replicas, allow, draining = [] } = endpoints;
-    this.#astray.delete(deployment);
+    this.#outsideBlock.delete(deployment);
     const ports = this.#ports.published.portsOf(endpoints);
     return {
       deployment,
@@ -161,8 +161,8 @@ export class ServiceTable {
     if (network === undefined || !isReached(node)) return undefined;
     if (node === this.#self && !isReadyHere(deployment, replica)) return undefined;
     if (blockOfNode(node) !== blockOf(network.ipv4)) {
-      this.#astray.add(deployment);
-      if (this.#isOthers(network.ipv4)) return undefined;
+      this.#outsideBlock.add(deployment);
+      if (this.#isReassigned(network.ipv4)) return undefined;
     }
     return {
       replica,
@@ -177,7 +177,7 @@ export class ServiceTable {
    * block conflict, the losing node's replicas keep their addresses, so this can happen. A client must never
    * be routed to the wrong replica.
    */
-  #isOthers(ipv4: string): boolean {
+  #isReassigned(ipv4: string): boolean {
     const { blockOf: blockOfNode } = this.#ports;
     const block = blockOf(ipv4);
     return [...this.#known.values()].some(({ replicas }) =>
@@ -191,7 +191,7 @@ export class ServiceTable {
  * lacks them until the nodes report again. Until a replica is reachable, the published port goes to each
  * node's local replica.
  */
-function isUntold(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
+function lacksAddresses(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
   return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;
 }
 
@@ -204,6 +204,6 @@ function areOnAllMachines(ports: OverlayService["ports"]): boolean {
   return ports.length > 0 && ports.every(({ address }) => address === undefined);
 }
 
-function isSame(told: ToldService, service: OverlayService): boolean {
-  return JSON.stringify({ ...told, ipv4: undefined }) === JSON.stringify(service);
+function isSame(synced: SyncedService, service: OverlayService): boolean {
+  return JSON.stringify({ ...synced, ipv4: undefined }) === JSON.stringify(service);
 }

@@ -17,46 +17,46 @@ import type { Clock } from "../../ports/clock.ts";
 import type { OtherBlocks, Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
 import type { OtherClaim } from "./block-claim.ts";
-import { blockText, rangeOf, reservedRanges, usualRange, type BlockRoom } from "./blocks.ts";
+import { formatBlock, rangeOf, reservedRanges, defaultRange, type BlockConstraints } from "./blocks.ts";
 import { hostOf } from "./peer-table.ts";
 
-export interface SurroundingsPorts {
+export interface HostNetworkMonitorPorts {
   readonly clock: Clock;
   readonly overlay: Pick<Overlay, "view" | "serviceNetwork">;
   /** Returns the IPv4 networks that the host has a route to. */
   readonly networks: () => readonly Ipv4Range[];
-  readonly gossip: Pick<MetaGossip, "surroundingsAre">;
+  readonly gossip: Pick<MetaGossip, "setSurroundings">;
   /** Called when the host's networks have changed. */
   readonly changed: () => void;
 }
 
-const periodMs = 5_000;
+const pollIntervalMs = 5_000;
 /** Larger routes are treated as default routes, such as the two /1 routes that a VPN installs. */
 const networkSizeMax = 2 ** 24;
 
-export class Surroundings {
-  readonly #ports: SurroundingsPorts;
+export class HostNetworkMonitor {
+  readonly #ports: HostNetworkMonitorPorts;
   readonly #range: Ipv4Range;
   /** The host's networks, and this node's service network unless it is in a reserved range. */
   #own: { readonly machine: readonly Ipv4Range[]; readonly services: readonly Ipv4Range[] } = {
     machine: [],
     services: [],
   };
-  #told: readonly string[] = [];
+  #gossiped: readonly string[] = [];
   #hasFirewall = false;
   #cancel = (): void => {};
 
   /** `range` is the configured range for this node's block. */
-  constructor(ports: SurroundingsPorts, range: Ipv4Range = usualRange) {
+  constructor(ports: HostNetworkMonitorPorts, range: Ipv4Range = defaultRange) {
     this.#ports = ports;
     this.#range = range;
   }
 
   start(): void {
     const { clock } = this.#ports;
-    this.#cancel = clock.at(clock.now() + periodMs, () => this.start());
+    this.#cancel = clock.at(clock.now() + pollIntervalMs, () => this.start());
     // If the poll fails, the previous result stays in effect.
-    this.#look().catch(() => {});
+    this.#poll().catch(() => {});
   }
 
   close(): void {
@@ -67,7 +67,7 @@ export class Surroundings {
    * Returns the constraints on this node's block. The members' own addresses are avoided too, because a host
    * may not know its network.
    */
-  room(members: readonly MemberRecord[]): BlockRoom {
+  blockConstraints(members: readonly MemberRecord[]): BlockConstraints {
     const theirs = members
       .filter(({ status }) => status !== "left")
       .flatMap(({ addresses, meta }): readonly Ipv4Range[] => [
@@ -85,24 +85,24 @@ export class Surroundings {
    * Gossips the host networks that overlap a block or may do so later. A network stays in the gossip once it
    * is there, so that a node that moved out of it does not move back into it later.
    */
-  tellOf(claims: readonly OtherClaim[]): void {
+  gossipOverlaps(claims: readonly OtherClaim[]): void {
     const all = [...this.#own.machine, ...this.#own.services].toSorted((a, b) => b.size - a.size);
     const claimed = all.filter((network) => claims.some(({ block }) => overlaps(network, rangeOf(block))));
-    const known = all.filter((network) => this.#told.includes(formatIpv4Range(network)));
-    const near = all.filter((network) => overlaps(network, this.#range) || overlaps(network, usualRange));
-    this.#told = [...new Set([...claimed, ...known, ...near].map(formatIpv4Range))]
+    const known = all.filter((network) => this.#gossiped.includes(formatIpv4Range(network)));
+    const near = all.filter((network) => overlaps(network, this.#range) || overlaps(network, defaultRange));
+    this.#gossiped = [...new Set([...claimed, ...known, ...near].map(formatIpv4Range))]
       .slice(0, toldNetworksMax)
       .toSorted();
-    this.#tell();
+    this.#gossip();
   }
 
   otherBlocks(claims: readonly OtherClaim[]): OtherBlocks {
-    const [inTheWay = [], free = []] = [true, false].map((is) =>
+    const [overlapping = [], free = []] = [true, false].map((is) =>
       claims.filter(({ block }) => (this.#networkAt(rangeOf(block)) !== undefined) === is),
     );
     return {
-      absent: free.filter(({ isPresent }) => !isPresent).map(({ block }) => blockText(block)),
-      overlapping: inTheWay.map(({ block }) => blockText(block)),
+      absent: free.filter(({ isPresent }) => !isPresent).map(({ block }) => formatBlock(block)),
+      overlapping: overlapping.map(({ block }) => formatBlock(block)),
     };
   }
 
@@ -140,7 +140,9 @@ export class Surroundings {
    */
   #counts(network: Ipv4Range): boolean {
     if (network.size > networkSizeMax) return false;
-    return ![this.#range, usualRange].some((range) => network.size > range.size && contains(network, range));
+    return ![this.#range, defaultRange].some(
+      (range) => network.size > range.size && contains(network, range),
+    );
   }
 
   #networkAt(range: Ipv4Range): Ipv4Range | undefined {
@@ -151,26 +153,26 @@ export class Surroundings {
     return parseIpv4Range(this.#ports.overlay.serviceNetwork() ?? "");
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { overlay, networks, changed } = this.#ports;
     const services = this.#services();
-    const isLeftOut = services === undefined || reservedRanges.some((range) => contains(range, services));
+    const isSkipped = services === undefined || reservedRanges.some((range) => contains(range, services));
     const own = {
       machine: networks().filter((network) => this.#counts(network)),
-      services: isLeftOut ? [] : [services],
+      services: isSkipped ? [] : [services],
     };
     if (!Bun.deepEquals(own, this.#own)) {
       this.#own = own;
       changed();
     }
     this.#hasFirewall = ((await overlay.view()).firewall ?? []).length > 0;
-    this.#tell();
+    this.#gossip();
   }
 
-  #tell(): void {
-    this.#ports.gossip.surroundingsAre({
+  #gossip(): void {
+    this.#ports.gossip.setSurroundings({
       ...(this.#hasFirewall ? { hasFirewall: true } : {}),
-      ...(this.#told.length === 0 ? {} : { networks: this.#told }),
+      ...(this.#gossiped.length === 0 ? {} : { networks: this.#gossiped }),
     });
   }
 }

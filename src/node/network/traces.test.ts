@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { explained } from "./traces.ts";
+import { explainStep } from "./traces.ts";
 
-type Sides = Parameters<typeof explained>;
+type Sides = Parameters<typeof explainStep>;
 
 function deployment(namespace: string, name: string, allow?: readonly string[], isPrivate = false): Sides[1] {
   const spec = {
@@ -14,8 +14,8 @@ function deployment(namespace: string, name: string, allow?: readonly string[], 
 test("a packet blocked by namespace rules is distinguished from one dropped by a firewall", () => {
   const refused = { nodeName: "n1", at: "way", passes: false, detail: "refused" } as const;
   const web = deployment("shop", "web");
-  const placeOf = (...sides: Sides): string => explained(...sides).at;
-  expect(explained(refused, web, deployment("data", "db"))).toMatchObject({
+  const placeOf = (...sides: Sides): string => explainStep(...sides).at;
+  expect(explainStep(refused, web, deployment("data", "db"))).toMatchObject({
     at: "rules",
     advice: expect.stringContaining("add shop/web to the allow list of data/db"),
   });
@@ -24,7 +24,7 @@ test("a packet blocked by namespace rules is distinguished from one dropped by a
   expect(placeOf(refused, web, deployment("data", "db"), ["data", "shop"])).toBe("way");
   expect(placeOf(refused, web, deployment("data", "db"), ["data"])).toBe("rules");
   const hidden = deployment("shop", "db", ["shop/proxy"], true);
-  expect(explained(refused, web, hidden, ["shop"])).toMatchObject({
+  expect(explainStep(refused, web, hidden, ["shop"])).toMatchObject({
     at: "rules",
     detail: "shop/db is private, and shop/web is not in its allow list",
   });

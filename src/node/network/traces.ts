@@ -29,7 +29,7 @@ import { isRunning, noReplica } from "../containers/chosen-container.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { Peers } from "../peers/peers.ts";
-import { areTogether } from "./open-namespaces.ts";
+import { areMutuallyOpen } from "./open-namespaces.ts";
 
 export interface TracesPorts {
   readonly membership: Pick<Membership, "everybody">;
@@ -54,7 +54,7 @@ interface Ends {
   readonly isSingle: boolean;
 }
 
-type Asked = Parameters<typeof ask>[2];
+type TraceCall = Parameters<typeof query>[2];
 
 const pathsMax = 8;
 const whenDead = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
@@ -90,7 +90,7 @@ export class Traces {
       ends.slice(0, pathsMax).map(async (end) => {
         const found = await this.#follow(first, end, receivers.value, port);
         const steps = found.map((step) =>
-          explained(step, sender.value.deployment, receivers.value.deployment, this.#ports.namespaces.open),
+          explainStep(step, sender.value.deployment, receivers.value.deployment, this.#ports.namespaces.open),
         );
         const passes = steps.every((step) => step.passes);
         return { to: end.name, nodeName: this.#nameOf(end.node), passes, steps };
@@ -134,7 +134,7 @@ export class Traces {
     const { namespace = "", name = "" } = deployment ?? {};
     const ofDeployment = deployment === undefined ? {} : { deployment: { namespace, name } };
     const leaving = { part: "leaving", ...from, to, ...ofDeployment, isNamed: !isSingle } as const;
-    const steps = [...(await this.#ask(sender.node, leaving))];
+    const steps = [...(await this.#query(sender.node, leaving))];
     const last = steps.at(-1);
     if (last?.passes === false && this.#isDead(receiver.node))
       return [
@@ -143,32 +143,32 @@ export class Traces {
       ];
     if (last?.passes === false)
       return last.at === "tunnel"
-        ? [...steps.slice(0, -1), ...(await this.#closedWay(receiver, last, sender, leaving))]
+        ? [...steps.slice(0, -1), ...(await this.#diagnoseTunnel(receiver, last, sender, leaving))]
         : steps;
     if (receiver.replica !== undefined) {
       const arriving = { part: "arriving", to: receiver.replica.address, ...ported } as const;
-      const found = await this.#ask(receiver.node, arriving);
+      const found = await this.#query(receiver.node, arriving);
       // Replicas keep running without their agent, so an unresponsive agent is not a failure. The real packet
       // decides.
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
-    return [...steps, ...(await this.#ask(sender.node, { part: "whole", ...from, to, ...ported }))];
+    return [...steps, ...(await this.#query(sender.node, { part: "whole", ...from, to, ...ported }))];
   }
 
   /**
    * Determines which direction of an unresponsive tunnel is broken: resends the packet while the other node
    * listens for it.
    */
-  async #closedWay(
+  async #diagnoseTunnel(
     receiver: End,
     silence: TraceStepView,
     sender: End,
-    leaving: Asked,
+    leaving: TraceCall,
   ): Promise<readonly TraceStepView[]> {
     const [[there]] = await Promise.all([
-      this.#ask(receiver.node, { part: "tunnel", from: sender.node }),
-      this.#ask(sender.node, leaving),
+      this.#query(receiver.node, { part: "tunnel", from: sender.node }),
+      this.#query(sender.node, leaving),
     ]);
     if (there?.at !== "tunnel") {
       const unknown = `${this.#nameOf(receiver.node)} did not report whether packets arrive`;
@@ -184,14 +184,14 @@ export class Traces {
   }
 
   /** Queries a node for its steps. If the node does not respond, returns a failed `agent` step. */
-  async #ask(node: NodeId, asked: Asked): Promise<readonly TraceStepView[]> {
+  async #query(node: NodeId, request: TraceCall): Promise<readonly TraceStepView[]> {
     const nodeName = this.#nameOf(node);
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
       { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
     ];
     if (this.#isDead(node)) return lost("the node is dead", whenDead);
     try {
-      return (await ask(this.#ports.peers, node, asked)).map((step) => ({ nodeName, ...step }));
+      return (await query(this.#ports.peers, node, request)).map((step) => ({ nodeName, ...step }));
     } catch (error) {
       return lost(
         `its agent did not respond: ${errorMessage(error)}`,
@@ -231,13 +231,13 @@ export function namespacesOfTrace({ from, to, namespace }: TraceRequest): readon
   return [from, to].map((text) => labelOf(partyOf(text, namespace).inNamespace));
 }
 
-function ask(
+function query(
   peers: Peers,
   node: NodeId,
-  asked: Parameters<typeof peers.call<typeof methods.packet.request, typeof methods.packet.response>>[2],
+  request: Parameters<typeof peers.call<typeof methods.packet.request, typeof methods.packet.response>>[2],
 ) {
-  const patienceMs = asked.part === "leaving" ? leavingTimeoutMs : timeoutMs;
-  return peers.call(node, methods.packet, asked, patienceMs);
+  const callTimeoutMs = request.part === "leaving" ? leavingTimeoutMs : timeoutMs;
+  return peers.call(node, methods.packet, request, callTimeoutMs);
 }
 
 /** Returns the running replicas as ends. Other replicas have no known location. */
@@ -256,7 +256,7 @@ function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends,
 type Side = Pick<DeploymentView, "namespace" | "name"> & { readonly spec: Reach };
 
 /** Adds an explanation to a failed end-to-end step, if the receiver's spec blocks the sender. */
-export function explained(
+export function explainStep(
   step: TraceStepView,
   sender: Side | undefined,
   receiver: Side | undefined,
@@ -274,7 +274,7 @@ export function explained(
       detail: `${to} is private, and ${from} is not in its allow list`,
       advice,
     };
-  if (areTogether(sender.namespace, receiver.namespace, open)) return step;
+  if (areMutuallyOpen(sender.namespace, receiver.namespace, open)) return step;
   return {
     ...step,
     at: "rules",

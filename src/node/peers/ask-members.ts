@@ -8,18 +8,18 @@ import type { MemberRecord } from "../../model/member.ts";
  * A member that does not respond in this time is listed as unreachable, so that the user sees what is
  * missing.
  */
-export const askTimeoutMs = 1_000;
+export const queryTimeoutMs = 1_000;
 
-export async function askMembers<T>(
+export async function queryMembers<T>(
   members: readonly MemberRecord[],
-  ask: (member: MemberRecord) => Promise<T>,
+  query: (member: MemberRecord) => Promise<T>,
 ): Promise<{ readonly answers: readonly T[]; readonly unreachable: readonly string[] }> {
   const unreachable: string[] = [];
   const one = async (member: MemberRecord): Promise<readonly T[]> => {
     if (member.status === "left") return [];
     try {
       if (member.status === "dead") throw new Error("the member is dead");
-      return [await ask(member)];
+      return [await query(member)];
     } catch {
       unreachable.push(member.name);
       return [];

@@ -20,20 +20,20 @@ import type { Keyring } from "../identity/keyring.ts";
 import { detourAnswerSchema, detourSchema, passedOnSchema } from "../../wire/detour.ts";
 
 /** Method and channel names for a request to relay, and for the relayed message. */
-const askName = "detour";
-const passedName = "detour.passed-on";
+const relayName = "detour";
+const relayedName = "detour.passed-on";
 
-export interface DetoursPorts {
+export interface RelayTransportPorts {
   readonly transport: Transport;
   /** Returns the relay for `id`, or undefined if it is directly reachable. */
   readonly through: (id: NodeId) => PeerAddress | undefined;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
-export class Detours implements Transport {
-  readonly #ports: DetoursPorts;
+export class RelayTransport implements Transport {
+  readonly #ports: RelayTransportPorts;
 
-  constructor(ports: DetoursPorts) {
+  constructor(ports: RelayTransportPorts) {
     this.#ports = ports;
   }
 
@@ -41,22 +41,22 @@ export class Detours implements Transport {
     await this.#ports.transport.start({
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => {
-        if (channel === askName) this.#passPost(from, payload);
-        else if (channel === passedName) {
+        if (channel === relayName) this.#relayPost(from, payload);
+        else if (channel === relayedName) {
           const passed = decodeAs(passedOnSchema, payload);
           if (!this.#isForgotten(passed.from)) handlers.post(passed.from, passed.name, passed.payload);
         } else handlers.post(from, channel, payload);
       },
       call: async (from, method, payload) => {
-        if (method === askName) return this.#passCall(from, payload);
-        if (method !== passedName) return handlers.call(from, method, payload);
+        if (method === relayName) return this.#relayCall(from, payload);
+        if (method !== relayedName) return handlers.call(from, method, payload);
         const passed = decodeAs(passedOnSchema, payload);
         if (this.#isForgotten(passed.from)) throw new Error("the caller has been removed from the fleet");
         return handlers.call(passed.from, passed.name, passed.payload);
       },
       open: (from, method, header, stream) => {
-        if (method === askName) void this.#passStream(from, header, stream);
-        else if (method === passedName) {
+        if (method === relayName) void this.#relayStream(from, header, stream);
+        else if (method === relayedName) {
           const passed = decodeAs(passedOnSchema, header);
           if (this.#isForgotten(passed.from)) stream.abort();
           else handlers.open(passed.from, passed.name, passed.payload, stream);
@@ -75,9 +75,9 @@ export class Detours implements Transport {
 
   post(to: PeerAddress, channel: string, payload: Uint8Array): void {
     const { transport, through } = this.#ports;
-    const way = through(to.id);
-    if (way === undefined) transport.post(to, channel, payload);
-    else transport.post(way, askName, encode({ to, name: channel, payload, timeoutMs: 0 }));
+    const relay = through(to.id);
+    if (relay === undefined) transport.post(to, channel, payload);
+    else transport.post(relay, relayName, encode({ to, name: channel, payload, timeoutMs: 0 }));
   }
 
   async call(
@@ -87,10 +87,10 @@ export class Detours implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Uint8Array> {
     const { transport, through } = this.#ports;
-    const way = through(to.id);
-    if (way === undefined) return transport.call(to, method, payload, options);
+    const relay = through(to.id);
+    if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const answer = decodeAs(detourAnswerSchema, await transport.call(way, askName, request, options));
+    const answer = decodeAs(detourAnswerSchema, await transport.call(relay, relayName, request, options));
     if (answer.kind === "answer") return answer.payload;
     const { code, detail } = answer;
     throw new TransportError(detail, { code, peer: to.id, detail });
@@ -103,10 +103,15 @@ export class Detours implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Duplex> {
     const { transport, through } = this.#ports;
-    const way = through(to.id);
-    if (way === undefined) return transport.open(to, method, header, options);
+    const relay = through(to.id);
+    if (relay === undefined) return transport.open(to, method, header, options);
     const timeoutMs = Math.ceil(options.timeoutMs);
-    return transport.open(way, askName, encode({ to, name: method, payload: header, timeoutMs }), options);
+    return transport.open(
+      relay,
+      relayName,
+      encode({ to, name: method, payload: header, timeoutMs }),
+      options,
+    );
   }
 
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
@@ -126,16 +131,16 @@ export class Detours implements Transport {
     return this.#ports.keyring.isForgotten(sender);
   }
 
-  #passPost(from: NodeId, asked: Uint8Array): void {
-    const { to, name, payload } = decodeAs(detourSchema, asked);
-    this.#ports.transport.post(to, passedName, encode({ from, name, payload }));
+  #relayPost(from: NodeId, encoded: Uint8Array): void {
+    const { to, name, payload } = decodeAs(detourSchema, encoded);
+    this.#ports.transport.post(to, relayedName, encode({ from, name, payload }));
   }
 
-  async #passCall(from: NodeId, asked: Uint8Array): Promise<Uint8Array> {
-    const { to, name, payload, timeoutMs } = decodeAs(detourSchema, asked);
+  async #relayCall(from: NodeId, encoded: Uint8Array): Promise<Uint8Array> {
+    const { to, name, payload, timeoutMs } = decodeAs(detourSchema, encoded);
     const passed = encode({ from, name, payload });
     try {
-      const answer = await this.#ports.transport.call(to, passedName, passed, { timeoutMs });
+      const answer = await this.#ports.transport.call(to, relayedName, passed, { timeoutMs });
       return encode({ kind: "answer", payload: answer });
     } catch (error) {
       if (!(error instanceof TransportError)) throw error;
@@ -145,12 +150,12 @@ export class Detours implements Transport {
     }
   }
 
-  async #passStream(from: NodeId, asked: Uint8Array, near: Duplex): Promise<void> {
+  async #relayStream(from: NodeId, encoded: Uint8Array, near: Duplex): Promise<void> {
     let far: Duplex | undefined;
     try {
-      const { to, name, payload, timeoutMs } = decodeAs(detourSchema, asked);
-      far = await this.#ports.transport.open(to, passedName, encode({ from, name, payload }), { timeoutMs });
-      await Promise.all([pour(near, far), pour(far, near)]);
+      const { to, name, payload, timeoutMs } = decodeAs(detourSchema, encoded);
+      far = await this.#ports.transport.open(to, relayedName, encode({ from, name, payload }), { timeoutMs });
+      await Promise.all([pipeStream(near, far), pipeStream(far, near)]);
     } catch {
       // Abort both streams, so that both ends see the failure.
       near.abort();
@@ -159,7 +164,7 @@ export class Detours implements Transport {
   }
 }
 
-async function pour(from: Duplex, to: Duplex): Promise<void> {
+async function pipeStream(from: Duplex, to: Duplex): Promise<void> {
   for await (const chunk of from.incoming) await to.write(chunk);
   await to.finish();
 }

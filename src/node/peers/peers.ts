@@ -8,7 +8,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
 import { checkedAs, decodeAs, encode } from "../../wire/codec.ts";
-import { within } from "../turn/within.ts";
+import { withTimeout } from "../turn/within.ts";
 
 type Handler = (from: NodeId, payload: Uint8Array) => Promise<Uint8Array>;
 type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
@@ -119,8 +119,8 @@ export class Peers {
     if (to === this.self)
       return checkedAs(method.response, await this.#callSelf(method.name, request.body, timeoutMs));
     const { transport, fleet } = this.#ports;
-    const patience = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    const answer = await transport.call(this.#locate(to), method.name, request.payload(), patience);
+    const callOptions = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
+    const answer = await transport.call(this.#locate(to), method.name, request.payload(), callOptions);
     return decodeAs(method.response, answer);
   }
 
@@ -129,8 +129,8 @@ export class Peers {
     const handler = this.#ownHandlers.get(method);
     if (handler === undefined) throw new Error(`no such method: ${method}`);
     const info = { code: "timeout", peer: this.self, timeoutMs } as const;
-    const late = () => new TransportError(`no answer within ${Math.round(timeoutMs)} ms`, info);
-    return within(this.#ports.clock, timeoutMs, handler(request), late);
+    const timeoutError = () => new TransportError(`no answer within ${Math.round(timeoutMs)} ms`, info);
+    return withTimeout(this.#ports.clock, timeoutMs, handler(request), timeoutError);
   }
 
   async open(to: NodeId, name: string, header: unknown, timeoutMs: number): Promise<Duplex> {

@@ -10,12 +10,12 @@ import type { Refusal } from "../../model/placement.ts";
 import type { CohortRef, PromiseTerms } from "../../model/promise.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { needsOf } from "../../model/template.ts";
-import type { KeptRooms } from "./kept-rooms.ts";
+import type { Reservations } from "./kept-rooms.ts";
 
 export interface AdmissionTerms {
   /** Returns the current summary of the promise table, without the promises that this call admits. */
   readonly summary: () => PromiseTableSummary;
-  readonly rooms: KeptRooms;
+  readonly rooms: Reservations;
   /** The refusals known so far. New refusals are added to this map. */
   readonly refusals: Map<PromiseId, Refusal>;
   /** Whether lower-priority replicas may be preempted if capacity is short. */

@@ -52,7 +52,7 @@ export class ApiSockets implements ProgramsApi {
 
   async serveWith(server: SocketServer): Promise<void> {
     const held = (await this.#ports.all()).filter(
-      (one) => one.terms.template.api !== undefined && lives(one),
+      (one) => one.terms.template.api !== undefined && isAlive(one),
     );
     server.keepOnly(held.map(({ terms }) => endpointIdOf(terms)));
     this.#server = server;
@@ -66,7 +66,7 @@ export class ApiSockets implements ProgramsApi {
     const { api } = terms.template;
     if (api === undefined) return undefined;
     await this.#served.promise;
-    if (this.#server === undefined || !lives(this.#ports.get(terms.id))) return undefined;
+    if (this.#server === undefined || !isAlive(this.#ports.get(terms.id))) return undefined;
     const id = endpointIdOf(terms);
     this.#open.set(terms.id, id);
     return this.#server.open(id, { deployment: deploymentName(terms), replica: terms.replica, api });
@@ -74,7 +74,7 @@ export class ApiSockets implements ProgramsApi {
 
   promiseTableChanged(): void {
     for (const [promise, id] of this.#open) {
-      if (lives(this.#ports.get(promise))) continue;
+      if (isAlive(this.#ports.get(promise))) continue;
       this.#open.delete(promise);
       this.#server?.end(id);
     }
@@ -82,7 +82,7 @@ export class ApiSockets implements ProgramsApi {
 }
 
 /** A stopping replica keeps its socket, because it may still need to save its state. */
-function lives(held: Held | undefined): boolean {
+function isAlive(held: Held | undefined): boolean {
   return held !== undefined && held.report.phase !== "stopped";
 }
 
@@ -98,16 +98,16 @@ export function withApiSocket(
     declared,
   }: { readonly directory: string; readonly declared: Readonly<Record<string, string>> },
 ): ContainerSpec {
-  const hasTree = needsImages(terms.template);
+  const hasRootFs = needsImages(terms.template);
   const variables = Object.entries({
-    MUSTER_SOCKET: `${hasTree ? socketDirectoryInside : directory}/${socketName}`,
+    MUSTER_SOCKET: `${hasRootFs ? socketDirectoryInside : directory}/${socketName}`,
     MUSTER_NAMESPACE: terms.namespace,
   }).filter(([name]) => !Object.hasOwn(declared, name));
   const env = [
     ...spec.env.filter((line) => !variables.some(([name]) => line.startsWith(`${name}=`))),
     ...variables.map(([name, value]) => `${name}=${value}`),
   ];
-  if (!hasTree) return { ...spec, env };
+  if (!hasRootFs) return { ...spec, env };
   const mount = { kind: "bind", source: directory, target: socketDirectoryInside, readOnly: true } as const;
   return { ...spec, env, mounts: [...(spec.mounts ?? []), mount], opensSockets: true };
 }

@@ -13,13 +13,13 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import { admissible } from "./admission.ts";
-import type { KeptRooms } from "./kept-rooms.ts";
+import type { Reservations } from "./kept-rooms.ts";
 import { takenPorts } from "./offers.ts";
 
 export interface AwardPorts {
   readonly clock: Clock;
   readonly fabric: Fabric;
-  readonly volumeHomes: Pick<VolumeHomes, "take">;
+  readonly volumeHomes: Pick<VolumeHomes, "claim">;
   /** Returns a refusal with the new location if the replica's data has moved away from this node. */
   readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
   /** Returns a refusal for a job attempt whose volumes are being moved. */
@@ -31,7 +31,7 @@ export interface AwardPorts {
 /** The part of the promise table that awards need. */
 export interface AwardedTable {
   readonly node: NodeId;
-  readonly rooms: KeptRooms;
+  readonly rooms: Reservations;
   readonly has: (promise: PromiseId) => boolean;
   readonly summary: (taken?: readonly TakenPort[]) => PromiseTableSummary;
   /** Queues an input that is built just before the supervisor processes it. */
@@ -70,7 +70,7 @@ export class Awards {
     const deployment = promises[0]?.deployment;
     const taken =
       deployment === undefined ? programs : [...programs, ...this.#ports.portsOfOthers(deployment, ports)];
-    const refusals = await this.#takeVolumes(promises);
+    const refusals = await this.#claimVolumes(promises);
     const admitted = await new Promise<ReadonlySet<PromiseId>>((resolve) => {
       this.#promiseTable.feedWith(() => {
         for (const one of promises) {
@@ -99,12 +99,12 @@ export class Awards {
    * Claims the promises' shared volumes for this node, or returns refusals that name the node that has them.
    * Promises that are already admitted are not checked again.
    */
-  async #takeVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
+  async #claimVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
     const refusals = new Map<PromiseId, Refusal>();
     for (const terms of promises) {
       if (this.#promiseTable.has(terms.id)) continue;
       const { forwarded, volumeHomes } = this.#ports;
-      const refusal = (await forwarded(terms)) ?? (await volumeHomes.take(sharedVolumesOf(terms)));
+      const refusal = (await forwarded(terms)) ?? (await volumeHomes.claim(sharedVolumesOf(terms)));
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;

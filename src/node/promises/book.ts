@@ -37,7 +37,7 @@ import { InstanceLeases, type InstanceLeasePorts } from "./instance-leases.ts";
 import { InstanceProbes } from "./instance-probes.ts";
 import { failureOf, InstanceSteps } from "./instance-steps.ts";
 import { Awards, type AwardPorts } from "./awards.ts";
-import { KeptRooms } from "./kept-rooms.ts";
+import { Reservations } from "./kept-rooms.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { withPins } from "./pinned-images.ts";
@@ -82,7 +82,7 @@ export interface PromiseTableDriverOptions {
 }
 
 /** How long this node refuses a deployment that it failed to run, so that other nodes get to try. */
-const unableMs = 60_000;
+const failureBackoffMs = 60_000;
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -103,7 +103,7 @@ export class PromiseTableDriver {
   #unwatch: (() => void) | undefined;
   /** The deployments that this node recently failed to run. */
   readonly #unable = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
-  readonly #rooms: KeptRooms;
+  readonly #rooms: Reservations;
   #isStopping = false;
   #changeWaiters: (() => void)[] = [];
   #emptyWaiters: (() => void)[] = [];
@@ -127,12 +127,12 @@ export class PromiseTableDriver {
       entries: () => this.entries(),
       keep: (promise, copies) => {
         feed({ kind: "reloaded", promise, copies });
-        return this.#lane.seen(() => undefined);
+        return this.#lane.readDurable(() => undefined);
       },
     });
     this.#probes = new InstanceProbes(ports);
     this.sockets = new ApiSockets(
-      { all: () => this.#lane.seen(() => this.entries()), get: (promise) => this.get(promise) },
+      { all: () => this.#lane.readDurable(() => this.entries()), get: (promise) => this.get(promise) },
       options.awaitsEdge === true,
     );
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
@@ -144,7 +144,7 @@ export class PromiseTableDriver {
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
     });
-    this.#rooms = new KeptRooms({
+    this.#rooms = new Reservations({
       clock: ports.clock,
       withdraw: (promises, reason) => this.#lane.feed({ kind: "withdraw", promises, reason }),
       giveBack: (promises, reason) => this.giveBack(promises, reason),
@@ -215,7 +215,7 @@ export class PromiseTableDriver {
       capacity,
       lines,
       kept: this.#rooms.all,
-      madeRoom: this.#rooms.madeRoom(lines),
+      madeRoom: this.#rooms.preemptedBy(lines),
       takenPorts,
       sharesPorts: this.#ports.sharesPorts(),
       isClosed: this.#ports.isClosed(),
@@ -262,7 +262,7 @@ export class PromiseTableDriver {
    * Returns whether the cohort's leader has authority over the promise. False for a stale leader, which does
    * not know what its successor has awarded.
    */
-  isJudge(cohort: CohortRef, promise: PromiseId): boolean {
+  hasAuthority(cohort: CohortRef, promise: PromiseId): boolean {
     const entry = this.get(promise);
     return entry === undefined || entry.cohort.epoch !== cohort.epoch || entry.cohort.term <= cohort.term;
   }
@@ -321,7 +321,7 @@ export class PromiseTableDriver {
    * report with that number would be ignored.
    */
   async #ofGroup(group: GroupId): Promise<ReturnType<SupervisorMachine["entries"]>> {
-    return this.#lane.seen(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
+    return this.#lane.readDurable(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
   }
 
   acknowledged(acks: readonly { readonly promise: PromiseId; readonly seq: number }[]): void {
@@ -332,7 +332,7 @@ export class PromiseTableDriver {
    * Reports everything again with higher sequence numbers, because another machine has reported under this
    * node's identity.
    */
-  reportAnew(): void {
+  renumberReports(): void {
     this.#lane.feed({ kind: "number-anew" });
   }
 
@@ -367,7 +367,7 @@ export class PromiseTableDriver {
 
   /** Resolves with whether everything has halted, once that state is durable. */
   isHalted(): Promise<boolean> {
-    return this.#lane.seen(() => this.#machine.isHalted());
+    return this.#lane.readDurable(() => this.#machine.isHalted());
   }
 
   /** Halts the promises that match `isHeld`, and resumes the others that the previous call halted. */
@@ -379,8 +379,8 @@ export class PromiseTableDriver {
    * Resolves with whether the matching promises have quiesced and can no longer write, once that state is
    * durable.
    */
-  isStill(isMeant: (terms: PromiseTerms) => boolean): Promise<boolean> {
-    return this.#lane.seen(() => this.#machine.isStill(isMeant));
+  isStill(matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
+    return this.#lane.readDurable(() => this.#machine.isStill(matches));
   }
 
   /** Returns promises to their cohorts, which reschedule the replicas. */
@@ -401,10 +401,10 @@ export class PromiseTableDriver {
       ];
       return { kind: "write", writes, done: () => this.#settled() };
     }
-    return { kind: "do", run: () => this.#carryOut(effect) };
+    return { kind: "do", run: () => this.#execute(effect) };
   }
 
-  #carryOut(effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
+  #execute(effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
         this.awards.admitted(effect.admitted);
@@ -431,17 +431,17 @@ export class PromiseTableDriver {
         this.#settled();
         return;
       case "event":
-        this.#takeEvent(effect.event);
+        this.#handleEvent(effect.event);
         return;
     }
   }
 
-  #takeEvent(event: SupervisorEvent): void {
+  #handleEvent(event: SupervisorEvent): void {
     const { clock, logger } = this.#ports;
     if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
     if (event.name === "adopted") this.problems.adopt(event.promise);
     if (event.name === "gave-up")
-      this.#unable.set(event.deployment, { until: clock.now() + unableMs, reason: event.reason });
+      this.#unable.set(event.deployment, { until: clock.now() + failureBackoffMs, reason: event.reason });
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
       void this.crashOutput.sweep(event.deployment);
@@ -459,7 +459,7 @@ export class PromiseTableDriver {
 
   #report(report: InstanceReport, cohort: CohortRef): void {
     if (!hasOutput(report, this.get(report.promise))) return this.#ports.report(report, cohort);
-    void this.withOutput(report).then((told) => this.#ports.report(told, cohort));
+    void this.withOutput(report).then((complete) => this.#ports.report(complete, cohort));
   }
 
   #settled(): void {

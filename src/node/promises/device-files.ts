@@ -7,7 +7,7 @@ import { machineAccessOf } from "../../model/rights/machine-access.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
-const makesDevices = "MKNOD";
+const mknodCapability = "MKNOD";
 
 /**
  * Drops the MKNOD capability, for a namespace that has an editor. A replica with host access is left
@@ -18,6 +18,6 @@ export function withoutDeviceFiles(spec: ContainerSpec, template: ReplicaTemplat
   const { add = [], drop = [] } = spec.capabilities ?? {};
   return {
     ...spec,
-    capabilities: { add: add.filter((name) => name !== makesDevices), drop: [...drop, makesDevices] },
+    capabilities: { add: add.filter((name) => name !== mknodCapability), drop: [...drop, mknodCapability] },
   };
 }

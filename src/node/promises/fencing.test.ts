@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { simulatedTerms } from "../../core/keeper/testing/simulated-terms.ts";
-import { fenced } from "./fencing.ts";
+import { withFencingToken } from "./fencing.ts";
 
 const spec = {
   ...{ id: "c", labels: {}, layers: [], args: [], workingDirectory: "/", user: "", hostname: "web-0" },
@@ -14,7 +14,7 @@ function tokenOf(ordinal: number, epoch: number): number {
     epoch,
     guarantee: "exclusive",
   } as const;
-  const { env, files } = fenced(spec, terms);
+  const { env, files } = withFencingToken(spec, terms);
   const lines = env.filter((line) => line.startsWith("MUSTER_FENCING_TOKEN="));
   expect(lines).toEqual([`MUSTER_FENCING_TOKEN=${files?.[0]?.content}`]);
   expect(files?.[0]?.path).toBe("/run/muster/fencing-token");
@@ -28,5 +28,5 @@ test("each promise of a slot has a higher token, even after recovery from quorum
 });
 
 test("an instance without a lease gets no token", () => {
-  expect(fenced(spec, simulatedTerms(1, 0, "always"))).toBe(spec);
+  expect(withFencingToken(spec, simulatedTerms(1, 0, "always"))).toBe(spec);
 });

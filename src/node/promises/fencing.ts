@@ -14,7 +14,7 @@ const tokenPath = "/run/muster/fencing-token";
  * Adds the token as a variable and a file. A host process has no file system of its own, so it gets only the
  * variable.
  */
-export function fenced(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
+export function withFencingToken(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
   if (terms.guarantee === undefined) return spec;
   const token = fencingToken(terms);
   const file = { path: tokenPath, content: token, mode: 0o444 };

@@ -6,7 +6,7 @@
 import type { HeldInstance } from "../../model/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/promise.ts";
-import { isLed } from "../cohorts/is-led.ts";
+import { hasLeader } from "../cohorts/is-led.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "./book.ts";
 
@@ -32,7 +32,7 @@ export async function heirOf(
   );
   if (held.size === 0) return alone;
   const led = await Promise.all(
-    [...held].map(async ([group, voters]) => ((await isLed(peers, group, voters)) ? [group] : [])),
+    [...held].map(async ([group, voters]) => ((await hasLeader(peers, group, voters)) ? [group] : [])),
   );
   const living = new Set(led.flat());
   return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };

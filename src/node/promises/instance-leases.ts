@@ -19,13 +19,13 @@ export interface InstanceLeasePorts {
   readonly askLeases: (cohort: CohortRef, promises: readonly PromiseId[]) => Promise<readonly PromiseId[]>;
 }
 
-type Ask = Extract<SupervisorEffect, { readonly kind: "ask-lease" }>;
+type LeaseRequest = Extract<SupervisorEffect, { readonly kind: "ask-lease" }>;
 
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;
   readonly #leased: (promise: PromiseId, askedAt: Instant) => void;
   /** The lease requests of this turn, batched by cohort. */
-  readonly #questions = new Map<GroupId, Ask[]>();
+  readonly #requests = new Map<GroupId, LeaseRequest[]>();
   /** The deadlines that were passed to the guard. */
   readonly #until = new Map<PromiseId, number>();
 
@@ -34,14 +34,14 @@ export class InstanceLeases {
     this.#leased = leased;
   }
 
-  ask(question: Ask): void {
-    const { cohort } = question;
-    const questions = this.#questions.get(cohort.group);
-    if (questions !== undefined) {
-      questions.push(question);
+  ask(leaseRequest: LeaseRequest): void {
+    const { cohort } = leaseRequest;
+    const requests = this.#requests.get(cohort.group);
+    if (requests !== undefined) {
+      requests.push(leaseRequest);
       return;
     }
-    this.#questions.set(cohort.group, [question]);
+    this.#requests.set(cohort.group, [leaseRequest]);
     queueMicrotask(() => void this.#send(cohort));
   }
 
@@ -61,13 +61,13 @@ export class InstanceLeases {
 
   async #send(cohort: CohortRef): Promise<void> {
     const { guard, logger, askLeases } = this.#ports;
-    const questions = this.#questions.get(cohort.group) ?? [];
-    this.#questions.delete(cohort.group);
+    const requests = this.#requests.get(cohort.group) ?? [];
+    this.#requests.delete(cohort.group);
     const until = guard.now() + leaseMs;
     try {
-      const ids = questions.map(({ terms }) => terms.id);
+      const ids = requests.map(({ terms }) => terms.id);
       const granted = new Set(await askLeases(cohort, ids));
-      for (const { terms, askedAt } of questions) {
+      for (const { terms, askedAt } of requests) {
         if (!granted.has(terms.id) || guard.now() >= until) continue;
         await guard.hold(endpointIdOf(terms), until);
         this.#until.set(terms.id, until);

@@ -41,13 +41,13 @@ export class InstanceProbes {
     const { clock } = this.#ports;
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
-    const late = new Promise<ProbeAnswer>((resolve) => {
+    const timedOut = new Promise<ProbeAnswer>((resolve) => {
       // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
-      const give = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
-      abort.signal.addEventListener("abort", give, { once: true });
+      const onTimeout = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
+      abort.signal.addEventListener("abort", onTimeout, { once: true });
     });
     try {
-      return await Promise.race([this.#ask(action, target, abort.signal), late]);
+      return await Promise.race([this.#run(action, target, abort.signal), timedOut]);
     } catch (error) {
       return { isWell: false, detail: oneLine(errorMessage(error)) };
     } finally {
@@ -56,7 +56,7 @@ export class InstanceProbes {
     }
   }
 
-  async #ask(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeAnswer> {
+  async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeAnswer> {
     if (action.kind === "exec") return this.#exec(action.command, target.containerId, signal);
     return this.#ports.prober.probe(action, await this.#addressesOf(target.endpointId), signal);
   }
@@ -66,15 +66,16 @@ export class InstanceProbes {
     const kill = (): void => session.kill();
     signal.addEventListener("abort", kill, { once: true });
     if (signal.aborted) kill();
-    let said = "";
+    let printed = "";
     const decoder = new TextDecoder();
     for await (const { data } of session.output)
-      if (said.length < detailMax) said += decoder.decode(data, { stream: true });
+      if (printed.length < detailMax) printed += decoder.decode(data, { stream: true });
     const code = await session.exitCode;
     signal.removeEventListener("abort", kill);
     // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
-    const words = said.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(said)}`;
-    return { isWell: code === 0, detail: words };
+    const detailText =
+      printed.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(printed)}`;
+    return { isWell: code === 0, detail: detailText };
   }
 
   /** Returns the endpoint's addresses with IPv4 first, because some processes do not support IPv6. */

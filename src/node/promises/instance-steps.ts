@@ -24,8 +24,8 @@ import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
 import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
 import { containerSpecOf } from "./container-spec.ts";
 import { withoutDeviceFiles } from "./device-files.ts";
-import { fenced } from "./fencing.ts";
-import { openedContainer } from "./opened-files.ts";
+import { withFencingToken } from "./fencing.ts";
+import { resolveContainer } from "./opened-files.ts";
 import { ensurePinned, type PinnedImage } from "./pinned-images.ts";
 import { dataHolderOf, placeOfVolume } from "./volume-places.ts";
 import type { InstanceProbes } from "./instance-probes.ts";
@@ -165,7 +165,7 @@ export class InstanceSteps {
   async #create({ terms, endpointId, container, networkNamespace }: StepEffect): Promise<void> {
     const { fabric, runtime, volumes, seal } = this.#ports;
     const given = defined(container, "the container of a step");
-    const run = { ...given, template: openedContainer(given.template, terms.template.configs, seal) };
+    const run = { ...given, template: resolveContainer(given.template, terms.template.configs, seal) };
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();
@@ -195,7 +195,10 @@ export class InstanceSteps {
         : withApiSocket(plain, terms, { directory, declared: run.template.env });
     const hasEditor = this.#ports.hasEditor(terms.namespace);
     await runtime.create(
-      withMachineFiles(fenced(hasEditor ? withoutDeviceFiles(spec, terms.template) : spec, terms), image),
+      withMachineFiles(
+        withFencingToken(hasEditor ? withoutDeviceFiles(spec, terms.template) : spec, terms),
+        image,
+      ),
     );
   }
 
@@ -287,7 +290,7 @@ export function failureOf(error: unknown): StepFailure {
   if (isOfPort) {
     const { code } = error.info;
     const owner = specCodes.has(code) ? "spec" : "machine";
-    return { code, message: toldOf(error), permanent: permanentCodes.has(code), owner };
+    return { code, message: messageOf(error), permanent: permanentCodes.has(code), owner };
   }
   const message = errorMessage(error);
   return { code: "failed", message, permanent: false, owner: "machine" };
@@ -297,7 +300,7 @@ export function failureOf(error: unknown): StepFailure {
  * Returns the message without the container or endpoint ID. The ID differs between nodes, and would prevent
  * identical reasons from being merged.
  */
-function toldOf(error: RuntimeError | FabricError | ImageError | VolumeError): string {
+function messageOf(error: RuntimeError | FabricError | ImageError | VolumeError): string {
   if (error instanceof RuntimeError) return reasonOf(error);
   return error instanceof FabricError && error.info.code === "failed" ? error.info.detail : error.message;
 }

@@ -37,13 +37,13 @@ export class Inventory {
   async first(): Promise<Lists> {
     const { fabric, logger, runtime } = this.#ports;
     const [listed, endpoints] = await Promise.all([runtime.list(), fabric.list()]);
-    for (const { id } of listed.filter(isNameless)) {
+    for (const { id } of listed.filter(isUnlabelled)) {
       logger.info("removing a container without labels", { id });
       await runtime.remove(id).catch((error: unknown) => {
         logger.warn("sweep failed", { what: "container", id, message: String(error) });
       });
     }
-    return { containers: listed.filter((one) => !isNameless(one)), endpoints };
+    return { containers: listed.filter((one) => !isUnlabelled(one)), endpoints };
   }
 
   async sweep(target: SweepTarget): Promise<void> {
@@ -68,6 +68,6 @@ export class Inventory {
   }
 }
 
-function isNameless({ phase, labels }: ContainerStatus): boolean {
+function isUnlabelled({ phase, labels }: ContainerStatus): boolean {
   return phase === "unknown" && Object.keys(labels).length === 0;
 }

@@ -10,7 +10,7 @@ import { deploymentName } from "../../model/spec.ts";
 import { requestOf } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-export interface KeptRoomsPorts {
+export interface ReservationsPorts {
   readonly clock: Clock;
   /** Takes the replicas out of load balancing. */
   readonly withdraw: (promises: readonly PromiseId[], reason: string) => void;
@@ -19,7 +19,7 @@ export interface KeptRoomsPorts {
   readonly changed: () => void;
 }
 
-interface Room extends KeptRoom {
+interface Reservation extends KeptRoom {
   readonly holder: DeploymentName;
   readonly since: Instant;
   readonly displaced: readonly PromiseId[];
@@ -28,43 +28,43 @@ interface Room extends KeptRoom {
 }
 
 /** Maximum lifetime of a reservation, so that a replica that is slow to stop does not block scheduling. */
-const keptMs = 60_000;
+const reservationMsMax = 60_000;
 /** A reservation expires after this time without a request. The leader retries every half second. */
-const unaskedMs = 5_000;
+const idleTimeoutMs = 5_000;
 /** Time for traffic to move away from a preempted replica before it is stopped. */
-const withdrawnMs = 500;
+const drainMs = 500;
 
-export class KeptRooms {
-  readonly #ports: KeptRoomsPorts;
-  readonly #rooms = new Map<PromiseId, Room>();
-  readonly #madeRoom = new Map<DeploymentId, DeploymentName>();
+export class Reservations {
+  readonly #ports: ReservationsPorts;
+  readonly #reservations = new Map<PromiseId, Reservation>();
+  readonly #preemptedBy = new Map<DeploymentId, DeploymentName>();
 
-  constructor(ports: KeptRoomsPorts) {
+  constructor(ports: ReservationsPorts) {
     this.#ports = ports;
   }
 
   get all(): readonly KeptRoom[] {
-    return [...this.#rooms.values()];
+    return [...this.#reservations.values()];
   }
 
   has(promise: PromiseId): boolean {
-    return this.#rooms.has(promise);
+    return this.#reservations.has(promise);
   }
 
   /** Returns whether the promise is being preempted. The promise table may not reflect that yet. */
   isGoing(promise: PromiseId): boolean {
-    return [...this.#rooms.values()].some(({ displaced }) => displaced.includes(promise));
+    return [...this.#reservations.values()].some(({ displaced }) => displaced.includes(promise));
   }
 
   /**
    * Maps each preempted deployment to the deployment that preempted it, for as long as the latter is on this
    * node.
    */
-  madeRoom(lines: readonly Pick<PromiseRow, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
-    const here = new Set([...lines, ...this.#rooms.values()].map(({ holder }) => holder));
-    for (const [deployment, holder] of this.#madeRoom)
-      if (!here.has(holder)) this.#madeRoom.delete(deployment);
-    return this.#madeRoom;
+  preemptedBy(lines: readonly Pick<PromiseRow, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
+    const here = new Set([...lines, ...this.#reservations.values()].map(({ holder }) => holder));
+    for (const [deployment, holder] of this.#preemptedBy)
+      if (!here.has(holder)) this.#preemptedBy.delete(deployment);
+    return this.#preemptedBy;
   }
 
   /**
@@ -74,38 +74,38 @@ export class KeptRooms {
   keep(terms: PromiseTerms, displaced: readonly PromiseRow[]): boolean {
     const { clock, withdraw, giveBack } = this.#ports;
     const now = clock.now();
-    const before = this.#rooms.get(terms.id);
+    const before = this.#reservations.get(terms.id);
     this.end(terms.id);
-    if (before !== undefined && now >= before.since + keptMs) return false;
+    if (before !== undefined && now >= before.since + reservationMsMax) return false;
     const holder = deploymentName(terms);
     const promises = displaced.map(({ promise }) => promise);
-    this.#rooms.set(terms.id, {
+    this.#reservations.set(terms.id, {
       promise: terms.id,
       resources: requestOf(terms.template),
       holder,
       since: before?.since ?? now,
       displaced: [...(before?.displaced ?? []), ...promises],
-      cancel: clock.at(now + unaskedMs, () => {
-        this.#rooms.delete(terms.id);
+      cancel: clock.at(now + idleTimeoutMs, () => {
+        this.#reservations.delete(terms.id);
         this.#ports.changed();
       }),
     });
     if (promises.length === 0) return true;
-    for (const { deployment } of displaced) this.#madeRoom.set(deployment, holder);
+    for (const { deployment } of displaced) this.#preemptedBy.set(deployment, holder);
     // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
     const reason = `made room for ${holder}, which is more important`;
     withdraw(promises, reason);
-    clock.at(now + withdrawnMs, () => giveBack(promises, reason));
+    clock.at(now + drainMs, () => giveBack(promises, reason));
     return true;
   }
 
   /** Removes a reservation that has been used or is no longer needed. */
   end(promise: PromiseId): void {
-    this.#rooms.get(promise)?.cancel();
-    this.#rooms.delete(promise);
+    this.#reservations.get(promise)?.cancel();
+    this.#reservations.delete(promise);
   }
 
   close(): void {
-    for (const promise of this.#rooms.keys()) this.end(promise);
+    for (const promise of this.#reservations.keys()) this.end(promise);
   }
 }

@@ -40,12 +40,12 @@ const ofVersionMax = 8;
 const keptMax = 128;
 const keptMs = 7 * 24 * 3_600_000;
 /** Timeout for reading the lines, which delays the next run. */
-const readingMsMax = 2_000;
+const readTimeoutMs = 2_000;
 /**
  * Interval at which the directory is polled for deleted deployments, because a node that has only crash
  * output is not notified.
  */
-const sweepPauseMs = 3_600_000;
+const sweepIntervalMs = 3_600_000;
 
 type Origin = Omit<KeptWords, "atMs" | "sealed">;
 
@@ -65,7 +65,7 @@ export class CrashOutput {
     const stored = await readableRecords(this.#ports, "last-words", keptWordsSchema);
     for (const [key, words] of [...stored].toSorted(([, a], [, b]) => a.atMs - b.atMs))
       this.#kept.set(key, words);
-    this.#sweepLater();
+    this.#scheduleSweep();
   }
 
   close(): void {
@@ -94,20 +94,18 @@ export class CrashOutput {
    * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
    * can fail through a replica that runs but never becomes ready.
    */
-  async answer(
-    question: CrashOutputRequest,
-    held: readonly PromiseEntryView[],
-  ): Promise<CrashOutputResponse> {
+  async answer(request: CrashOutputRequest, held: readonly PromiseEntryView[]): Promise<CrashOutputResponse> {
     await Promise.all(this.#readings.values());
-    for (const view of question.templateHash === undefined ? [] : held)
+    for (const view of request.templateHash === undefined ? [] : held)
       for (const { name, id } of view.containers) {
-        const told = view.report.containers.find((one) => one.name === name);
-        if (told?.phase !== "running" || told.ready || !fits(originOf(view, name), question)) continue;
+        const reported = view.report.containers.find((one) => one.name === name);
+        if (reported?.phase !== "running" || reported.ready || !matches(originOf(view, name), request))
+          continue;
         const lines = await this.#read(id, 0);
         if (lines.length > 0) return { words: { replica: view.terms.replica, atMs: this.#wallMs(), lines } };
       }
-    const words = [...this.#kept.values()].findLast((one) => fits(one, question));
-    const lines = this.#opened(words);
+    const words = [...this.#kept.values()].findLast((one) => matches(one, request));
+    const lines = this.#decrypt(words);
     if (words === undefined || lines.length === 0) return {};
     return { words: { replica: words.replica, atMs: words.atMs, lines } };
   }
@@ -131,7 +129,7 @@ export class CrashOutput {
     const key = keyOf(origin);
     const before = this.#kept.get(key);
     // A run's log begins with the lines of earlier runs, so skip the lines that were saved before.
-    const known = before?.promise === origin.promise ? this.#opened(before).at(-1) : undefined;
+    const known = before?.promise === origin.promise ? this.#decrypt(before).at(-1) : undefined;
     const lines = await this.#read(containerId, known === undefined ? 0 : known.atMs + 1);
     if (lines.length === 0) return;
     const words = {
@@ -143,21 +141,21 @@ export class CrashOutput {
     this.#kept.set(key, words);
     const { deployment, epoch, templateHash } = origin;
     const ofVersion = [...this.#kept.values()].filter((one) =>
-      fits(one, { deployment, epoch, templateHash }),
+      matches(one, { deployment, epoch, templateHash }),
     );
     this.#commit([
       ...this.#drop(ofVersion.slice(0, -ofVersionMax)),
       ...this.#drop([...this.#kept.values()].slice(0, -keptMax)),
       { kind: "put", table: "last-words", key, value: encode(words) },
     ]);
-    this.#sweepLater();
+    this.#scheduleSweep();
   }
 
   /** Reads a container's last lines. Never rejects; unreadable lines are skipped. */
   async #read(containerId: string, sinceMs: number): Promise<LogLine[]> {
     const { clock, logger, runtime } = this.#ports;
     const abort = new AbortController();
-    const cancel = clock.at(clock.now() + readingMsMax, () => abort.abort());
+    const cancel = clock.at(clock.now() + readTimeoutMs, () => abort.abort());
     const lines: LogLine[] = [];
     try {
       for await (const line of runtime.logs(containerId, {
@@ -175,7 +173,7 @@ export class CrashOutput {
     return lines.slice(lines.findLastIndex(({ text }) => (length += text.length) > lengthMax) + 1);
   }
 
-  #opened(words: KeptWords | undefined): LogLine[] {
+  #decrypt(words: KeptWords | undefined): LogLine[] {
     const json = words === undefined ? undefined : this.#ports.seal.open(words.sealed);
     return json === undefined ? [] : jsonAs(logLinesSchema, json);
   }
@@ -199,12 +197,12 @@ export class CrashOutput {
       .catch((error: unknown) => logger.debug("failed to store crash output", { error: String(error) }));
   }
 
-  #sweepLater(): void {
+  #scheduleSweep(): void {
     if (this.#cancelSweep !== undefined || this.#kept.size === 0 || this.#isClosed) return;
     const { clock } = this.#ports;
-    this.#cancelSweep = clock.at(clock.now() + sweepPauseMs, () => {
+    this.#cancelSweep = clock.at(clock.now() + sweepIntervalMs, () => {
       this.#cancelSweep = undefined;
-      void this.sweep().then(() => this.#sweepLater());
+      void this.sweep().then(() => this.#scheduleSweep());
     });
   }
 
@@ -233,7 +231,7 @@ function keyOf({ deployment, templateHash, replica, container }: Origin): string
  * Returns whether a record matches the query. The epoch distinguishes a deployment from a deleted one with
  * the same name.
  */
-function fits(origin: Origin, asked: CrashOutputRequest): boolean {
+function matches(origin: Origin, query: CrashOutputRequest): boolean {
   const fields = ["deployment", "epoch", "templateHash", "replica", "container"] as const;
-  return fields.every((field) => asked[field] === undefined || asked[field] === origin[field]);
+  return fields.every((field) => query[field] === undefined || query[field] === origin[field]);
 }

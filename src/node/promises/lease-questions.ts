@@ -1,27 +1,27 @@
 /** Sends this node's lease renewal requests to the cohort's leader. */
 import { methods } from "../../wire/calls.ts";
-import { askSteward, type StewardRoutePorts } from "../cohorts/steward-route.ts";
+import { callSteward, type StewardRoutePorts } from "../cohorts/steward-route.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";
 
-export interface LeaseQuestionPorts extends StewardRoutePorts {
+export interface LeaseRequestPorts extends StewardRoutePorts {
   readonly peers: Peers;
   /** Returns true if this machine may be a clone of another machine that runs the leased instances. */
   readonly mayBeCopy: () => boolean;
 }
 
 /** Request timeout. The supervisor retries at the same interval. */
-const askMs = 1_000;
+const requestTimeoutMs = 1_000;
 
-export function leaseQuestions(ports: LeaseQuestionPorts): InstanceLeasePorts["askLeases"] {
+export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["askLeases"] {
   return async ({ group, voters }, promises) => {
     if (ports.mayBeCopy()) return [];
-    const deadline = ports.clock.now() + askMs;
+    const deadline = ports.clock.now() + requestTimeoutMs;
     const request = { group, promises: [...promises] };
-    const answer = await askSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
+    const answer = await callSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
       try {
-        const said = await ports.peers.call(node, methods.lease, request, timeoutMs);
-        return said.kind === "granted" ? { kind: "done", value: said.promises } : said;
+        const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
+        return response.kind === "granted" ? { kind: "done", value: response.promises } : response;
       } catch (error) {
         return { kind: "failed", reason: String(error) };
       }

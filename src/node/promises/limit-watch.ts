@@ -18,13 +18,13 @@ export interface LimitWatchPorts {
   readonly feed: (input: SupervisorInput) => void;
 }
 
-const lookPauseMs = 10_000;
-const toldPauseMs = 60_000;
+const pollIntervalMs = 10_000;
+const reportIntervalMs = 60_000;
 
 export class LimitWatch {
   readonly #ports: LimitWatchPorts;
   /** The time until which each container is skipped, by container ID. */
-  readonly #told = new Map<string, Instant>();
+  readonly #skipUntil = new Map<string, Instant>();
   #cancel: (() => void) | undefined;
   #isClosed = false;
 
@@ -36,7 +36,7 @@ export class LimitWatch {
   wake(): void {
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { clock } = this.#ports;
-    this.#cancel = clock.at(clock.now() + lookPauseMs, () => void this.#look());
+    this.#cancel = clock.at(clock.now() + pollIntervalMs, () => void this.#poll());
   }
 
   close(): void {
@@ -44,13 +44,13 @@ export class LimitWatch {
     this.#cancel?.();
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { clock, logger, runtime, entries, feed } = this.#ports;
-    for (const [id, until] of this.#told) if (until <= clock.now()) this.#told.delete(id);
+    for (const [id, until] of this.#skipUntil) if (until <= clock.now()) this.#skipUntil.delete(id);
     for (const { report, containers } of entries())
       for (const [index, { id, name }] of containers.entries()) {
         const known = report.containers[index];
-        if (known?.phase !== "running" || this.#told.has(id) || this.#isClosed) continue;
+        if (known?.phase !== "running" || this.#skipUntil.has(id) || this.#isClosed) continue;
         const counts = await runtime.limitCounts(id).catch(() => undefined);
         // A container that has been removed meanwhile has all counters at zero.
         if (
@@ -60,7 +60,7 @@ export class LimitWatch {
         )
           continue;
         const { promise } = report;
-        this.#told.set(id, clock.now() + toldPauseMs);
+        this.#skipUntil.set(id, clock.now() + reportIntervalMs);
         logger.warn("a container hit a resource limit", {
           promise,
           container: name,

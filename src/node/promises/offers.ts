@@ -42,7 +42,7 @@ export class Offers {
 
   async quote(request: PlacementRequest): Promise<CallAnswer> {
     const { images } = this.#ports;
-    const unfit = await this.#isWithout(request);
+    const unfit = await this.#missingMount(request);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
     // Every node has `ownImage`, but builds it on the first lookup, which on a slow disk would exceed the RPC
@@ -74,7 +74,7 @@ export class Offers {
     readonly name?: DeploymentName;
     readonly place?: Place;
   }): Promise<PreparationAnswer> {
-    const unfit = await this.#isWithout({ volumes, paths: boundPathsOf(template) });
+    const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
     // On the host network, the old process may already hold a port that only the new version declares.
@@ -89,7 +89,7 @@ export class Offers {
   }
 
   /** Returns a refusal if this node lacks a host path or shared volume that the replica mounts. */
-  async #isWithout({
+  async #missingMount({
     volumes = [],
     paths = [],
   }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {

@@ -12,14 +12,14 @@ type Copies = readonly ConfigCopy[] | undefined;
  * Returns the template with all references resolved. Throws if another fleet encrypted a value, which
  * prevents the container's creation.
  */
-export function openedContainer(
+export function resolveContainer(
   container: ContainerTemplate,
   copies: Copies,
   seal: FileSeal,
 ): ContainerTemplate & { readonly env: Readonly<Record<string, string>> } {
   const env = Object.entries(container.env).map(([name, value]): [string, string] => {
     if (typeof value === "string") return [name, value];
-    const { content, binary, secret } = openedCopy(copies, value.from, seal);
+    const { content, binary, secret } = resolveCopy(copies, value.from, seal);
     if (binary === true) throw new Error(`${value.from} is binary, and cannot be the variable ${name}`);
     // A secret's trailing newline was already removed when it was set, unless the user chose to keep it.
     return [name, secret === true ? content : bareLine(content)];
@@ -27,16 +27,16 @@ export function openedContainer(
   return {
     ...container,
     env: Object.fromEntries(env),
-    files: container.files.map((file) => openedFile(file, copies, seal)),
+    files: container.files.map((file) => resolveFile(file, copies, seal)),
   };
 }
 
-export function openedFile(
+export function resolveFile(
   { from, reload: _reload, ...file }: FileSpec,
   copies: Copies,
   seal: FileSeal,
 ): FileSpec {
-  if (from !== undefined) return { ...file, ...openedCopy(copies, from, seal) };
+  if (from !== undefined) return { ...file, ...resolveCopy(copies, from, seal) };
   if (file.secret !== true) return file;
   const bytes = seal.unseal(file.content ?? "");
   if (bytes === undefined)
@@ -44,7 +44,7 @@ export function openedFile(
   return { ...file, ...contentOfBytes(bytes) };
 }
 
-function openedCopy(
+function resolveCopy(
   copies: Copies,
   name: string,
   seal: FileSeal,

@@ -7,7 +7,7 @@ import { outputBytesKept } from "../../model/jobs/job.ts";
 import type { InstanceReport } from "../../model/promise.ts";
 import type { CrashOutputPorts } from "./last-words.ts";
 
-const readingMsMax = 2_000;
+const readTimeoutMs = 2_000;
 
 export function hasOutput(
   { phase }: InstanceReport,
@@ -32,7 +32,7 @@ export async function withOutput(
   );
   if (container === undefined) return report;
   const abort = new AbortController();
-  const cancel = clock.at(clock.now() + readingMsMax, () => abort.abort());
+  const cancel = clock.at(clock.now() + readTimeoutMs, () => abort.abort());
   let text = "";
   try {
     for await (const line of runtime.logs(container.id, {

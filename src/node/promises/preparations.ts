@@ -15,7 +15,7 @@ export interface PreparationsPorts {
 }
 
 /** Error codes that would occur on every node. */
-const faults: ReadonlySet<ImageErrorInfo["code"]> = new Set([
+const specErrorCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "not-found",
   "unauthorized",
   "bad-reference",
@@ -23,7 +23,7 @@ const faults: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "digest-mismatch",
 ]);
 /** Time to wait for a quick pull before responding with `pulling`. */
-const patienceMs = 400;
+const pullWaitMs = 400;
 
 export class Preparations {
   readonly #ports: PreparationsPorts;
@@ -54,7 +54,7 @@ export class Preparations {
       );
       needed.set(key, pulling);
     }
-    if (needed.size > 0) await Promise.race([Promise.all(needed.values()), pause(clock, patienceMs)]);
+    if (needed.size > 0) await Promise.race([Promise.all(needed.values()), pause(clock, pullWaitMs)]);
     return this.#outcome(keys);
   }
 
@@ -65,7 +65,7 @@ export class Preparations {
     const error = states.find((state) => state.error !== undefined)?.error;
     if (error === undefined) return { kind: "ready" };
     const detail = errorMessage(error);
-    if (error instanceof ImageError && faults.has(error.info.code)) {
+    if (error instanceof ImageError && specErrorCodes.has(error.info.code)) {
       const { info } = error;
       const isMissing = info.code === "not-found" || info.code === "unauthorized";
       return { kind: "fault", detail, ...(isMissing ? { image: info.reference } : {}) };

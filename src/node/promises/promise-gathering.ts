@@ -7,7 +7,7 @@ import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { promiseViewsSchema } from "../../wire/views.ts";
 import type { FleetView } from "../cohorts/views.ts";
-import { askMembers } from "../peers/ask-members.ts";
+import { queryMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
 /**
@@ -23,7 +23,7 @@ export async function gatherPromises(
   members: readonly MemberRecord[],
   timeoutMs: number = promisesTimeoutMs,
 ): Promise<{ readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] }> {
-  const { answers, unreachable } = await askMembers(members, async ({ id, name }) => {
+  const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
     const { json } = await peers.call(id, methods.promises, {}, timeoutMs);
     return jsonAs(promiseViewsSchema, json).map((promise) => ({ ...promise, nodeName: name }));
   });

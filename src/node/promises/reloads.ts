@@ -15,7 +15,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
-import { openedFile } from "./opened-files.ts";
+import { resolveFile } from "./opened-files.ts";
 
 /** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;
@@ -69,7 +69,7 @@ export class Reloads {
    * signal, in which case the leader sends them again.
    */
   take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       let isDone = true;
       for (const view of this.#ports.entries().filter((one) => one.terms.group === group)) {
         const isReloaded = await this.#reload(view, copies).catch((error: unknown) => {
@@ -95,7 +95,7 @@ export class Reloads {
     start: () => Promise<T>,
   ): Promise<T> {
     if (reloadedCopies(terms.template).length === 0) return start();
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const { template } = this.#ports.entries().find((one) => one.terms.id === terms.id)?.terms ?? terms;
       const { copies, runs } = this.#replicaOf(terms.id);
       const taken = reloadedCopies(withCopies(template, copies));
@@ -112,7 +112,7 @@ export class Reloads {
     });
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #serialized<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#last.then(work);
     this.#last = result.catch(() => undefined);
     return result;
@@ -196,7 +196,7 @@ export class Reloads {
     for (const [index, file] of files.entries()) {
       if (file.from === undefined || file.reload === undefined || copyOf(copies, file.from) === undefined)
         continue;
-      await runtime.rewrite(id, index, openedFile(file, copies, seal));
+      await runtime.rewrite(id, index, resolveFile(file, copies, seal));
       signals.add(file.reload);
     }
     return signals;

@@ -74,32 +74,32 @@ export class Reporter {
   /** Returns false if no node accepted the reports. The supervisor's next retry then starts over. */
   async #deliver(cohort: CohortRef, reports: readonly InstanceReport[]): Promise<boolean> {
     const { group, voters } = cohort;
-    const asked = new Set<NodeId>();
+    const tried = new Set<NodeId>();
     const hint = this.#stewards.get(group);
     const queue = [...(hint === undefined ? [] : [hint]), ...voters];
-    let strangers = 0;
+    let unknownCount = 0;
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-      if (asked.has(next)) continue;
-      asked.add(next);
+      if (tried.has(next)) continue;
+      tried.add(next);
       try {
-        const answer = await this.#ports.peers.call(
+        const response = await this.#ports.peers.call(
           next,
           methods.report,
           { group, reports: [...reports] },
           callTimeoutMs,
         );
-        if (answer.kind === "taken") {
+        if (response.kind === "taken") {
           this.#stewards.set(group, next);
           return true;
         }
-        if (answer.kind === "unknown-group") strangers += 1;
-        else if (answer.steward !== undefined) queue.unshift(answer.steward);
+        if (response.kind === "unknown-group") unknownCount += 1;
+        else if (response.steward !== undefined) queue.unshift(response.steward);
       } catch (error) {
         this.#ports.logger.debug("report not delivered", { to: next, error: String(error) });
       }
     }
     this.#stewards.delete(group);
-    if (strangers > 0)
+    if (unknownCount > 0)
       await this.#lookUp(cohort).catch((error: unknown) =>
         this.#ports.logger.debug("failed to look up the directory record", { group, error: String(error) }),
       );

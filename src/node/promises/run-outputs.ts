@@ -21,7 +21,7 @@ const outputsMax = 8_192;
 /** The overhead counted for each line, in addition to its text. */
 const lineBytes = 16;
 /** Timeout for reading the output, which delays the container's removal. */
-const readingMsMax = 10_000;
+const readTimeoutMs = 10_000;
 
 export class RunOutputs {
   readonly #ports: Omit<CrashOutputPorts, "charterOf">;
@@ -73,8 +73,8 @@ export class RunOutputs {
       ]);
       this.#kept.set(key, output);
       const ofRun = this.all().filter((one) => isOfRun(one, output));
-      await this.drop(beyond(ofRun, runBytesMax));
-      await this.drop([...beyond(this.all(), allBytesMax), ...this.all().slice(0, -outputsMax)]);
+      await this.drop(overflowOf(ofRun, runBytesMax));
+      await this.drop([...overflowOf(this.all(), allBytesMax), ...this.all().slice(0, -outputsMax)]);
       this.#onKept(output);
     } catch (error) {
       logger.debug("failed to save the output of a job attempt", { containerId, error: String(error) });
@@ -83,17 +83,17 @@ export class RunOutputs {
 
   /** Returns a run's attempts on this node: the saved ones, and the active ones among `held`. */
   tries(key: RunKey, held: readonly PromiseEntryView[]): readonly HeldTry[] {
-    const atWork = held.flatMap(({ terms }) =>
+    const active = held.flatMap(({ terms }) =>
       terms.run !== undefined && isOfRun({ ...terms.run, deployment: terms.deployment }, key)
         ? (heldTryOf(terms) ?? [])
         : [],
     );
-    const all = [...atWork, ...this.all().filter((one) => isOfRun(one, key))];
+    const all = [...active, ...this.all().filter((one) => isOfRun(one, key))];
     return [...Map.groupBy(all, ({ promise }) => promise).values()].flatMap(([first, ...rest]) => {
       if (first === undefined) return [];
       const { promise, replica, completion } = first;
       const isCut = [first, ...rest].some((one) => one.isCut);
-      return { promise, replica, completion, try: first.try, isCut, isOver: !atWork.includes(first) };
+      return { promise, replica, completion, try: first.try, isCut, isOver: !active.includes(first) };
     });
   }
 
@@ -124,7 +124,7 @@ export class RunOutputs {
   async #read(containerId: string): Promise<{ lines: readonly LogLine[]; bytes: number; isCut: boolean }> {
     const { clock, runtime } = this.#ports;
     const abort = new AbortController();
-    const cancel = clock.at(clock.now() + readingMsMax, () => abort.abort());
+    const cancel = clock.at(clock.now() + readTimeoutMs, () => abort.abort());
     const weigh = (line: LogLine | undefined): number => Buffer.byteLength(line?.text ?? "") + lineBytes;
     const range = { follow: false, tail: runBytesMax / lineBytes + 1, signal: abort.signal };
     const lines: (LogLine | undefined)[] = [];
@@ -157,7 +157,7 @@ function isOfRun(one: RunKey, other: RunKey): boolean {
 }
 
 /** Returns the oldest outputs that must be dropped for the rest to fit in `bytesMax`. */
-function beyond(outputs: readonly KeptOutput[], bytesMax: number): readonly KeptOutput[] {
+function overflowOf(outputs: readonly KeptOutput[], bytesMax: number): readonly KeptOutput[] {
   let sum = 0;
   return outputs.slice(0, outputs.findLastIndex(({ bytes }) => (sum += bytes) > bytesMax) + 1);
 }

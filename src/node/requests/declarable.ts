@@ -5,7 +5,10 @@ import { behindProblem, protocolOfSpec } from "../../model/protocol.ts";
 import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { membersBehind } from "../fleet/fleet-picture.ts";
 
-export function undeclarable(spec: DeploymentSpec, members: readonly MemberRecord[]): Problem | undefined {
+export function specAcceptanceProblem(
+  spec: DeploymentSpec,
+  members: readonly MemberRecord[],
+): Problem | undefined {
   if (!Number.isSafeInteger(spec.replicas) || spec.replicas < 0 || spec.replicas > replicasMax)
     return { code: "invalid-spec", message: `replicas: expected 0 to ${replicasMax}, got ${spec.replicas}` };
   const behind = membersBehind(members, protocolOfSpec(spec));

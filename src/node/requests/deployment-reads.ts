@@ -7,11 +7,11 @@ import type { NodeId } from "../../model/ids.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { askForView } from "../cohorts/ask-for-view.ts";
+import { requestView } from "../cohorts/ask-for-view.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { memberFreshness, unknownDeployment } from "../cohorts/no-steward.ts";
-import { askSteward, askStewardForUser } from "../cohorts/steward-route.ts";
-import { deploymentView, mayAnswer, type FleetView } from "../cohorts/views.ts";
+import { callSteward, callStewardForUser } from "../cohorts/steward-route.ts";
+import { deploymentView, mayRespond, type FleetView } from "../cohorts/views.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface DeploymentReadsPorts {
@@ -35,13 +35,13 @@ export class DeploymentReads {
   /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
   async fromLeader<What extends Subject>(charter: Charter, what: What) {
     const deadline = this.#ports.clock.now() + readDeadlineMs;
-    const answer = await askSteward(this.#ports, charter, deadline, this.#query(charter, what));
+    const answer = await callSteward(this.#ports, charter, deadline, this.#query(charter, what));
     return answer.ok ? answer.value : undefined;
   }
 
   /** Waits for the leader's view as long as a write waits for the leader. */
   awaitLeader(charter: Charter) {
-    return askStewardForUser(this.#ports, charter, this.#query(charter, "deployment"));
+    return callStewardForUser(this.#ports, charter, this.#query(charter, "deployment"));
   }
 
   async read(charter: Charter): Promise<ListedDeployment> {
@@ -49,7 +49,7 @@ export class DeploymentReads {
   }
 
   /** Like `read`, but waits through an election or a short stall of the leader. */
-  async readPatiently(charter: Charter): Promise<ListedDeployment> {
+  async readAwaitingLeader(charter: Charter): Promise<ListedDeployment> {
     const answer = await this.awaitLeader(charter);
     return answer.ok ? answer.value : this.#withoutLeader(charter);
   }
@@ -64,7 +64,7 @@ export class DeploymentReads {
     const known = (await this.fromLeader(charter, "deployment")) ?? this.#fromMember(charter);
     if (known !== undefined) return known;
     const query = this.#query(charter, "deployment");
-    const live = charter.voters.filter((node) => mayAnswer(view, node));
+    const live = charter.voters.filter((node) => mayRespond(view, node));
     const answers = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
     if (answers.every(({ kind }) => kind === "unknown-group")) return undefined;
     return answers.find((answer) => answer.kind === "done")?.value ?? this.#withoutLeader(charter);
@@ -82,7 +82,7 @@ export class DeploymentReads {
 
   #query<What extends Subject>({ group }: Charter, what: What) {
     return (node: NodeId, timeoutMs: number) =>
-      askForView(this.#ports.peers, node, { group, what }, timeoutMs).catch((error: unknown) => ({
+      requestView(this.#ports.peers, node, { group, what }, timeoutMs).catch((error: unknown) => ({
         kind: "failed" as const,
         reason: String(error),
       }));

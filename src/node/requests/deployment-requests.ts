@@ -30,43 +30,43 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
-import { askForChange, attemptId } from "../cohorts/ask-for-change.ts";
-import { found, type FoundingPorts } from "../founding/founding.ts";
-import { leavesContent, nobodysVersion, sealedSpec, versionOf } from "../cohorts/sealed-spec.ts";
+import { requestChange, attemptId } from "../cohorts/ask-for-change.ts";
+import { bootstrapCohort, type BootstrapPorts } from "../founding/founding.ts";
+import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../cohorts/sealed-spec.ts";
 import { openHistory } from "../cohorts/history-stream.ts";
 import { Admission, type AdmissionPorts } from "./admission/admission.ts";
-import { undeclarable } from "./declarable.ts";
+import { specAcceptanceProblem } from "./declarable.ts";
 import { livingCharters } from "./living-charters.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
-import { restoredFounding } from "./restored-founding.ts";
+import { restoreRequestOf } from "./restored-founding.ts";
 import { runsOf } from "./job-runs.ts";
-import { GivingUp } from "./giving-up.ts";
-import { absence, livingCharter, lookUp, notFound } from "./look-up.ts";
+import { DataAbandonment } from "./giving-up.ts";
+import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
 import { memberFreshness, noSteward } from "../cohorts/no-steward.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
 import { keepingRestart } from "../cohorts/restart-label.ts";
 import type { Recovery } from "../founding/recovery.ts";
-import { OneByOne } from "./one-by-one.ts";
+import { KeyedMutex } from "./one-by-one.ts";
 import { QuotaGate } from "./quotas/quota-gate.ts";
 import { shareData } from "./shared-data.ts";
-import { askStewardForUser } from "../cohorts/steward-route.ts";
+import { callStewardForUser } from "../cohorts/steward-route.ts";
 import { pause } from "../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
-import { askTags, firstPins, nextPins, type Held, type TagsPorts } from "./tags.ts";
+import { resolveTags, firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./tags.ts";
 import { cohortView, type FleetView } from "../cohorts/views.ts";
-import { callForVolunteers } from "../founding/volunteers.ts";
+import { requestOffers } from "../founding/volunteers.ts";
 import { orderOf } from "../../model/version-order.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { withSource } from "./one-offs.ts";
 
-interface OwnPorts extends FoundingPorts, TagsPorts {
+interface OwnPorts extends BootstrapPorts, TagsPorts {
   /** Adds the current copies of the configs and secrets that the spec names. */
   readonly withFirstCopies: (
     deployments: Pick<DeploymentsApi, "inspect">,
     spec: DeploymentSpec,
   ) => Promise<Outcome<DeploymentSpec, Problem>>;
-  readonly recover: Recovery["byWord"];
+  readonly recover: Recovery["recoverManually"];
   readonly view: FleetView;
   readonly seal: FileSeal;
 }
@@ -82,7 +82,7 @@ const conflictsMax = 15;
 const attemptsMax = 10;
 
 export class DeploymentRequests implements DeploymentsApi {
-  readonly givingUp: GivingUp;
+  readonly givingUp: DataAbandonment;
   readonly gate: QuotaGate;
   readonly #admission: Admission;
   readonly #ports: DeploymentRequestsPorts;
@@ -91,12 +91,12 @@ export class DeploymentRequests implements DeploymentsApi {
    * Serializes the directory lookup and bootstrap per deployment. Two concurrent runs would create two
    * cohorts.
    */
-  readonly #foundings = new OneByOne();
+  readonly #bootstraps = new KeyedMutex();
 
   constructor(ports: DeploymentRequestsPorts) {
     this.#ports = ports;
     this.#reads = new DeploymentReads(ports);
-    this.givingUp = new GivingUp({
+    this.givingUp = new DataAbandonment({
       ...ports,
       charters: (namespace) => livingCharters(this.#ports, namespace),
       livingCharterOf: (key) => this.#livingCharterOf(key),
@@ -113,7 +113,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
-    const unfit = undeclarable(spec, this.#ports.membership.everybody());
+    const unfit = specAcceptanceProblem(spec, this.#ports.membership.everybody());
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
     const whole = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
@@ -126,20 +126,18 @@ export class DeploymentRequests implements DeploymentsApi {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
     for (let attempt = 0; ; attempt++) {
-      const charter = await this.#foundings.run(deployment, async () => {
-        const looking = lookUp(this.#ports, deployment);
+      const charter = await this.#bootstraps.run(deployment, async () => {
+        const lookup = lookUp(this.#ports, deployment);
         // Yield, so that the lookup is sent before this node works on the request for offers.
         await Promise.resolve();
         // A create-only request usually is for a new deployment, so request offers in parallel with the
         // directory lookup.
         const volunteers =
-          createOnly && !this.#ports.isSearching()
-            ? callForVolunteers(this.#ports, deployment, spec)
-            : undefined;
-        const lookedUp = await looking;
+          createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
+        const lookedUp = await lookup;
         const known = lookedUp.charter;
         if (known !== undefined && !known.deleted) return { known };
-        if (basis !== undefined) return { answer: refused(absence(this.#ports, spec, lookedUp)) };
+        if (basis !== undefined) return { answer: refused(absenceProblem(this.#ports, spec, lookedUp)) };
         const barred = declarationProblem(options, spec, undefined);
         if (barred !== undefined) return { answer: refused(barred) };
         const { requestId } = options;
@@ -152,7 +150,7 @@ export class DeploymentRequests implements DeploymentsApi {
         if (options.isGivenUp !== undefined && (await options.isGivenUp()))
           return { answer: refused(givenUpProblem) };
         return {
-          answer: await found(this.#ports, {
+          answer: await bootstrapCohort(this.#ports, {
             ...founding,
             ...firstPins(spec, options),
             ...orderOf(options),
@@ -161,23 +159,25 @@ export class DeploymentRequests implements DeploymentsApi {
         };
       });
       const outcome =
-        charter.known === undefined ? charter.answer : await this.#declareOver(charter.known, spec, options);
+        charter.known === undefined
+          ? charter.answer
+          : await this.#declareExisting(charter.known, spec, options);
       // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
       // node created it concurrently.
-      const isMoving = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
-      if (!isMoving) return outcome;
+      const isRetryable = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
+      if (!isRetryable) return outcome;
       await pause(this.#ports.clock, conflictPauseMs);
     }
   }
 
   /** Sends a declaration to an existing cohort. */
-  async #declareOver(
+  async #declareExisting(
     charter: Charter,
     declared: DeploymentSpec,
     options: DeclareOptions,
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const { createOnly, basis } = options;
-    if (!createOnly && leavesContent(declared)) return this.#declareUpon(charter, declared, options);
+    if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(charter, declared, options);
     const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
     if (!known.ok) return known;
     const held = known.value;
@@ -207,16 +207,16 @@ export class DeploymentRequests implements DeploymentsApi {
    * Declares a spec that keeps some file contents. The write is conditional, so the contents come from
    * exactly the version that it replaces.
    */
-  async #declareUpon(
+  async #declareKeepingContent(
     charter: Charter,
     declared: DeploymentSpec,
     options: DeclareOptions,
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const { basis, requestId } = options;
     for (let attempt = 1; ; attempt += 1) {
-      const told = await this.#reads.awaitLeader(charter);
-      if (!told.ok) return refused(noSteward(charter, this.#ports.view, told.error.tried));
-      const held = told.value;
+      const response = await this.#reads.awaitLeader(charter);
+      if (!response.ok) return refused(noSteward(charter, this.#ports.view, response.error.tried));
+      const held = response.value;
       const barred = declarationProblem(options, declared, held.spec);
       if (barred !== undefined) return refused(barred);
       const sealed = sealedSpec(declared, held.spec, this.#ports.seal, options);
@@ -235,7 +235,7 @@ export class DeploymentRequests implements DeploymentsApi {
           ...(await nextPins(this.#ports, spec, held, options)),
           ...orderOf(options),
           createOnly: false,
-          basis: basis === undefined || isSameVersion(basis, version) ? version : nobodysVersion,
+          basis: basis === undefined || isSameVersion(basis, version) ? version : unmatchableVersion,
         },
       );
       const isOvertaken = !outcome.ok && outcome.error.code === "changed" && basis === undefined;
@@ -248,7 +248,7 @@ export class DeploymentRequests implements DeploymentsApi {
     confinement: Confinement = {},
   ): Promise<Outcome<DeploymentSpec, Problem>> {
     const found =
-      leavesContent(spec) || confinement.isConfined === true ? await this.inspect(spec) : undefined;
+      omitsContent(spec) || confinement.isConfined === true ? await this.inspect(spec) : undefined;
     if (found?.ok === false && found.error.code === "no-steward") return found;
     const held = found?.ok === true ? found.value.spec : undefined;
     const barred =
@@ -259,10 +259,10 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Like `#heldBy`, for a write that depends on the current spec. Waits for the leader, and fails without
+   * Like `#currentSpecOf`, for a write that depends on the current spec. Waits for the leader, and fails without
    * one.
    */
-  async #declaredIn(charter: Charter): Promise<Outcome<Held, Problem>> {
+  async #declaredIn(charter: Charter): Promise<Outcome<CurrentDeployment, Problem>> {
     const state = this.#ports.groups.get(charter.group)?.state;
     if (state !== undefined) return ok(state);
     const answer = await this.#reads.awaitLeader(charter);
@@ -272,14 +272,14 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /** Returns the current spec from the local member, or else from the leader. */
-  async #heldBy(charter: Charter): Promise<Held | undefined> {
+  async #currentSpecOf(charter: Charter): Promise<CurrentDeployment | undefined> {
     return (
       this.#ports.groups.get(charter.group)?.state ?? (await this.#reads.fromLeader(charter, "deployment"))
     );
   }
 
   tags(references: readonly string[]): Promise<Outcome<readonly TagAnswer[], Problem>> {
-    return askTags(this.#ports, references);
+    return resolveTags(this.#ports, references);
   }
 
   async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteAnswer, Problem>> {
@@ -300,10 +300,10 @@ export class DeploymentRequests implements DeploymentsApi {
   async restore(saved: SavedDeployment): Promise<Outcome<WriteAnswer, Problem> | undefined> {
     const { spec, epoch } = saved;
     const deployment = deploymentIdOf(spec.namespace, spec.name);
-    return this.#foundings.run(deployment, async () => {
+    return this.#bootstraps.run(deployment, async () => {
       const { charter: known } = await lookUp(this.#ports, deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
-      return found(this.#ports, restoredFounding(saved));
+      return bootstrapCohort(this.#ports, restoreRequestOf(saved));
     });
   }
 
@@ -316,11 +316,11 @@ export class DeploymentRequests implements DeploymentsApi {
     if (!living.ok) return living;
     const charter = living.value;
     if (isConfined === true) {
-      const spec = (await this.#heldBy(charter))?.spec ?? charter.declaration?.spec;
+      const spec = (await this.#currentSpecOf(charter))?.spec ?? charter.declaration?.spec;
       const barred = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
       if (barred !== undefined) return refused(barred);
     }
-    return this.#foundings.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
+    return this.#bootstraps.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
   }
 
   async scale(
@@ -368,7 +368,7 @@ export class DeploymentRequests implements DeploymentsApi {
       (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
     return isThere
       ? this.#change(charter, options, { kind: "delete" })
-      : refused(absence(this.#ports, key, lookedUp));
+      : refused(absenceProblem(this.#ports, key, lookedUp));
   }
 
   forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>> {
@@ -390,8 +390,8 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
-  listPatiently(namespace: string): Promise<readonly ListedDeployment[]> {
-    return this.#list(namespace, (charter) => this.#reads.readPatiently(charter));
+  listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]> {
+    return this.#list(namespace, (charter) => this.#reads.readAwaitingLeader(charter));
   }
 
   async #list(
@@ -405,7 +405,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
-    if (charter === undefined) return refused(absence(this.#ports, key, lookedUp));
+    if (charter === undefined) return refused(absenceProblem(this.#ports, key, lookedUp));
     const view = await (charter.deleted ? this.#reads.readDeleted(charter) : this.#reads.read(charter));
     // A member may outlive the deletion, but users must see the deployment as gone.
     return view === undefined || view.status === "deleted" ? refused(notFound(key)) : ok(asDeclared(view));
@@ -443,7 +443,9 @@ export class DeploymentRequests implements DeploymentsApi {
     const history = await openHistory(ports, query);
     return (
       history ??
-      refused(absence(this.#ports, key, await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name))))
+      refused(
+        absenceProblem(this.#ports, key, await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name))),
+      )
     );
   }
 
@@ -461,8 +463,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const change = isConfined === true ? { ...asked, isConfined } : asked;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
     const request = { group: charter.group, requestId, change, ...byField(options.by) };
-    const answer = await askStewardForUser(this.#ports, charter, (node, timeoutMs) =>
-      askForChange(this.#ports.peers, node, request, timeoutMs),
+    const answer = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
+      requestChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (answer.ok) return answer.value;
     return refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));

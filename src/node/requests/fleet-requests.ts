@@ -11,7 +11,7 @@ import type { AgentPorts } from "../agent-ports.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views.ts";
 import { agentMetrics, deadMembers } from "../metrics/agent-metrics.ts";
-import { deploymentMetrics, guardedDeployments } from "../metrics/deployment-metrics.ts";
+import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
 import { storeLeaders } from "../metrics/store-metrics.ts";
 import { FailoverMetrics } from "../metrics/failover-metrics.ts";
 import { ScrapedDeployments, type ScrapedDeploymentsPorts } from "../metrics/scraped-deployments.ts";
@@ -24,20 +24,20 @@ import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import { gatherPromises } from "../promises/promise-gathering.ts";
-import { AllMarks } from "../fleet/all-marks.ts";
+import { NodeLabelRequests } from "../fleet/all-marks.ts";
 import type { OwnAvailability } from "../fleet/availability.ts";
 import { FleetInvites } from "../fleet/fleet-invites.ts";
 import { ForgottenNodes, type ForgottenNodesPorts } from "../fleet/forgotten-nodes.ts";
 import { NodeAvailabilities } from "../fleet/node-availabilities.ts";
-import { judged } from "../fleet/fleet-picture.ts";
+import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { OwnMarks } from "../fleet/own-marks.ts";
+import type { OwnLabels } from "../fleet/own-marks.ts";
 import { isStore } from "../../model/store.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly membership: Pick<
     Membership,
-    "everybody" | "members" | "acquaintances" | "listen" | "refusal" | "former" | "deaths"
+    "everybody" | "members" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -55,7 +55,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly down: FleetApi["down"];
   readonly keyring: Keyring;
   readonly availability: OwnAvailability;
-  readonly marks: OwnMarks;
+  readonly marks: OwnLabels;
   readonly deployments: {
     giveUpNode: ForgottenNodesPorts["giveUp"];
   } & ScrapedDeploymentsPorts["deployments"];
@@ -67,7 +67,7 @@ export class FleetRequests implements FleetApi {
   readonly #startedAt: number;
   readonly invites: FleetInvites;
   readonly availabilities: NodeAvailabilities;
-  readonly marks: AllMarks;
+  readonly marks: NodeLabelRequests;
   readonly down: FleetApi["down"];
   readonly #forgottenNodes: ForgottenNodes;
   readonly #scraped: ScrapedDeployments;
@@ -79,7 +79,7 @@ export class FleetRequests implements FleetApi {
     this.#startedAt = ports.clock.now();
     this.invites = new FleetInvites({ ...ports, book: ports.invites.book });
     this.availabilities = new NodeAvailabilities(ports);
-    this.marks = new AllMarks(ports);
+    this.marks = new NodeLabelRequests(ports);
     this.down = ports.down;
     const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
@@ -124,7 +124,7 @@ export class FleetRequests implements FleetApi {
     return [
       ...agentMetrics({ status: this.status(), fleet: membership, book: promiseTable, groups }),
       deadMembers(this.nodes()),
-      guardedDeployments(directory.guarded().filter((charter) => !isStore(charter))),
+      declaredDeployments(directory.guarded().filter((charter) => !isStore(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
@@ -145,7 +145,7 @@ export class FleetRequests implements FleetApi {
   }
 
   /** Adds addresses at which machines of the fleet may appear. Resolves once they are on disk. */
-  lookAt(addresses: readonly string[]): Promise<void> {
+  addFormerAddresses(addresses: readonly string[]): Promise<void> {
     return this.#ports.membership.former.add(addresses);
   }
 
@@ -156,7 +156,7 @@ export class FleetRequests implements FleetApi {
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
-          ...nodeView(judged(member, id), id, marks.current),
+          ...nodeView(withEffectiveStatus(member, id), id, marks.current),
           ...(hasFirewall && { hasFirewall }),
           ...membership.deaths.of(member.id),
         };

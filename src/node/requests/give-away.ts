@@ -10,10 +10,10 @@ import type { PromiseTableDriver } from "../promises/book.ts";
  * Timeout for the next replica to move. An image pull takes a while, and without free capacity a replica
  * never moves.
  */
-const patienceMs = 10_000;
-const lookPauseMs = 50;
+const progressTimeoutMs = 10_000;
+const pollIntervalMs = 50;
 
-export async function giveAway({
+export async function waitForDrain({
   clock,
   book: promiseTable,
 }: {
@@ -23,11 +23,11 @@ export async function giveAway({
   const serving = (): number =>
     promiseTable.entries().filter(({ terms, report }) => report.ready && canOverlap(terms.template)).length;
   let left = serving();
-  let until = clock.now() + patienceMs;
+  let until = clock.now() + progressTimeoutMs;
   while (left > 0 && clock.now() < until) {
-    await pause(clock, lookPauseMs);
+    await pause(clock, pollIntervalMs);
     const now = serving();
-    if (now < left) until = clock.now() + patienceMs;
+    if (now < left) until = clock.now() + progressTimeoutMs;
     left = now;
   }
 }

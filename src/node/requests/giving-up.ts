@@ -17,7 +17,7 @@ import { requestIdLengthMax } from "../../wire/cohort.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
 
-export interface GivingUpPorts extends LostDataPorts {
+export interface DataAbandonmentPorts extends LostDataPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
@@ -31,10 +31,10 @@ export interface GivingUpPorts extends LostDataPorts {
   ) => Promise<Outcome<unknown, Problem>>;
 }
 
-export class GivingUp {
-  readonly #ports: GivingUpPorts;
+export class DataAbandonment {
+  readonly #ports: DataAbandonmentPorts;
 
-  constructor(ports: GivingUpPorts) {
+  constructor(ports: DataAbandonmentPorts) {
     this.#ports = ports;
   }
 
@@ -110,7 +110,7 @@ export class GivingUp {
    * the deployments that could not be notified.
    */
   async giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
-    const told = (await this.#ports.charters(undefined)).map(async (charter) => {
+    const results = (await this.#ports.charters(undefined)).map(async (charter) => {
       const spec = await this.#ports.specOf(charter);
       if (spec !== undefined && !keepsData(spec.template)) return [];
       const outcome = await this.#ports.change(charter, partOf(options, charter), {
@@ -119,7 +119,7 @@ export class GivingUp {
       });
       return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(charter)];
     });
-    return (await Promise.all(told)).flat().toSorted();
+    return (await Promise.all(results)).flat().toSorted();
   }
 }
 

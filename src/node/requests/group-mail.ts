@@ -4,21 +4,21 @@
  */
 import type { Message } from "../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import { Beats, beatsChannel, type BeatsPorts } from "../cohorts/beats.ts";
+import { HeartbeatBatcher, beatsChannel, type HeartbeatBatcherPorts } from "../cohorts/beats.ts";
 import { ConsensusInbox, type HandlerPorts } from "./handlers.ts";
 
 const consensusChannel = "consensus";
 
-export class GroupMail {
+export class RaftTransport {
   readonly #ports: HandlerPorts;
   readonly #inbox: ConsensusInbox;
-  readonly #beats: Beats;
+  readonly #beats: HeartbeatBatcher;
 
-  constructor(ports: HandlerPorts & Pick<BeatsPorts, "membership">) {
+  constructor(ports: HandlerPorts & Pick<HeartbeatBatcherPorts, "membership">) {
     const { clock } = ports;
     this.#ports = ports;
     this.#inbox = new ConsensusInbox({ ...ports, now: () => clock.now() });
-    this.#beats = new Beats({
+    this.#beats = new HeartbeatBatcher({
       ...ports,
       deliver: (from, group, beat) => this.#inbox.deliver(from, group, [beat]),
     });
@@ -26,7 +26,7 @@ export class GroupMail {
 
   send(group: GroupId, messages: readonly Message[]): void {
     for (const [to, own] of Map.groupBy(messages, (message) => message.to)) {
-      const rest = own.filter((message) => !this.#beats.take(group, message));
+      const rest = own.filter((message) => !this.#beats.tryQueue(group, message));
       if (rest.length > 0) this.#ports.peers.post(to, consensusChannel, { group, messages: rest });
     }
   }

@@ -8,26 +8,26 @@ import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { takeOutAll, type TakeOutPorts } from "./take-out-all.ts";
+import { withdrawAllReplicas, type WithdrawPorts } from "./take-out-all.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 
-export interface HaltPorts extends TakeOutPorts {
+export interface HaltPorts extends WithdrawPorts {
   readonly logger: Logger;
   readonly book: PromiseTableDriver;
 }
 
-const lookPauseMs = 50;
+const pollIntervalMs = 50;
 const marginMs = 10_000;
 
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   const { book: promiseTable, clock, logger } = ports;
   logger.info("stopping all containers: the machine is shutting down");
-  await takeOutAll(ports, self, haltCause);
+  await withdrawAllReplicas(ports, self, haltCause);
   promiseTable.halt();
   const over = new AbortController();
   const halted = async (): Promise<boolean> => {
     while (!over.signal.aborted && !(await promiseTable.isHalted()))
-      await pause(clock, lookPauseMs, over.signal);
+      await pause(clock, pollIntervalMs, over.signal);
     return true;
   };
   // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
@@ -46,11 +46,11 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
 function longestMs(entries: readonly PromiseEntryView[]): number {
   const { stopGraceMs, killGraceMs, stepsMax } = supervisorDefaults;
   const templates = entries.map(({ terms }) => terms.template);
-  const spans = templates.map(
+  const durations = templates.map(
     ({ containers, stopTimeoutMs }) => containers.length * (stopTimeoutMs + stopGraceMs + killGraceMs),
   );
   const hooked = templates.filter(({ containers }) =>
     containers.some(({ preStop }) => preStop !== undefined),
   );
-  return Math.max(0, ...spans) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + marginMs;
+  return Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + marginMs;
 }

@@ -15,7 +15,7 @@ import type { PromiseTableDriver } from "../promises/book.ts";
 import { Offers, type OffersPorts } from "../promises/offers.ts";
 import { snapshotDataOf } from "../cohorts/log-form.ts";
 import { heirOf, heldOf, isForeign, runsForOthers } from "../promises/inheritance.ts";
-import { untilCopied } from "../cohorts/second-copy.ts";
+import { waitForSecondCopy } from "../cohorts/second-copy.ts";
 import { followHistory } from "../cohorts/history-stream.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Group } from "../cohorts/group.ts";
@@ -58,14 +58,14 @@ function installTableHandlers(ports: HandlerPorts): void {
     reporter.learnSteward(cohort.group, from);
     return promiseTable.awards.take(promises, cohort, makesRoom);
   });
-  peers.handle(methods.release, async (from, { cohort: told, promises, reason }) => {
-    const cohort = await heirOf(ports, told);
+  peers.handle(methods.release, async (from, { cohort: sent, promises, reason }) => {
+    const cohort = await heirOf(ports, sent);
     reporter.learnSteward(cohort.group, from);
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
     return promiseTable.release(own, reason, cohort);
   });
-  peers.handle(methods.inquire, async (from, { cohort: told, isAnew = false, copies }) => {
-    const cohort = await heirOf(ports, told);
+  peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies }) => {
+    const cohort = await heirOf(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
     // A partial response keeps the inquiry open, so the leader sends the config copies again.
@@ -77,13 +77,13 @@ function installTableHandlers(ports: HandlerPorts): void {
       ? ({ reports, isPartial: true } as const)
       : { reports };
   });
-  peers.handle(methods.acknowledge, async (from, { cohort: told, acked, unknown }) => {
-    const cohort = await heirOf(ports, told);
+  peers.handle(methods.acknowledge, async (from, { cohort: sent, acked, unknown }) => {
+    const cohort = await heirOf(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
-    const heard = acked.filter(({ promise }) => promiseTable.isJudge(cohort, promise));
-    if (heard.length > 0) promiseTable.acknowledged(heard);
-    const unwanted = unknown.filter((promise) => promiseTable.isJudge(cohort, promise));
+    const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
+    if (accepted.length > 0) promiseTable.acknowledged(accepted);
+    const unwanted = unknown.filter((promise) => promiseTable.hasAuthority(cohort, promise));
     if (unwanted.length > 0) promiseTable.release(unwanted, "its cohort does not want it any more", cohort);
     if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
     return {};
@@ -131,17 +131,17 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
-    const outcome = await turn.unlessRefused(() => member.change(requestId, change, by));
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by));
     if (outcome.ok) {
       const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
-      await untilCopied({ clock: ports.clock, isUp }, member, outcome.value.index);
+      await waitForSecondCopy({ clock: ports.clock, isUp }, member, outcome.value.index);
       return { kind: "receipt", receipt: outcome.value } as const;
     }
     if (outcome.error.code === "no-steward") return notSteward(member);
     return { kind: "problem", problem: outcome.error } as const;
   });
   peers.handle(methods.found, async (_from, { charter, snapshot, lead }) => {
-    await turn.unlessRefused(() => groups.found(charter, snapshot, lead));
+    await turn.unlessStoreFails(() => groups.bootstrap(charter, snapshot, lead));
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
@@ -152,7 +152,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return {};
   });
   peers.handle(methods.remains, async (_from, { deployment }) => {
-    const member = await groups.madeOf(deployment);
+    const member = await groups.createdOf(deployment);
     const left = member?.remains();
     const held = [...heldOf(ports.book, deployment)];
     if (member === undefined || left === undefined) return { held };
@@ -165,16 +165,16 @@ function installCohortHandlers(ports: HandlerPorts): void {
   });
 }
 
-const briefingPauseMs = 5;
+const reportPollIntervalMs = 5;
 
-async function untilBriefed(clock: Clock, member: Group): Promise<void> {
-  while (member.isBeingBriefed) await pause(clock, briefingPauseMs);
+async function waitForReports(clock: Clock, member: Group): Promise<void> {
+  while (member.isAwaitingReports) await pause(clock, reportPollIntervalMs);
 }
 
 function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }: HandlerPorts): void {
   peers.handle(methods.view, async (_from, { group, what }) => {
     const member = await groups.joined(group);
-    if (what === "deployment" && member !== undefined) await untilBriefed(clock, member);
+    if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
     const state = member?.state;
     // A member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
@@ -253,11 +253,11 @@ function notSteward(group: Group): { kind: "not-steward"; steward?: NodeId } {
 }
 
 /**
- * Minimum interval between directory lookups for an unknown group. `overPauseMs` applies if the group is
+ * Minimum interval between directory lookups for an unknown group. `endedGroupPauseMs` applies if the group is
  * known to have ended.
  */
-const strangerPauseMs = 1_000;
-const overPauseMs = 10_000;
+const unknownGroupPauseMs = 1_000;
+const endedGroupPauseMs = 10_000;
 
 /**
  * Receives Raft messages. A leader's message for an unknown group means that the group has added this node.
@@ -269,7 +269,7 @@ export class ConsensusInbox {
    * The earliest time of the next lookup for each unknown group. `isOver` is true if the last lookup found
    * that another lineage had won.
    */
-  readonly #strangers = new Map<GroupId, { readonly at: number; readonly isOver: boolean }>();
+  readonly #unknownGroups = new Map<GroupId, { readonly at: number; readonly isOver: boolean }>();
 
   constructor(ports: HandlerPorts & { readonly now: () => number }) {
     this.#ports = ports;
@@ -284,38 +284,38 @@ export class ConsensusInbox {
     const { groups } = this.#ports;
     const member = groups.get(group);
     if (member !== undefined) member.receive(from, messages);
-    else if (groups.isMaking(group))
+    else if (groups.isCreating(group))
       void groups.joined(group).then(
         (made) => made?.receive(from, messages),
         () => undefined,
       );
     else if (messages.some(isFromLeader))
-      this.#meet(group, from).catch((error: unknown) =>
+      this.#joinIfCurrent(group, from).catch((error: unknown) =>
         this.#ports.logger.debug("failed to join a group", { group, error: String(error) }),
       );
   }
 
-  async #meet(group: GroupId, leader: NodeId): Promise<void> {
+  async #joinIfCurrent(group: GroupId, leader: NodeId): Promise<void> {
     const now = this.#ports.now();
-    const known = this.#strangers.get(group);
+    const known = this.#unknownGroups.get(group);
     const deployment = deploymentOf(group);
     // A group that others replaced in a recovery may still win against that replacement.
     const held = this.#ports.directory.held(deployment);
     const isBack = known?.isOver === true && held?.group === group && !held.deleted;
     if (known !== undefined && now < known.at && !isBack) return;
-    if (this.#strangers.size > 1_000) this.#strangers.clear();
-    this.#strangers.set(group, { at: now + strangerPauseMs, isOver: false });
+    if (this.#unknownGroups.size > 1_000) this.#unknownGroups.clear();
+    this.#unknownGroups.set(group, { at: now + unknownGroupPauseMs, isOver: false });
     const charter = await this.#ports.charterOf(deployment);
     if (charter === undefined) return;
     if (charter.group !== group || charter.deleted) {
       if (charter.epoch >= epochOf(group))
-        this.#strangers.set(group, { at: now + overPauseMs, isOver: true });
+        this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
       return;
     }
     // L4: ignore a leader that is not a current voter, because former voters may have elected one among
     // themselves.
     if (!charter.voters.includes(leader)) return;
-    await this.#ports.groups.enlist(charter);
-    this.#strangers.delete(group);
+    await this.#ports.groups.addLearner(charter);
+    this.#unknownGroups.delete(group);
   }
 }

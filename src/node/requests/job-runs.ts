@@ -10,12 +10,12 @@ import { methods } from "../../wire/calls.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { noSteward } from "../cohorts/no-steward.ts";
 import { runsView } from "../cohorts/run-views.ts";
-import { askSteward } from "../cohorts/steward-route.ts";
+import { callSteward } from "../cohorts/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { Peers } from "../peers/peers.ts";
 
-type Ports = Omit<Parameters<typeof askSteward>[0], "groups"> & {
+type Ports = Omit<Parameters<typeof callSteward>[0], "groups"> & {
   readonly peers: Peers;
   readonly groups: Pick<Groups, "get">;
   readonly view: FleetView;
@@ -33,7 +33,7 @@ export async function runsOf(
   const { peers, groups, view, seal, clock } = ports;
   if (!isKnown(known)) return refused(noSteward(charter, view, new Map()));
   if (known.spec.job === undefined) return refused(noJobProblem(deploymentName(charter)));
-  const answer = await askSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
+  const answer = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
     peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
       (told) => (told.kind === "runs" ? { kind: "done" as const, value: told.job } : told),
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),

@@ -4,10 +4,10 @@ import { ProblemError } from "../../model/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../following/following.ts";
-import { takeOutAll } from "./take-out-all.ts";
+import { withdrawAllReplicas } from "./take-out-all.ts";
 import type { Network } from "../network/network.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import { giveAway } from "./give-away.ts";
+import { waitForDrain } from "./give-away.ts";
 import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../cohorts/handover.ts";
 
@@ -19,13 +19,13 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
   readonly network: Pick<Network, "leave"> | undefined;
 }
 
-export type Descent = Parameters<FleetApi["down"]>[0];
+export type ShutdownOptions = Parameters<FleetApi["down"]>[0];
 
 /** Rejects with ProblemError if the node should leave but is needed for a quorum. The node then stays. */
-export async function goDown(
+export async function prepareShutdown(
   ports: LeavingPorts,
   name: string,
-  { keep, force, halt }: Descent,
+  { keep, force, halt }: ShutdownOptions,
 ): Promise<void> {
   if (halt === true) await haltNode(ports, ports.peers.self);
   else if (!keep) await leaveFleet(ports, { name, isForced: force });
@@ -56,11 +56,11 @@ async function handWorkOver(
   condition.leaving(true);
   const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
   if (!isOther) return;
-  if (!isForced) await giveAway(ports);
+  if (!isForced) await waitForDrain(ports);
   const stuck = await handOver({ ...ports, fleet: membership });
   if (stuck.length > 0 && !isForced) {
     condition.leaving(false);
     throw new ProblemError(neededProblem(name, stuck));
   }
-  await takeOutAll(ports, peers.self, "its node leaves the fleet");
+  await withdrawAllReplicas(ports, peers.self, "its node leaves the fleet");
 }

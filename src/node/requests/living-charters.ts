@@ -7,7 +7,7 @@ import { isStore } from "../../model/store.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;
-  readonly groups: Pick<Groups, "allMade">;
+  readonly groups: Pick<Groups, "allCreated">;
 };
 
 /** Returns the directory records of a namespace's deployments, without deleted ones. */
@@ -16,7 +16,7 @@ export async function livingCharters(
   namespace: string | undefined,
 ): Promise<readonly Charter[]> {
   const ids = new Set(await ports.directory.deploymentsOf(namespace));
-  for (const { charter } of await ports.groups.allMade())
+  for (const { charter } of await ports.groups.allCreated())
     if (namespace === undefined || charter.namespace === namespace) ids.add(charter.deployment);
   const charters = await Promise.all([...ids].map(async (id) => (await lookUp(ports, id)).charter));
   return charters

@@ -17,7 +17,7 @@ import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 
 export interface LookUpPorts {
-  readonly groups: Pick<Groups, "of" | "madeOf">;
+  readonly groups: Pick<Groups, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
   readonly membership: Pick<Membership, "everybody">;
 }
@@ -35,7 +35,7 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   if (charter !== undefined && !charter.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
   // record, and over a predecessor's tombstone.
-  const own = await ports.groups.madeOf(deployment);
+  const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
   return { charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true }, heard };
@@ -51,7 +51,9 @@ export async function livingCharter(
 ): Promise<Outcome<Charter, Problem>> {
   const lookedUp = await lookUp(ports, deploymentIdOf(key.namespace, key.name));
   const { charter } = lookedUp;
-  return charter === undefined || charter.deleted ? refused(absence(ports, key, lookedUp)) : ok(charter);
+  return charter === undefined || charter.deleted
+    ? refused(absenceProblem(ports, key, lookedUp))
+    : ok(charter);
 }
 
 /**
@@ -59,7 +61,7 @@ export async function livingCharter(
  * absent. Half of the nodes that would store the record with all machines up must respond. Requiring a
  * majority would make a two-node fleet unusable while one machine is off.
  */
-export function lackingWitnesses(
+export function missingDirectoryNodes(
   membership: LookUpPorts["membership"],
   recordKey: string,
   heard: LookedUp["heard"],
@@ -75,13 +77,13 @@ export function lackingWitnesses(
  * Returns the error for a missing deployment. Without a tombstone, it is `not-found` only if enough directory
  * nodes responded.
  */
-export function absence(
+export function absenceProblem(
   { membership }: LookUpPorts,
   key: DeploymentKey,
   { charter, heard }: LookedUp,
 ): Problem {
   if (charter !== undefined) return notFound(key);
-  const names = lackingWitnesses(membership, deploymentIdOf(key.namespace, key.name), heard);
+  const names = missingDirectoryNodes(membership, deploymentIdOf(key.namespace, key.name), heard);
   if (names.length === 0) return notFound(key);
   return {
     code: "no-quorum",

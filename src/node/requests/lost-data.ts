@@ -21,7 +21,7 @@ import type { Advised } from "../../model/advice.ts";
 import { removeDataAdvice } from "../../model/obstacle.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import { volumesOn } from "../containers/volumes-on.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -30,8 +30,8 @@ export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
 
 export interface LostDataPorts {
   readonly peers: Peers;
-  readonly dataPlaces: Pick<DataPlaces, "of" | "strike">;
-  readonly volumeHomes: Pick<VolumeHomes, "of" | "giveUp">;
+  readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
+  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly membership: Pick<Membership, "everybody">;
 }
 
@@ -87,8 +87,8 @@ export async function lostData(
     });
   const giveUp = async (): Promise<void> => {
     await Promise.all([
-      ...places.map((place) => dataPlaces.strike(deployment, place)),
-      ...volumes.map((volume) => volumeHomes.giveUp(volume, id)),
+      ...places.map((place) => dataPlaces.unregister(deployment, place)),
+      ...volumes.map((volume) => volumeHomes.abandon(volume, id)),
     ]);
   };
   return ok({ node: id, giveUp, volumes: volumes.filter((_, at) => homes[at]?.node === id) });

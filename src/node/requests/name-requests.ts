@@ -16,7 +16,7 @@ import { FleetNames } from "../names/fleet-names.ts";
 import type { NamedDeployment } from "../names/name-directory.ts";
 import { addressOfReverse, reverseNameOf } from "../names/reverse-names.ts";
 import type { FollowedNames } from "../network/followed-names.ts";
-import { areTogether } from "../network/open-namespaces.ts";
+import { areMutuallyOpen } from "../network/open-namespaces.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
@@ -25,7 +25,7 @@ export interface NameRequestsPorts {
   readonly namespaces: Pick<Namespaces, "open">;
 }
 
-interface Heard {
+interface Resolution {
   /** True if no node could provide the answer. */
   readonly isUnavailable: boolean;
   /** The namespace that shadows the name, so that the query is not forwarded upstream. */
@@ -40,8 +40,8 @@ export async function resolveName(
 ): Promise<Outcome<NameView, Problem>> {
   const asked = query.replace(/\.$/, "");
   const name = isIP(asked) === 0 ? asked : reverseNameOf(asked);
-  const heard = await ask(ports.names, name, from);
-  const { isUnavailable, records } = heard;
+  const resolution = await lookUpName(ports.names, name, from);
+  const { isUnavailable, records } = resolution;
   if (isUnavailable)
     return refused({
       code: "unreachable",
@@ -51,7 +51,9 @@ export async function resolveName(
   const [owner, ...others] = ownersOf(ports.names, name, records);
   const known = owner && ports.following.current(deploymentIdOf(owner.namespace, owner.name));
   if (owner === undefined || known?.endpoints === undefined)
-    return refused((await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, heard));
+    return refused(
+      (await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, resolution),
+    );
   const { endpoints, isFresh } = known;
   const nodes = new Map<NodeId, string>(ports.membership.everybody().map((one) => [one.id, one.name]));
   const nodeOf = new Map(endpoints.replicas.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
@@ -82,12 +84,13 @@ function callersFrom(
   { namespace, allow = [], private: isPrivate }: DeploymentEndpoints,
   open: readonly string[] | undefined,
 ): Pick<NameView, "callers"> {
-  if ((isPrivate !== true && areTogether(from, namespace, open)) || allow.includes(`${from}/*`)) return {};
+  if ((isPrivate !== true && areMutuallyOpen(from, namespace, open)) || allow.includes(`${from}/*`))
+    return {};
   return { callers: allow.filter((caller) => caller.startsWith(`${from}/`)) };
 }
 
 /** Resolves a name. The result includes additional records, such as the addresses of an SRV target. */
-async function ask(directory: FollowedNames, name: string, home: string): Promise<Heard> {
+async function lookUpName(directory: FollowedNames, name: string, home: string): Promise<Resolution> {
   const names = new FleetNames({ directory });
   const found = await Promise.all(typesOf(name).map((type) => names.find({ name, type, home })));
   return {
@@ -128,7 +131,7 @@ function valueOf(record: DnsRecord): string {
 async function portProblem(names: FollowedNames, name: string, from: string): Promise<Problem | undefined> {
   const [, label = "", protocol = "", rest] = /^_([^.]+)\._(tcp|udp)\.(.+)$/i.exec(name) ?? [];
   if (rest === undefined) return undefined;
-  const [owner] = ownersOf(names, rest, (await ask(names, rest, from)).records);
+  const [owner] = ownersOf(names, rest, (await lookUpName(names, rest, from)).records);
   if (owner === undefined) return undefined;
   const declared = [...new Set(owner.ports.map((port) => `${port.container}/${port.protocol}`))];
   const isNumber = /^\d+$/.test(label);
@@ -143,12 +146,17 @@ async function portProblem(names: FollowedNames, name: string, from: string): Pr
   };
 }
 
-function unknownProblem(query: string, name: string, from: string, { hiddenBy, records }: Heard): Problem {
-  const told = records.length === 0 ? "" : `; replicas get ${records.map(valueOf).join(", ")}`;
+function unknownProblem(
+  query: string,
+  name: string,
+  from: string,
+  { hiddenBy, records }: Resolution,
+): Problem {
+  const answerNote = records.length === 0 ? "" : `; replicas get ${records.map(valueOf).join(", ")}`;
   if (addressOfReverse(name.toLowerCase()) !== undefined)
     return {
       code: "not-found",
-      message: `no deployment that this machine routes to has the address ${query}${told}`,
+      message: `no deployment that this machine routes to has the address ${query}${answerNote}`,
       ...advise`${{ kind: "resolve" }} NAME shows a deployment's addresses, and makes them known to this machine`,
     };
   if (hiddenBy !== undefined)
@@ -160,7 +168,7 @@ function unknownProblem(query: string, name: string, from: string, { hiddenBy, r
   if (records.length > 0)
     return {
       code: "not-found",
-      message: `${query} is not the name of a deployment${told}`,
+      message: `${query} is not the name of a deployment${answerNote}`,
       ...advise`${{ kind: "list-deployments" }} lists the deployments`,
     };
   return {

@@ -22,11 +22,11 @@ import { jsonAs } from "../../wire/codec.ts";
 import { nodeNetworkViewSchema } from "../../wire/network-views.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Following } from "../following/following.ts";
-import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { resolveName } from "./name-requests.ts";
 import type { Network } from "../network/network.ts";
-import { answerPackets } from "../network/packet-answers.ts";
+import { serveTraceRequests } from "../network/packet-answers.ts";
 import { Traces, type TracesPorts } from "../network/traces.ts";
 
 export interface NetworkRequestsPorts extends TracesPorts {
@@ -44,7 +44,7 @@ export interface NetworkRequestsOptions {
   readonly fleetPrefix: string;
 }
 
-const noPart = "its agent connects the replicas of its own machine only";
+const localOnlyReason = "its agent connects the replicas of its own machine only";
 
 export class NetworkRequests implements NetworkApi {
   readonly #ports: NetworkRequestsPorts;
@@ -55,7 +55,7 @@ export class NetworkRequests implements NetworkApi {
     this.#ports = ports;
     this.#self = self;
     this.#traces = new Traces(ports, self);
-    answerPackets(ports);
+    serveTraceRequests(ports);
     ports.peers.handle(methods.network, async () => ({ json: JSON.stringify(await this.#own()) }));
   }
 
@@ -66,12 +66,12 @@ export class NetworkRequests implements NetworkApi {
     const { membership, peers, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
-    const { answers, unreachable } = await askMembers(
+    const { answers, unreachable } = await queryMembers(
       membership.everybody(),
       async ({ id, name, addresses }) => {
         const address = addresses[0] === undefined ? {} : { address: addresses[0] };
         if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
-        const { json } = await peers.call(id, methods.network, {}, askTimeoutMs);
+        const { json } = await peers.call(id, methods.network, {}, queryTimeoutMs);
         return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
       },
     );
@@ -81,8 +81,8 @@ export class NetworkRequests implements NetworkApi {
       const roundTripMs = trips.get(one.node);
       if (roundTripMs === undefined) return one;
       // The round trip just measured is newer than the other node's report that this node is unresponsive.
-      const silent = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
-      return { ...one, roundTripMs, silent };
+      const unresponsivePeers = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
+      return { ...one, roundTripMs, silent: unresponsivePeers };
     });
     const absentPorts = this.#absentPorts(nodes);
     return {
@@ -104,7 +104,7 @@ export class NetworkRequests implements NetworkApi {
     if (network?.block === undefined)
       return refused({
         code: "unsupported",
-        message: `replicas on ${this.#self.name} cannot resolve fleet names: ${network === undefined ? noPart : network.problem}`,
+        message: `replicas on ${this.#self.name} cannot resolve fleet names: ${network === undefined ? localOnlyReason : network.problem}`,
         ...advise`${{ kind: "look-at-network" }} shows the network status of each machine`,
       });
     return resolveName({ ...this.#ports, names: network.names }, query, from);
@@ -117,7 +117,7 @@ export class NetworkRequests implements NetworkApi {
   async #own(): Promise<NodeNetworkView> {
     const { network } = this.#ports;
     const { id, name } = this.#self;
-    if (network === undefined) return outsider(id, name, noPart);
+    if (network === undefined) return localOnlyView(id, name, localOnlyReason);
     const view = await network.overlayView();
     const {
       problem,
@@ -139,12 +139,12 @@ export class NetworkRequests implements NetworkApi {
       encryption,
       plain,
       mtuBytes,
-      silent: this.#silent(ways),
+      silent: this.#unresponsivePeers(ways),
       problems: [
         ...(why === undefined ? [] : [why]),
         ...problems,
         ...overlaps.map(({ next }) => next),
-        ...this.#detours(),
+        ...this.#relayProblems(),
       ],
       ...helpsField(overlaps.flatMap(({ helps = [] }) => helps)),
       repairs,
@@ -154,17 +154,17 @@ export class NetworkRequests implements NetworkApi {
     };
   }
 
-  #silent(ways: readonly OverlayWay[]): readonly SilentPeerView[] {
-    const silent = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
-    if (silent.length === 0) return [];
+  #unresponsivePeers(ways: readonly OverlayWay[]): readonly SilentPeerView[] {
+    const unresponsivePeers = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
+    if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;
-    return silent.map(({ node, address, port, isHeard }) => {
+    return unresponsivePeers.map(({ node, address, port, isHeard }) => {
       return { node, nodeName: membership.remembered(node)?.name ?? node, address, port, isHeard };
     });
   }
 
   /** Returns a problem message for each machine that this agent reaches only through a relay. */
-  #detours(): readonly string[] {
+  #relayProblems(): readonly string[] {
     const { membership } = this.#ports;
     return membership.everybody().flatMap(({ id, name }) => {
       const way = membership.through(id);
@@ -188,7 +188,7 @@ export class NetworkRequests implements NetworkApi {
   }
 }
 
-function outsider(node: NodeId, nodeName: string, problem: string): NodeNetworkView {
+function localOnlyView(node: NodeId, nodeName: string, problem: string): NodeNetworkView {
   const nothing = { encryption: "none", mtuBytes: 0, repairs: [], heldPorts: [] } as const;
   return { node, nodeName, ...nothing, problems: [problem] };
 }

@@ -13,9 +13,9 @@ import type { Logger } from "../../ports/logger.ts";
 import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, volumeIdOf } from "../../wire/digest.ts";
-import type { GivingUp } from "./giving-up.ts";
+import type { DataAbandonment } from "./giving-up.ts";
 import type { Membership } from "../fleet/membership.ts";
-import { askMembers } from "../peers/ask-members.ts";
+import { queryMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../promises/volume-places.ts";
 import { oldCopiesOn, volumesOn } from "../containers/volumes-on.ts";
@@ -31,10 +31,10 @@ export interface NodeVolumesPorts {
   readonly logger: Logger;
   /** Throws ProblemError while the volume is being moved to or from this node. */
   readonly refuseMoving: (volume: MoveSetVolume) => void;
-  readonly givingUp: Pick<GivingUp, "volumeRemoved">;
+  readonly givingUp: Pick<DataAbandonment, "volumeRemoved">;
 }
 
-const whereToLook = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
+const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
 
 export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
@@ -54,7 +54,7 @@ export class NodeVolumes implements VolumesApi {
   async listAll(): Promise<VolumesView> {
     const { peers, membership } = this.#ports;
     const members = membership.everybody();
-    const { answers, unreachable } = await askMembers(members, async ({ id, name }) => {
+    const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
       const [volumes, oldCopies] = await Promise.all(
         id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],
       );
@@ -64,7 +64,7 @@ export class NodeVolumes implements VolumesApi {
   }
 
   async list(): Promise<readonly VolumeView[]> {
-    const stored = await told(this.#ports.volumes.list());
+    const stored = await withProblemErrors(this.#ports.volumes.list());
     return stored.map(({ owner: { deployment, namespace, name }, volume, bytes, usedAtMs }) => {
       const isInUse = this.#userOf(deployment, volume) !== undefined;
       return {
@@ -81,14 +81,14 @@ export class NodeVolumes implements VolumesApi {
   async #oldCopies(): Promise<readonly OldCopyView[]> {
     const { copier } = this.#ports;
     const views: OldCopyView[] = [];
-    for (const old of await told(copier.oldCopies())) {
+    for (const old of await withProblemErrors(copier.oldCopies())) {
       const {
         owner: { namespace, name },
         volume,
         movedTo,
         atMs,
       } = old;
-      const bytes = await told(copier.sizeOfOld(old));
+      const bytes = await withProblemErrors(copier.sizeOfOld(old));
       views.push({
         namespace,
         ...(name === undefined ? {} : { name }),
@@ -103,11 +103,11 @@ export class NodeVolumes implements VolumesApi {
 
   async removeOld(key: VolumeKey, volume: string): Promise<void> {
     const { owner, of } = ownerOf(key, volume);
-    if (await told(this.#ports.copier.removeOld(owner, volume))) return;
+    if (await withProblemErrors(this.#ports.copier.removeOld(owner, volume))) return;
     throw new ProblemError({
       code: "not-found",
       message: `this node has no old copy of volume ${volume} ${of}`,
-      ...whereToLook,
+      ...findVolumeHint,
     });
   }
 
@@ -122,13 +122,13 @@ export class NodeVolumes implements VolumesApi {
         message: `volume ${volume} ${of} is in use by replica ${user.replica}${name === undefined ? ` of ${deploymentName(user)}` : ""}`,
         ...advise`remove the volume from the deployment, or stop the deployment first: ${{ kind: "stop", deployment: deploymentName(user) }} --wait`,
       });
-    if (!(await told(this.#ports.volumes.remove(owner, volume))))
+    if (!(await withProblemErrors(this.#ports.volumes.remove(owner, volume))))
       throw new ProblemError({
         code: "not-found",
         message: `this node has no volume ${volume} ${of}`,
-        ...whereToLook,
+        ...findVolumeHint,
       });
-    const left = (await told(this.#ports.volumes.owners())).flatMap((one) =>
+    const left = (await withProblemErrors(this.#ports.volumes.owners())).flatMap((one) =>
       one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
     );
     // The volume is already gone, so a failed notification does not fail the request.
@@ -145,7 +145,9 @@ export class NodeVolumes implements VolumesApi {
     const owner = volumeIdOf(volume);
     const name = volume.slice(volume.indexOf("/") + 1);
     if (this.#userOf(owner, name) !== undefined) return true;
-    return (await told(this.#ports.volumes.owners())).some((one) => one.owner.deployment === owner);
+    return (await withProblemErrors(this.#ports.volumes.owners())).some(
+      (one) => one.owner.deployment === owner,
+    );
   }
 
   /**
@@ -155,17 +157,17 @@ export class NodeVolumes implements VolumesApi {
   async #share(deployment: DeploymentId, volume: SharedVolume): Promise<boolean> {
     const [namespace = "", name = ""] = volume.split("/");
     this.#ports.refuseMoving({ owner: { deployment, namespace }, volume: name });
-    return told(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
+    return withProblemErrors(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
   }
 
   /** Returns a promise that mounts the volume. A promise counts until it has been removed completely. */
   #userOf(owner: DeploymentId, volume: string): PromiseTerms | undefined {
-    const isIt = (terms: PromiseTerms, mount: VolumeMount): boolean => {
+    const mountsVolume = (terms: PromiseTerms, mount: VolumeMount): boolean => {
       const place = placeOfVolume(terms, mount);
       return place.owner.deployment === owner && place.volume === volume;
     };
     for (const { terms } of this.#ports.book.entries())
-      if (allVolumeMountsOf(terms.template).some((mount) => isIt(terms, mount))) return terms;
+      if (allVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
     return undefined;
   }
 }
@@ -177,7 +179,7 @@ function ownerOf({ namespace, name }: VolumeKey, volume: string): { owner: Deplo
     : { owner: deploymentIdOf(namespace, name), of: `of ${namespace}/${name}` };
 }
 
-async function told<T>(work: Promise<T>): Promise<T> {
+async function withProblemErrors<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (error) {

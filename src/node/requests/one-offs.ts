@@ -7,12 +7,12 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { keepsOwnData } from "../../model/template.ts";
 import { sealedSpec } from "../cohorts/sealed-spec.ts";
 import { sourceProblem } from "../containers/chosen-container.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
-import { borrowedHome } from "../founding/borrowed-data.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
+import { sourceDataNode } from "../founding/borrowed-data.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 
 export interface OneOffPorts {
-  readonly dataPlaces: Pick<DataPlaces, "of">;
+  readonly dataPlaces: Pick<DataLocations, "of">;
   readonly seal: FileSeal;
 }
 
@@ -42,7 +42,10 @@ export async function withSource(
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
   // If the one-off created the volume, the replica might later be scheduled on another node.
-  if (keepsOwnData(template) && (await borrowedHome(dataPlaces, { namespace, from, replica })) === undefined)
+  if (
+    keepsOwnData(template) &&
+    (await sourceDataNode(dataPlaces, { namespace, from, replica })) === undefined
+  )
     return refused({
       code: "conflict",
       message: `no machine has data of replica ${replica} of ${namespace}/${from}, so its volumes cannot be mounted`,

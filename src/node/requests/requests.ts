@@ -1,13 +1,13 @@
 /** Wires up the modules that serve requests from users and from other nodes. */
 import type { PromiseView } from "../../model/views.ts";
 import { unnamedDataOf } from "../promises/unnamed-data.ts";
-import type { BeatsPorts } from "../cohorts/beats.ts";
+import type { HeartbeatBatcherPorts } from "../cohorts/beats.ts";
 import { promiseView } from "../cohorts/views.ts";
 import { Containers, type ContainersPorts } from "../containers/containers.ts";
 import type { AgentOptions } from "../options.ts";
 import { DeploymentRequests, type DeploymentRequestsPorts } from "./deployment-requests.ts";
 import { FleetRequests, type FleetRequestsPorts } from "./fleet-requests.ts";
-import { GroupMail } from "./group-mail.ts";
+import { RaftTransport } from "./group-mail.ts";
 import { installHandlers, type HandlerPorts } from "./handlers.ts";
 import { NetworkRequests, type NetworkRequestsPorts } from "./network-requests.ts";
 import { NodeVolumes, type NodeVolumesPorts } from "./node-volumes.ts";
@@ -22,7 +22,7 @@ export type RequestsPorts = Omit<
     NetworkRequestsPorts &
     FleetRequestsPorts &
     HandlerPorts &
-    Pick<BeatsPorts, "membership">,
+    Pick<HeartbeatBatcherPorts, "membership">,
   "deployments" | "gate" | "givingUp" | "inspect" | "ownPromises" | "runs"
 >;
 
@@ -33,7 +33,7 @@ export interface Requests {
   readonly quotas: QuotaRequests;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
-  readonly mail: GroupMail;
+  readonly mail: RaftTransport;
 }
 
 /** Creates the modules and registers their RPC handlers, so the node serves its peers from this call on. */
@@ -61,6 +61,6 @@ export function openRequests(given: RequestsPorts, options: AgentOptions): Reque
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),
     fleet: new FleetRequests(ports, options),
-    mail: new GroupMail(ports),
+    mail: new RaftTransport(ports),
   };
 }

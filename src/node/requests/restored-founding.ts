@@ -1,10 +1,10 @@
 /** Builds the bootstrap request for a deployment from a backup. */
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
-import type { found } from "../founding/founding.ts";
+import type { bootstrapCohort } from "../founding/founding.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
 import { firstPins } from "./tags.ts";
 
-export function restoredFounding(saved: SavedDeployment): Parameters<typeof found>[1] {
+export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof bootstrapCohort>[1] {
   const { spec, epoch, isClosed } = saved;
   const deployment = deploymentIdOf(spec.namespace, spec.name);
   return {

@@ -8,14 +8,14 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
 import { methods } from "../../wire/calls.ts";
-import type { DataPlaces } from "../fleet/data-places.ts";
+import type { DataLocations } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { FleetView } from "../cohorts/views.ts";
 
 export interface SharedDataPorts {
   readonly peers: Peers;
-  readonly dataPlaces: Pick<DataPlaces, "of">;
+  readonly dataPlaces: Pick<DataLocations, "of">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
   readonly view: FleetView;
 }
@@ -38,7 +38,9 @@ export async function shareData(
     readonly before?: ReplicaTemplate;
   },
 ): Promise<Problem | undefined> {
-  const volumes = sharedVolumesOf(spec).filter((volume) => before === undefined || hasAlone(before, volume));
+  const volumes = sharedVolumesOf(spec).filter(
+    (volume) => before === undefined || hasPrivateVolume(before, volume),
+  );
   if (volumes.length === 0) return undefined;
   // The nodes are ordered by their data, newest first.
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
@@ -61,7 +63,7 @@ export async function shareData(
   return undefined;
 }
 
-function hasAlone(template: ReplicaTemplate, volume: string): boolean {
+function hasPrivateVolume(template: ReplicaTemplate, volume: string): boolean {
   return allVolumeMountsOf(template).some(
     (mount) => mount.shared !== true && volume.endsWith(`/${mount.volume}`),
   );

@@ -23,7 +23,7 @@ export interface TagsPorts {
 }
 
 /** The current deployment, from the local member or from the leader. */
-export type Held = CohortState | DeploymentView;
+export type CurrentDeployment = CohortState | DeploymentView;
 
 interface WithPins {
   readonly pins?: readonly Pin[];
@@ -33,20 +33,20 @@ interface WithPins {
  * Registry timeout. It is short, because a user is waiting and the lookup is usually incidental to the
  * request.
  */
-const patienceMs = 2_000;
+const registryTimeoutMs = 2_000;
 
 /** Resolves all tags concurrently. */
-export async function askTags(
+export async function resolveTags(
   ports: TagsPorts,
   tags: readonly string[],
 ): Promise<Outcome<readonly TagAnswer[], Problem>> {
   const { clock, images } = ports;
   const abort = new AbortController();
   const late = Promise.withResolvers<Omit<TagAnswer, "image">>();
-  const cancel = clock.at(clock.now() + patienceMs, () =>
-    late.resolve({ message: `its registry did not respond within ${patienceMs / 1_000} s` }),
+  const cancel = clock.at(clock.now() + registryTimeoutMs, () =>
+    late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
-  const ask = async (image: string): Promise<TagAnswer> => {
+  const resolveTag = async (image: string): Promise<TagAnswer> => {
     const asked = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),
@@ -54,7 +54,7 @@ export async function askTags(
     return { image, ...(await Promise.race([asked, late.promise])) };
   };
   try {
-    return ok(await Promise.all([...new Set(tags)].map(ask)));
+    return ok(await Promise.all([...new Set(tags)].map(resolveTag)));
   } finally {
     cancel();
     abort.abort();
@@ -74,14 +74,14 @@ export function firstPins({ template }: DeploymentSpec, { pins = [] }: WithPins)
 export async function nextPins(
   ports: TagsPorts,
   declared: DeploymentSpec | undefined,
-  held: Held | undefined,
+  held: CurrentDeployment | undefined,
   { pins = [] }: WithPins,
 ): Promise<WithPins> {
   if (held === undefined) return pinsField(pins);
   if (declared !== undefined && templateHashOf(declared.template) === hashAlone(held.templateHash))
     return pinsField(pins);
   const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
-  const brought = await broughtPins(ports, (declared ?? held.spec).template, sinceMs);
+  const brought = await localImagePins(ports, (declared ?? held.spec).template, sinceMs);
   return pinsField(distinctPins([...pins, ...brought]));
 }
 
@@ -89,7 +89,7 @@ export async function nextPins(
  * Returns pins for images that a user pulled or loaded here since the current version was declared, because
  * the user means those images by their tags.
  */
-async function broughtPins(
+async function localImagePins(
   { images, nodeImages }: TagsPorts,
   template: ReplicaTemplate,
   sinceMs: number,

@@ -6,20 +6,20 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import type { Following } from "../following/following.ts";
 
-export interface TakeOutPorts {
+export interface WithdrawPorts {
   readonly clock: Clock;
   readonly book: Pick<PromiseTableDriver, "entries" | "withdraw">;
   readonly following: Pick<Following, "current" | "follow">;
 }
 
 /** The same timeout that a leader uses when it waits for nodes to update their routes. */
-const takeOutMs = 2_000;
-const lookPauseMs = 20;
+const withdrawTimeoutMs = 2_000;
+const pollIntervalMs = 20;
 /** Short, because other nodes get the update at the same time as this one. */
-const othersMs = 100;
+const propagationMs = 100;
 
-export async function takeOutAll(
-  { clock, book: promiseTable, following }: TakeOutPorts,
+export async function withdrawAllReplicas(
+  { clock, book: promiseTable, following }: WithdrawPorts,
   self: NodeId,
   reason: string,
 ): Promise<void> {
@@ -32,10 +32,10 @@ export async function takeOutAll(
     const replicas = followed?.endpoints?.replicas ?? [];
     return followed?.isFresh === true && !replicas.some(({ node }) => node === self);
   };
-  const end = clock.now() + takeOutMs;
-  while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, lookPauseMs);
+  const end = clock.now() + withdrawTimeoutMs;
+  while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, pollIntervalMs);
   // Only leaders receive route acks from programs, so wait a fixed time that suits most programs and is
   // acceptable for a shutdown.
   const isRouted = [...deployments].some((one) => following.current(one)?.endpoints?.programs !== undefined);
-  await pause(clock, isRouted ? takeOutMs : othersMs);
+  await pause(clock, isRouted ? withdrawTimeoutMs : propagationMs);
 }

@@ -20,16 +20,16 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/calls.ts";
-import { askSteward, type StewardAnswer, type StewardRoutePorts } from "../cohorts/steward-route.ts";
+import { callSteward, type StewardResponse, type StewardRoutePorts } from "../cohorts/steward-route.ts";
 import { storeName, type StoreKey } from "../../model/store.ts";
-import { failedAsking } from "../cohorts/ask-for-change.ts";
+import { failedCall } from "../cohorts/ask-for-change.ts";
 import type { StoreRoute } from "./store-route.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface LockRequestsPorts extends StewardRoutePorts {
   readonly peers: Peers;
   readonly entropy: Entropy;
-  readonly route: Pick<StoreRoute, "charterOf" | "founded">;
+  readonly route: Pick<StoreRoute, "charterOf" | "getOrCreate">;
 }
 
 /** Timeout for one round over the voters. */
@@ -55,7 +55,7 @@ export class LockRequests {
     const openedAt = this.#ports.clock.now();
     if (this.#readers >= lockReadersMax)
       return refused(tooMany(`this machine serves ${lockReadersMax} holders and waiters`));
-    const charter = await this.#ports.route.founded(store);
+    const charter = await this.#ports.route.getOrCreate(store);
     return charter.ok ? ok(this.#lines(store, charter.value, request, openedAt)) : charter;
   }
 
@@ -105,33 +105,34 @@ export class LockRequests {
     const afterMs = (): number => Math.floor(clock.now() - openedAt);
     const key = readerKey(storeName(store), lock, claim.id);
     const holder = confirm ? { holder: `${claim.id}.${peers.self}` } : {};
-    const isSilent = (): boolean => clock.now() - (this.#confirmedAt.get(key) ?? Infinity) >= lockConfirmMs;
+    const isUnconfirmed = (): boolean =>
+      clock.now() - (this.#confirmedAt.get(key) ?? Infinity) >= lockConfirmMs;
     let charter = first;
     let until = -Infinity;
     let isWaiting = false;
     this.#readers += 1;
     try {
       while (!signal.aborted) {
-        if (isSilent()) {
+        if (isUnconfirmed()) {
           // The holder is frozen or partitioned. Its lease runs out, and it does not join the queue again.
           if (clock.now() >= until) return yield { held: false, afterMs: afterMs() };
           await pause(clock, retryMs, signal);
           continue;
         }
-        const heard = await this.#claim(charter, claim, isWaiting, signal);
+        const result = await this.#claim(charter, claim, isWaiting, signal);
         if (signal.aborted) return;
-        const answer = heard?.answer;
+        const answer = result?.answer;
         const isFirst = !isWaiting && until === -Infinity;
         isWaiting = answer?.kind === "waiting";
         if (answer?.kind === "full") throw new ProblemError(fullProblem(store, answer.of));
         if (answer?.kind === "over") return yield { held: false, afterMs: afterMs() };
-        if (heard !== undefined && answer?.kind === "held") {
-          until = heard.askedAt + leaseMs;
+        if (result !== undefined && answer?.kind === "held") {
+          until = result.askedAt + leaseMs;
           if (confirm && !this.#confirmedAt.has(key)) this.#confirmedAt.set(key, clock.now());
           const after = afterMs();
           const forMs = Math.floor(until - openedAt) - after;
           if (forMs > 0) yield { held: true, fence: answer.fence, forMs, afterMs: after, ...holder };
-          await pause(clock, Math.max(0, heard.askedAt + lockBeatMs - clock.now()), signal);
+          await pause(clock, Math.max(0, result.askedAt + lockBeatMs - clock.now()), signal);
         } else if (answer?.kind === "waiting") {
           this.#confirmedAt.delete(key);
           // Without `by`, the lock is free and about to be granted to this client.
@@ -148,7 +149,8 @@ export class LockRequests {
     } finally {
       this.#readers -= 1;
       // A holder that has stopped confirming may still be running, so the leader waits out its lease.
-      if ((!keep && !isSilent()) || until === -Infinity) void this.#leave(charter, { lock, id: claim.id });
+      if ((!keep && !isUnconfirmed()) || until === -Infinity)
+        void this.#leave(charter, { lock, id: claim.id });
       this.#confirmedAt.delete(key);
     }
   }
@@ -157,8 +159,8 @@ export class LockRequests {
   async #claim(charter: Charter, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;
-    type Heard = { readonly answer: ClaimAnswer; readonly askedAt: number };
-    const ask = async (node: NodeId, timeoutMs: number): Promise<StewardAnswer<Heard>> => {
+    type ClaimResult = { readonly answer: ClaimAnswer; readonly askedAt: number };
+    const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<ClaimResult>> => {
       const askedAt = clock.now();
       if (signal.aborted) return { kind: "done", value: { answer: { kind: "over" }, askedAt } };
       const request = { group: charter.group, claim, isWaiting };
@@ -166,25 +168,25 @@ export class LockRequests {
       if (answer.kind === "not-steward" || answer.kind === "unknown-group") return answer;
       return { kind: "done", value: { answer, askedAt } };
     };
-    const asked = askSteward(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
-      ask(node, timeoutMs).catch(failedAsking),
+    const asked = callSteward(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
+      call(node, timeoutMs).catch(failedCall),
     );
     const left = Promise.withResolvers<undefined>();
     const leave = (): void => left.resolve(undefined);
     signal.addEventListener("abort", leave);
-    const heard = await Promise.race([asked, left.promise]);
+    const result = await Promise.race([asked, left.promise]);
     signal.removeEventListener("abort", leave);
-    return heard?.ok === true ? heard.value : undefined;
+    return result?.ok === true ? result.value : undefined;
   }
 
   async #leave(charter: Charter, leaving: Leaving): Promise<boolean> {
     const { clock, peers } = this.#ports;
-    const ask = async (node: NodeId, timeoutMs: number): Promise<StewardAnswer<true>> => {
+    const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<true>> => {
       const answer = await peers.call(node, methods.leaveLock, { group: charter.group, leaving }, timeoutMs);
       return answer.kind === "left" ? { kind: "done", value: true } : answer;
     };
     const deadline = clock.now() + roundMs;
-    return (await askSteward(this.#ports, charter, deadline, (node, ms) => ask(node, ms).catch(failedAsking)))
+    return (await callSteward(this.#ports, charter, deadline, (node, ms) => call(node, ms).catch(failedCall)))
       .ok;
   }
 }

@@ -39,7 +39,7 @@ interface LeaderState {
   readonly refusals: Map<string, Problem>;
 }
 
-const copyLookMs = 2;
+const copyPollIntervalMs = 2;
 /** Shorter than the caller's timeout for one attempt. The caller retries. */
 const copyMs = 400;
 const noContent = new Uint8Array();
@@ -77,7 +77,7 @@ export class StoreMembers {
     }
     if (!member.hasRequest(requestId) && !leaderState.rate.admits(clock.now()))
       return { kind: "problem", problem: tooManyWrites(storeKeyOf(member.charter)) };
-    const outcome = await turn.unlessRefused(() => member.change(requestId, { kind: "store", change }));
+    const outcome = await turn.unlessStoreFails(() => member.change(requestId, { kind: "store", change }));
     if (!outcome.ok)
       return outcome.error.code === "no-steward"
         ? notSteward(member)
@@ -106,7 +106,7 @@ export class StoreMembers {
     };
     while (isAwaited()) {
       if (clock.now() >= end) return false;
-      await pause(clock, copyLookMs);
+      await pause(clock, copyPollIntervalMs);
     }
     return true;
   }
@@ -133,7 +133,9 @@ export class StoreMembers {
 
 /** V2: returns true if the member's state has every write that was acknowledged before the call. */
 export async function isConfirmed(member: Group): Promise<boolean> {
-  return member.isCurrentSteward && (await member.confirmations.ask()) && member.isCurrentSteward;
+  return (
+    member.isCurrentSteward && (await member.confirmations.confirmLeadership()) && member.isCurrentSteward
+  );
 }
 
 /**

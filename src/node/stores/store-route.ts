@@ -25,17 +25,17 @@ import { singleContainer } from "../../model/template.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
-import { failedAsking } from "../cohorts/ask-for-change.ts";
-import { askSteward, askStewardForUser, type StewardAnswer } from "../cohorts/steward-route.ts";
+import { failedCall } from "../cohorts/ask-for-change.ts";
+import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { LookedUp } from "../fleet/directory.ts";
-import { found, type FoundingPorts } from "../founding/founding.ts";
-import { lackingWitnesses, lookUp } from "../requests/look-up.ts";
-import { OneByOne } from "../requests/one-by-one.ts";
+import { bootstrapCohort, type BootstrapPorts } from "../founding/founding.ts";
+import { missingDirectoryNodes, lookUp } from "../requests/look-up.ts";
+import { KeyedMutex } from "../requests/one-by-one.ts";
 import type { Read } from "./store-members.ts";
-import { hasMajority, noStore, tooManyStores, unanswered, unknownStore } from "./store-words.ts";
+import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-words.ts";
 
-export interface StoreRoutePorts extends FoundingPorts {
+export interface StoreRoutePorts extends BootstrapPorts {
   readonly view: FleetView;
 }
 
@@ -56,7 +56,7 @@ const conflictsMax = 15;
 
 export class StoreRoute {
   /** Serializes the creation of each store. Two concurrent runs would create two cohorts. */
-  readonly foundings = new OneByOne();
+  readonly creations = new KeyedMutex();
   readonly #ports: StoreRoutePorts;
 
   constructor(ports: StoreRoutePorts) {
@@ -67,11 +67,11 @@ export class StoreRoute {
   async charters(namespace: string | undefined): Promise<readonly Charter[]> {
     const { directory, groups } = this.#ports;
     const ids = new Set(await directory.storesOf(namespace));
-    for (const { charter } of await groups.allMade())
+    for (const { charter } of await groups.allCreated())
       if (isStore(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
-    const found = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
-    return found
+    const create = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
+    return create
       .flatMap(({ charter }) => (charter === undefined || charter.deleted ? [] : [charter]))
       .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
   }
@@ -92,7 +92,7 @@ export class StoreRoute {
     const id = storeIdOf(store);
     // Just after a recovery, this node has the old cohort and may still be creating its member of the new
     // one.
-    const own = (await this.#ports.groups.madeOf(id))?.charter;
+    const own = (await this.#ports.groups.createdOf(id))?.charter;
     const { charter: published, heard } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
     const isNewer =
@@ -102,7 +102,7 @@ export class StoreRoute {
       compareCharters(own, published) > 0;
     const charter = isNewer ? own : published;
     if (charter !== undefined) return charter.deleted ? refused(noStore(store)) : ok(charter);
-    const silent = lackingWitnesses(this.#ports.membership, id, heard);
+    const silent = missingDirectoryNodes(this.#ports.membership, id, heard);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
 
@@ -134,21 +134,21 @@ export class StoreRoute {
       const first = changeStore(emptyStore, change, { store, epoch: 1 });
       if (!first.ok) return first;
       if (!first.value.changed) return ok({ version: 0, changed: false });
-      const founded = await this.found(store);
-      if (!founded.ok) return founded;
+      const getOrCreate = await this.create(store);
+      if (!getOrCreate.ok) return getOrCreate;
       charter = await this.charterOf(store);
     }
-    return charter.ok ? this.#ask(charter.value, { requestId: options.requestId, change }) : charter;
+    return charter.ok ? this.#sendWrite(charter.value, { requestId: options.requestId, change }) : charter;
   }
 
   /** Returns the store's directory record, after creating the store if it does not exist. */
-  async founded(store: StoreKey): Promise<Outcome<Charter, Problem>> {
+  async getOrCreate(store: StoreKey): Promise<Outcome<Charter, Problem>> {
     for (let attempt = 0; ; attempt++) {
       const charter = await this.charterOf(store);
       if (charter.ok || charter.error.code !== "not-found" || attempt === conflictsMax) return charter;
-      const founded = await this.found(store);
-      if (founded.ok) continue;
-      if (founded.error.code !== "conflict") return founded;
+      const getOrCreate = await this.create(store);
+      if (getOrCreate.ok) continue;
+      if (getOrCreate.error.code !== "conflict") return getOrCreate;
       await pause(this.#ports.clock, conflictPauseMs);
     }
   }
@@ -157,40 +157,40 @@ export class StoreRoute {
    * Creates a store, or returns false if it exists. `saved` is its state from a backup, which wins over
    * survivors of that epoch.
    */
-  async found(
+  async create(
     store: StoreKey,
     saved?: { readonly epoch: number; readonly state: StoreState },
   ): Promise<Outcome<boolean, Problem>> {
     const deployment = storeIdOf(store);
-    return this.foundings.run(deployment, async () => {
+    return this.creations.run(deployment, async () => {
       const { charter } = await lookUp(this.#ports, deployment);
       const isThere = saved === undefined ? charter?.deleted === false : (charter?.epoch ?? 0) > saved.epoch;
       if (isThere) return ok(false);
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
       const spec = specOf(store);
-      const founded = await found(this.#ports, {
+      const getOrCreate = await bootstrapCohort(this.#ports, {
         ...{ deployment, spec, templateHash: templateHashOf(spec.template), requestId: "first write" },
         ...{ epoch: ((saved ?? charter)?.epoch ?? 0) + 1, volunteers: undefined },
         ...(saved === undefined ? {} : { store: saved.state }),
       });
-      return founded.ok ? ok(true) : founded;
+      return getOrCreate.ok ? ok(true) : getOrCreate;
     });
   }
 
-  async #ask(
+  async #sendWrite(
     charter: Charter,
     request: { readonly requestId: string; readonly change: StoreChange },
   ): Promise<Outcome<ValueWritten, Problem>> {
     const { peers, view } = this.#ports;
     let mayBeDone = false;
-    const ask = async (
+    const sendWrite = async (
       node: NodeId,
       timeoutMs: number,
-    ): Promise<StewardAnswer<Outcome<ValueWritten, Problem>>> => {
+    ): Promise<StewardResponse<Outcome<ValueWritten, Problem>>> => {
       const answer = await peers
         .call(node, methods.writeStore, { group: charter.group, ...request }, timeoutMs)
-        .catch(failedAsking);
+        .catch(failedCall);
       if (answer.kind === "written")
         return { kind: "done", value: ok({ version: answer.version, changed: answer.changed }) };
       if (answer.kind === "problem") return { kind: "done", value: refused(answer.problem) };
@@ -201,7 +201,7 @@ export class StoreRoute {
         ? { kind: "failed", reason: "the second machine has no copy" }
         : answer;
     };
-    const answer = await askStewardForUser(this.#ports, charter, ask);
+    const answer = await callStewardForUser(this.#ports, charter, sendWrite);
     if (answer.ok) return answer.value;
     mayBeDone ||= answer.error.mayBeDone;
     // Do not retry if the write may have been applied: the store's next cohort may not know the request, and
@@ -212,33 +212,33 @@ export class StoreRoute {
         message: "the store's cohort changed during the request",
         next: "try again",
       });
-    return refused(unanswered(charter, view, "write", mayBeDone));
+    return refused(noResponseProblem(charter, view, "write", mayBeDone));
   }
 
   async read(charter: Charter, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
     const { peers, clock, view } = this.#ports;
-    const ask = async (node: NodeId, timeoutMs: number, ofMember = false) => {
+    const sendWrite = async (node: NodeId, timeoutMs: number, ofMember = false) => {
       const question = { group: charter.group, ...selection, isStale: ofMember };
-      const answer = await peers.call(node, methods.readStore, question, timeoutMs).catch(failedAsking);
+      const answer = await peers.call(node, methods.readStore, question, timeoutMs).catch(failedCall);
       if (answer.kind !== "read") return answer;
       const freshness = { source: ofMember ? "member" : "steward", node: nodeNameOf(view, node) } as const;
       return { kind: "done", value: { ...answer, freshness } } as const;
     };
-    const told = ({ isDeleted, state, freshness }: Found & { readonly isDeleted: boolean }) =>
+    const toOutcome = ({ isDeleted, state, freshness }: Found & { readonly isDeleted: boolean }) =>
       isDeleted ? refused(noStore(storeKeyOf(charter))) : ok({ state, freshness });
     if (!isStale || hasMajority(charter, view)) {
       const answer = isStale
-        ? await askSteward(this.#ports, charter, clock.now() + staleMs, ask)
-        : await askStewardForUser(this.#ports, charter, ask);
-      if (answer.ok) return told(answer.value);
+        ? await callSteward(this.#ports, charter, clock.now() + staleMs, sendWrite)
+        : await callStewardForUser(this.#ports, charter, sendWrite);
+      if (answer.ok) return toOutcome(answer.value);
     }
     const asked = isStale
-      ? this.#members(charter).map(async (node) => ask(node, staleMs + peers.leewayMs, true))
+      ? this.#members(charter).map(async (node) => sendWrite(node, staleMs + peers.leewayMs, true))
       : [];
     const [newest] = (await Promise.all(asked))
       .flatMap((answer) => (answer.kind === "done" ? [answer.value] : []))
       .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.state.version - a.state.version);
-    return newest === undefined ? refused(unanswered(charter, view, "read")) : told(newest);
+    return newest === undefined ? refused(noResponseProblem(charter, view, "read")) : toOutcome(newest);
   }
 
   /**

@@ -74,7 +74,7 @@ export function hasMajority({ voters }: Charter, view: FleetView): boolean {
  * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
  * it.
  */
-export function unanswered(
+export function noResponseProblem(
   charter: Charter,
   view: FleetView,
   what: "read" | "write",

@@ -17,17 +17,17 @@ import {
   type StoreView,
   type ValueView,
 } from "../../model/store.ts";
-import { askForChange } from "../cohorts/ask-for-change.ts";
-import { askStewardForUser } from "../cohorts/steward-route.ts";
+import { requestChange } from "../cohorts/ask-for-change.ts";
+import { callStewardForUser } from "../cohorts/steward-route.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
 import type { Recovery } from "../founding/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
 import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.ts";
-import { noCopy, noValue, unanswered, unsealable } from "./store-words.ts";
+import { noCopy, noValue, noResponseProblem, unsealable } from "./store-words.ts";
 
 export type StoresPorts = StoreRoutePorts &
-  StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "byWord"> };
+  StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "recoverManually"> };
 
 export class Stores implements StoresApi {
   readonly route: StoreRoute;
@@ -87,10 +87,10 @@ export class Stores implements StoresApi {
     const charter = await this.route.charterOf(store);
     if (!charter.ok) return charter;
     const request = { group: charter.value.group, requestId, change: { kind: "delete" } } as const;
-    const answer = await askStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
-      askForChange(peers, node, request, timeoutMs),
+    const answer = await callStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
+      requestChange(peers, node, request, timeoutMs),
     );
-    if (!answer.ok) return refused(unanswered(charter.value, view, "write", answer.error.mayBeDone));
+    if (!answer.ok) return refused(noResponseProblem(charter.value, view, "write", answer.error.mayBeDone));
     return answer.value.ok ? ok({ changed: answer.value.value.changed }) : answer.value;
   };
 
@@ -101,8 +101,8 @@ export class Stores implements StoresApi {
     // surviving copy.
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, this.#ports.view));
-    const founded = await this.route.foundings.run(lost.value.deployment, async () =>
-      this.#ports.recovery.byWord(lost.value, lostAreOff),
+    const founded = await this.route.creations.run(lost.value.deployment, async () =>
+      this.#ports.recovery.recoverManually(lost.value, lostAreOff),
     );
     const charter = founded.ok ? await this.route.charterOf(store) : founded;
     return charter.ok ? ok(await this.#viewOf(charter.value)) : charter;
@@ -132,7 +132,7 @@ export class Stores implements StoresApi {
    */
   restore({ epoch, version, values: saved, ...store }: SavedStore) {
     const values = saved.map((one) => ({ ...one, content: Buffer.from(one.content, "base64") }));
-    return this.route.found(store, { epoch, state: { version, values } });
+    return this.route.create(store, { epoch, state: { version, values } });
   }
 
   async #read(store: StoreKey, selection: Selection, isStale: boolean) {

@@ -152,7 +152,7 @@ test("a read of the machine's state resolves only after that state is durable", 
   );
   lane.feed(1);
   let isTold = false;
-  const told = lane.seen(() => machine.seen.length).finally(() => (isTold = true));
+  const told = lane.readDurable(() => machine.seen.length).finally(() => (isTold = true));
   await committing.promise;
   expect(machine.seen).toEqual(["1@0"]);
   expect(isTold).toBe(false);

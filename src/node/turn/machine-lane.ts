@@ -56,7 +56,7 @@ export class MachineLane<Input, Effect> {
   }
 
   /** Resolves when all earlier inputs have been processed. */
-  async heard(): Promise<void> {
+  async processed(): Promise<void> {
     await new Promise<void>((resolve) => {
       if (this.#isClosed) resolve();
       else this.#ports.turn.enqueue(resolve);
@@ -67,12 +67,12 @@ export class MachineLane<Input, Effect> {
    * Reads state after all earlier inputs have been processed. Resolves once that state is durable, so the
    * result is safe to send to other nodes.
    */
-  async seen<T>(look: () => T): Promise<T> {
+  async readDurable<T>(read: () => T): Promise<T> {
     return new Promise<T>((resolve) => {
-      if (this.#isClosed) return resolve(look());
+      if (this.#isClosed) return resolve(read());
       this.#ports.turn.enqueue(() => {
-        const found = look();
-        this.#ports.turn.carryOut(this, [{ kind: "do", run: () => resolve(found) }]);
+        const found = read();
+        this.#ports.turn.runEffects(this, [{ kind: "do", run: () => resolve(found) }]);
       });
     });
   }
@@ -95,7 +95,7 @@ export class MachineLane<Input, Effect> {
       onFailure(error);
       return;
     }
-    if (effects.length > 0) this.#ports.turn.carryOut(this, effects.map(work));
+    if (effects.length > 0) this.#ports.turn.runEffects(this, effects.map(work));
     this.#rearm();
     stepped?.();
   }

@@ -8,27 +8,27 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
 
-export interface RememberedPorts {
+export interface PersistedRecordPorts {
   readonly store: Pick<Store, "get" | "commit">;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-export interface RememberedOptions<T> {
+export interface PersistedRecordOptions<T> {
   /** Key in the store's `node` table. */
   readonly key: string;
   readonly schema: v.GenericSchema<unknown, T>;
   /** Description of the record, for log messages. */
   readonly subject: string;
-  /** Debounce delay of `note`. If undefined, each change is written immediately. */
+  /** Debounce delay of `saveInBackground`. If undefined, each change is written immediately. */
   readonly pauseMs?: number;
 }
 
 const retryMs = 1_000;
 
-export class Remembered<T> {
-  readonly #ports: RememberedPorts;
-  readonly #options: RememberedOptions<T>;
+export class PersistedRecord<T> {
+  readonly #ports: PersistedRecordPorts;
+  readonly #options: PersistedRecordOptions<T>;
   /**
    * The bytes last read from or sent to the store, in hex. "" means no record, and undefined means unknown.
    */
@@ -38,7 +38,7 @@ export class Remembered<T> {
   #isFailing = false;
   #isClosed = false;
 
-  constructor(ports: RememberedPorts, options: RememberedOptions<T>) {
+  constructor(ports: PersistedRecordPorts, options: PersistedRecordOptions<T>) {
     this.#ports = ports;
     this.#options = options;
   }
@@ -73,7 +73,7 @@ export class Remembered<T> {
    * until the write succeeds.
    * `latest` is called for each attempt. If it returns undefined, the record is deleted.
    */
-  note(latest: () => T | undefined): void {
+  saveInBackground(latest: () => T | undefined): void {
     this.#latest = latest;
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { pauseMs } = this.#options;

@@ -5,8 +5,8 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 
-const firstMs = 1_000;
-const againMs = 60_000;
+const initialDelayMs = 1_000;
+const intervalMs = 60_000;
 
 export interface ReservePorts {
   readonly clock: Clock;
@@ -16,15 +16,15 @@ export interface ReservePorts {
 }
 
 /** Starts the schedule and returns a function that cancels it. */
-export function setAsideSoon({ clock, logger, store }: ReservePorts): () => void {
+export function scheduleDiskReserve({ clock, logger, store }: ReservePorts): () => void {
   const attempt = (): void => {
     try {
       store.setAside();
     } catch (error) {
       logger.warn("cannot reserve disk space for the store", { error: String(error) });
     }
-    cancel = clock.at(clock.now() + againMs, attempt);
+    cancel = clock.at(clock.now() + intervalMs, attempt);
   };
-  let cancel = clock.at(clock.now() + firstMs, attempt);
+  let cancel = clock.at(clock.now() + initialDelayMs, attempt);
   return () => cancel();
 }

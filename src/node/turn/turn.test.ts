@@ -69,10 +69,10 @@ const write = (key: string): { kind: "write"; writes: StoreWrite[] } => ({
 test("T1, T2: effects after a write wait for the commit, but earlier effects and other lanes do not", async () => {
   const { turn, store, told, tell } = rig();
   const [a, b] = [{}, {}];
-  turn.enqueue(() => turn.carryOut(a, [tell("before"), write("x"), tell("behind")]));
-  turn.enqueue(() => turn.carryOut(b, [tell("other lane")]));
+  turn.enqueue(() => turn.runEffects(a, [tell("before"), write("x"), tell("behind")]));
+  turn.enqueue(() => turn.runEffects(b, [tell("other lane")]));
   turn.enqueue(() => {
-    turn.carryOut(a, [tell("same lane")]);
+    turn.runEffects(a, [tell("same lane")]);
     expect(told).toEqual(["before", "other lane"]);
   });
   await turn.idle();
@@ -82,7 +82,7 @@ test("T1, T2: effects after a write wait for the commit, but earlier effects and
 
 test("all writes of a turn are one commit, in order", async () => {
   const { turn, store } = rig();
-  for (const key of ["1", "2", "3"]) turn.enqueue(() => turn.carryOut({}, [write(key)]));
+  for (const key of ["1", "2", "3"]) turn.enqueue(() => turn.runEffects({}, [write(key)]));
   await turn.idle();
   expect(store.commits.map((writes) => writes.map((one) => (one.kind === "delete" ? one.key : "")))).toEqual([
     ["1", "2", "3"],
@@ -92,8 +92,8 @@ test("all writes of a turn are one commit, in order", async () => {
 test("an input that arrives during a commit is processed in the next turn", async () => {
   const { turn, store, told, tell } = rig();
   turn.enqueue(() => {
-    turn.carryOut({}, [write("x"), tell("first")]);
-    queueMicrotask(() => turn.enqueue(() => turn.carryOut({}, [write("y"), tell("second")])));
+    turn.runEffects({}, [write("x"), tell("first")]);
+    queueMicrotask(() => turn.enqueue(() => turn.runEffects({}, [write("y"), tell("second")])));
   });
   await turn.idle();
   expect(told).toEqual(["first", "second"]);
@@ -103,7 +103,7 @@ test("an input that arrives during a commit is processed in the next turn", asyn
 test("T3: a failed commit is retried, and later effects wait until it succeeds", async () => {
   const { turn, store, told, tell } = rig();
   store.refusals = 3;
-  turn.enqueue(() => turn.carryOut({}, [write("x"), tell("behind")]));
+  turn.enqueue(() => turn.runEffects({}, [write("x"), tell("behind")]));
   await turn.idle();
   expect(told).toEqual(["behind"]);
   expect(turn.failure).toBeUndefined();
@@ -113,9 +113,9 @@ test("T3: a failed commit is retried, and later effects wait until it succeeds",
 test("T3: close does not wait for a failing store, and pending effects are dropped", async () => {
   const { turn, store, told, tell } = rig();
   store.refusals = Infinity;
-  turn.enqueue(() => turn.carryOut({}, [write("x"), tell("behind")]));
+  turn.enqueue(() => turn.runEffects({}, [write("x"), tell("behind")]));
   await turn.close();
-  turn.enqueue(() => turn.carryOut({}, [tell("late")]));
+  turn.enqueue(() => turn.runEffects({}, [tell("late")]));
   await turn.idle();
   expect(told).toEqual([]);
 });
@@ -125,15 +125,15 @@ test("unlessRefused rejects when a commit fails, and immediately while the store
   const due: (() => void)[] = [];
   const held: Clock = { ...clock, at: (_when, callback) => (due.push(callback), () => {}) };
   const turn = new Turn({ store, clock: held, logger });
-  expect(await turn.unlessRefused(async () => "done")).toBe("done");
+  expect(await turn.unlessStoreFails(async () => "done")).toBe("done");
   store.refusals = 1;
-  const waiting = turn.unlessRefused(
-    () => new Promise<void>((done) => turn.enqueue(() => turn.carryOut({}, [{ ...write("x"), done }]))),
+  const waiting = turn.unlessStoreFails(
+    () => new Promise<void>((done) => turn.enqueue(() => turn.runEffects({}, [{ ...write("x"), done }]))),
   );
   await expect(waiting).rejects.toThrow("cannot be written");
   expect(turn.failure).toContain("full");
   let hasBegun = false;
-  const late = turn.unlessRefused(async () => {
+  const late = turn.unlessStoreFails(async () => {
     hasBegun = true;
   });
   await expect(late).rejects.toThrow("cannot be written");
@@ -141,5 +141,5 @@ test("unlessRefused rejects when a commit fails, and immediately while the store
   for (const retry of due) retry();
   await turn.idle();
   expect(turn.failure).toBeUndefined();
-  expect(await turn.unlessRefused(async () => "again")).toBe("again");
+  expect(await turn.unlessStoreFails(async () => "again")).toBe("again");
 });

@@ -71,7 +71,7 @@ export class Turn {
    * Returns the result of `work`, but rejects as soon as a commit fails, because durable work would otherwise
    * block for as long as the store fails. Work that has already started may still complete later.
    */
-  async unlessRefused<T>(work: () => Promise<T>): Promise<T> {
+  async unlessStoreFails<T>(work: () => Promise<T>): Promise<T> {
     const refused = Promise.withResolvers<never>();
     const refuse = (reason: string): void =>
       refused.reject(new Error(`the store of this node cannot be written: ${reason}`));
@@ -84,7 +84,7 @@ export class Turn {
     }
   }
 
-  /** Queues an input. `step` runs in an upcoming turn and passes the machine's effects to `carryOut`. */
+  /** Queues an input. `step` runs in an upcoming turn and passes the machine's effects to `runEffects`. */
   enqueue(step: () => void): void {
     if (this.#isClosed) return;
     this.#waiting.push(step);
@@ -97,7 +97,7 @@ export class Turn {
   }
 
   /** Runs one machine's effects in order. `lane` identifies the machine. Must be called within a turn. */
-  carryOut(lane: object, work: Iterable<Work>): void {
+  runEffects(lane: object, work: Iterable<Work>): void {
     assert(this.#isRunning, "effects are carried out within a turn");
     for (const item of work) {
       if (item.kind === "write") {

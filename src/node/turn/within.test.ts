@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Clock } from "../../ports/clock.ts";
-import { within } from "./within.ts";
+import { withTimeout } from "./within.ts";
 
 class HandClock implements Clock {
   readonly waiting = new Set<() => void>();
@@ -16,15 +16,15 @@ class HandClock implements Clock {
 test("a result or error before the timeout is passed on, and the timer is cancelled", async () => {
   const clock = new HandClock();
   const late = () => new Error("late");
-  expect(await within(clock, 10, Promise.resolve(7), late)).toBe(7);
-  await expect(within(clock, 10, Promise.reject(new Error("refused")), late)).rejects.toThrow("refused");
+  expect(await withTimeout(clock, 10, Promise.resolve(7), late)).toBe(7);
+  await expect(withTimeout(clock, 10, Promise.reject(new Error("refused")), late)).rejects.toThrow("refused");
   expect(clock.waiting.size).toBe(0);
 });
 
 test("a result that arrived while the process was paused is accepted, although the timer fires first", async () => {
   const clock = new HandClock();
   const { promise, resolve } = Promise.withResolvers<number>();
-  const answer = within(clock, 10, promise, () => new Error("late"));
+  const answer = withTimeout(clock, 10, promise, () => new Error("late"));
   clock.nowMs = 60_000;
   for (const fire of [...clock.waiting]) fire();
   resolve(7);
@@ -33,7 +33,7 @@ test("a result that arrived while the process was paused is accepted, although t
 
 test("the call rejects if there is no result before the timeout", async () => {
   const clock = new HandClock();
-  const answer = within(clock, 10, new Promise(() => undefined), () => new Error("late"));
+  const answer = withTimeout(clock, 10, new Promise(() => undefined), () => new Error("late"));
   for (const fire of clock.waiting) fire();
   await expect(answer).rejects.toThrow("late");
 });

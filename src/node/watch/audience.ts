@@ -10,116 +10,127 @@ import type { NodeView } from "../../model/views.ts";
 import type { WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { digestOf } from "./cohort-bulletin.ts";
-import { Inquiries, type InquiriesPorts } from "./inquiries.ts";
-import { Round } from "./round.ts";
-import { Sources, type SourcesPorts } from "./sources.ts";
+import { WatchQueries, type WatchQueriesPorts } from "./inquiries.ts";
+import { Poller } from "./round.ts";
+import { StatusSubscriber, type StatusSubscriberPorts } from "./sources.ts";
 
-const usageMs = 2_000;
+const usageIntervalMs = 2_000;
 /**
  * Poll interval for changes that are not pushed to this node: namespaces, and deployments that no member
  * reports.
  */
-const lookMs = 10_000;
+const pollIntervalMs = 10_000;
 
-export type AudiencePorts = InquiriesPorts &
-  Omit<SourcesPorts, "feed"> & {
+export type WatchDriverPorts = WatchQueriesPorts &
+  Omit<StatusSubscriberPorts, "feed"> & {
     readonly membership: Pick<Membership, "members">;
     readonly nodes: () => readonly NodeView[];
     readonly namespaceViews: () => Promise<readonly NamespaceView[]>;
     readonly usage: () => Promise<UsageView>;
   };
 
-interface Seat {
+interface ReaderEntry {
   readonly kinds: readonly WatchKind[];
   /** Delivers lines to the reader. Undefined ends the stream. */
-  tell: (lines: readonly WatchLine[] | undefined) => void;
+  deliver: (lines: readonly WatchLine[] | undefined) => void;
 }
 
-export class Audience {
-  readonly #ports: AudiencePorts;
+export class WatchDriver {
+  readonly #ports: WatchDriverPorts;
   readonly #machine: WatchMachine;
-  readonly #sources: Sources;
-  readonly #inquiries: Inquiries;
-  readonly #rounds: Readonly<Record<"census" | "node" | "namespace" | "usage", Round>>;
-  readonly #seats = new Map<ReaderId, Seat>();
+  readonly #sources: StatusSubscriber;
+  readonly #queries: WatchQueries;
+  readonly #pollers: Readonly<Record<"census" | "node" | "namespace" | "usage", Poller>>;
+  readonly #readers = new Map<ReaderId, ReaderEntry>();
   #nextReader = 1;
   #timer: { readonly at: number; readonly cancel: () => void } | undefined;
 
-  constructor(ports: AudiencePorts) {
+  constructor(ports: WatchDriverPorts) {
     this.#ports = ports;
     this.#machine = new WatchMachine(ports.clock.now());
-    this.#sources = new Sources({ ...ports, feed: (input) => this.#feed(input) });
-    this.#inquiries = new Inquiries(ports);
-    const round = (everyMs: number, restMs: number, look: () => Promise<WatchInput> | WatchInput): Round =>
-      new Round(ports, {
-        everyMs,
-        restMs,
-        look: async (signal) => {
-          const input = await look();
+    this.#sources = new StatusSubscriber({ ...ports, feed: (input) => this.#feed(input) });
+    this.#queries = new WatchQueries(ports);
+    const poller = (
+      intervalMs: number,
+      minPauseMs: number,
+      poll: () => Promise<WatchInput> | WatchInput,
+    ): Poller =>
+      new Poller(ports, {
+        intervalMs,
+        minPauseMs,
+        poll: async (signal) => {
+          const input = await poll();
           if (!signal.aborted) this.#feed(input);
         },
       });
-    this.#rounds = {
-      census: round(lookMs, 1_000, async () => ({ kind: "census", names: await this.#inquiries.census() })),
-      node: round(lookMs, 50, () => ({ kind: "nodes", listing: this.#nodes() })),
-      namespace: round(lookMs, 500, async () => ({ kind: "namespaces", listing: await this.#namespaces() })),
-      usage: round(usageMs, 0, async () => ({ kind: "usage", usage: await ports.usage() })),
+    this.#pollers = {
+      census: poller(pollIntervalMs, 1_000, async () => ({
+        kind: "census",
+        names: await this.#queries.listDeployments(),
+      })),
+      node: poller(pollIntervalMs, 50, () => ({ kind: "nodes", listing: this.#nodes() })),
+      namespace: poller(pollIntervalMs, 500, async () => ({
+        kind: "namespaces",
+        listing: await this.#namespaces(),
+      })),
+      usage: poller(usageIntervalMs, 0, async () => ({ kind: "usage", usage: await ports.usage() })),
     };
   }
 
   get size(): number {
-    return this.#seats.size;
+    return this.#readers.size;
   }
 
   join(wish: Wish): ReaderId {
     const reader = this.#nextReader++;
-    this.#seats.set(reader, { kinds: wish.kinds, tell: () => {} });
+    this.#readers.set(reader, { kinds: wish.kinds, deliver: () => {} });
     this.#feed({ kind: "open", reader, wish });
-    this.#adjust();
+    this.#updatePollers();
     return reader;
   }
 
   /** Resolves with the reader's next lines, or with undefined once the reader has left. */
   async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
-    const seat = this.#seats.get(reader);
+    const seat = this.#readers.get(reader);
     if (seat === undefined) return undefined;
     return new Promise((resolve) => {
-      seat.tell = resolve;
+      seat.deliver = resolve;
       this.#feed({ kind: "ready", reader });
     });
   }
 
   leave(reader: ReaderId): void {
-    this.#seats.get(reader)?.tell(undefined);
-    if (!this.#seats.delete(reader)) return;
+    this.#readers.get(reader)?.deliver(undefined);
+    if (!this.#readers.delete(reader)) return;
     this.#feed({ kind: "close", reader });
-    this.#adjust();
+    this.#updatePollers();
   }
 
   close(): void {
-    for (const reader of this.#seats.keys()) this.leave(reader);
+    for (const reader of this.#readers.keys()) this.leave(reader);
   }
 
   /** `isOfWork` is true if only the free capacity of a machine has changed. */
   fleetChanged(isOfWork: boolean): void {
-    this.#rounds.node.soon();
+    this.#pollers.node.trigger();
     if (isOfWork) return;
-    this.#adjust();
-    this.#rounds.census.soon();
+    this.#updatePollers();
+    this.#pollers.census.trigger();
   }
 
   namespacesChanged(): void {
-    this.#rounds.namespace.soon();
+    this.#pollers.namespace.trigger();
   }
 
   /** Starts and stops the pollers, so that only the kinds that some reader wants are polled. */
-  #adjust(): void {
-    const kinds = new Set([...this.#seats.values()].flatMap((seat) => seat.kinds));
+  #updatePollers(): void {
+    const kinds = new Set([...this.#readers.values()].flatMap((seat) => seat.kinds));
     const wantsDeployments = kinds.has("deployment") || kinds.has("event");
-    if (wantsDeployments) this.#sources.look();
+    if (wantsDeployments) this.#sources.reconcile();
     else this.#sources.close();
-    this.#rounds.census.wanted(wantsDeployments);
-    for (const kind of ["node", "namespace", "usage"] as const) this.#rounds[kind].wanted(kinds.has(kind));
+    this.#pollers.census.setEnabled(wantsDeployments);
+    for (const kind of ["node", "namespace", "usage"] as const)
+      this.#pollers[kind].setEnabled(kinds.has(kind));
   }
 
   #nodes(): Listing<NodeView> {
@@ -132,15 +143,15 @@ export class Audience {
 
   async #namespaces(): Promise<Listing<NamespaceView>> {
     const { namespaceViews, membership } = this.#ports;
-    const hearsMost = (): boolean => {
+    const reachesHalf = (): boolean => {
       const members = membership.everybody().filter(({ status }) => status !== "left");
       return (
         membership.isSettled &&
         2 * members.filter(({ status }) => status === "alive").length >= members.length
       );
     };
-    const heardMost = hearsMost();
-    return listingOf(await namespaceViews(), "", heardMost && hearsMost());
+    const reachedHalf = reachesHalf();
+    return listingOf(await namespaceViews(), "", reachedHalf && reachesHalf());
   }
 
   #feed(input: WatchInput): void {
@@ -151,7 +162,7 @@ export class Audience {
       this.#timer?.cancel();
       this.#timer = at === undefined ? undefined : { at, cancel: clock.at(at, () => this.#timeout()) };
     }
-    for (const effect of effects) this.#carryOut(effect);
+    for (const effect of effects) this.#runEffect(effect);
   }
 
   /**
@@ -176,16 +187,16 @@ export class Audience {
     this.#feed({ kind: "timeout", wallMs: Math.round(this.#ports.clock.wallMs()) });
   }
 
-  #carryOut(effect: WatchEffect): void {
+  #runEffect(effect: WatchEffect): void {
     switch (effect.kind) {
       case "tell":
-        return this.#seats.get(effect.reader)?.tell(effect.lines);
+        return this.#readers.get(effect.reader)?.deliver(effect.lines);
       case "ask":
-        return void this.#inquiries
+        return void this.#queries
           .find(effect.name)
           .then((finding) => this.#feed({ ...effect, kind: "found", finding }));
       case "read":
-        return void this.#inquiries
+        return void this.#queries
           .read(effect.read)
           .then((excerpt) => this.#feed({ ...effect, kind: "excerpt", excerpt }));
       case "names-changed":

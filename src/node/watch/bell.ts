@@ -2,21 +2,21 @@
  * A wake-up signal for a single waiting loop. A signal is lost if the loop is not waiting, so the loop must
  * check its condition before it waits.
  */
-export class Bell {
+export class Notifier {
   readonly #signal: AbortSignal;
   #wake = (): void => {};
 
   /** Aborting `signal` wakes the loop, and makes later waits return immediately. */
   constructor(signal: AbortSignal) {
     this.#signal = signal;
-    signal.addEventListener("abort", () => this.ring(), { once: true });
+    signal.addEventListener("abort", () => this.notify(), { once: true });
   }
 
-  ring(): void {
+  notify(): void {
     this.#wake();
   }
 
-  async rung(): Promise<void> {
+  async wait(): Promise<void> {
     if (!this.#signal.aborted) await new Promise<void>((resolve) => (this.#wake = resolve));
   }
 }

@@ -8,18 +8,20 @@ import { deploymentIdOf } from "../../wire/digest.ts";
 import { indexRefOf, namespacesRef } from "../fleet/charter-records.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";
-import { askTimeoutMs } from "../peers/ask-members.ts";
+import { queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
-import { lackingWitnesses } from "../requests/look-up.ts";
+import { missingDirectoryNodes } from "../requests/look-up.ts";
 
-export interface InquiriesPorts {
+export interface WatchQueriesPorts {
   readonly peers: Peers;
   readonly directory: Pick<Directory, "get" | "lookUp">;
   readonly membership: Pick<Membership, "everybody" | "isSettled">;
 }
 
 /** Returns the names of all deployments in the directory. Rejects with ProblemError. */
-export async function censusOf(directory: Pick<Directory, "get">): Promise<readonly DeploymentName[]> {
+export async function listDeploymentNames(
+  directory: Pick<Directory, "get">,
+): Promise<readonly DeploymentName[]> {
   const names = (await directory.get(namespacesRef)).entries.map(async ({ name: namespace }) => {
     const { entries } = await directory.get(indexRefOf(namespace));
     return entries.filter(({ isPresent }) => isPresent).map(({ name }) => `${namespace}/${name}`);
@@ -27,15 +29,15 @@ export async function censusOf(directory: Pick<Directory, "get">): Promise<reado
   return (await Promise.all(names)).flat();
 }
 
-export class Inquiries {
-  readonly #ports: InquiriesPorts;
+export class WatchQueries {
+  readonly #ports: WatchQueriesPorts;
 
-  constructor(ports: InquiriesPorts) {
+  constructor(ports: WatchQueriesPorts) {
     this.#ports = ports;
   }
 
-  census(): Promise<readonly DeploymentName[]> {
-    return censusOf(this.#ports.directory);
+  listDeployments(): Promise<readonly DeploymentName[]> {
+    return listDeploymentNames(this.#ports.directory);
   }
 
   /** Looks a deployment up in the directory. Never rejects. */
@@ -44,7 +46,7 @@ export class Inquiries {
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
     const { charter, heard } = await directory.lookUp(id).catch(() => ({ charter: undefined, heard: [] }));
-    const isMajority = membership.isSettled && lackingWitnesses(membership, id, heard).length === 0;
+    const isMajority = membership.isSettled && missingDirectoryNodes(membership, id, heard).length === 0;
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
     return { charter: origin, isMajority };
   }
@@ -56,7 +58,7 @@ export class Inquiries {
     tail,
   }: HistoryRead): Promise<Excerpt | undefined> {
     const request = { group: statusUpdate.group, bookmark, ...(tail === undefined ? {} : { tail }) };
-    return this.#ports.peers.call(node, methods.excerpt, request, askTimeoutMs).then(
+    return this.#ports.peers.call(node, methods.excerpt, request, queryTimeoutMs).then(
       ({ excerpt }) => excerpt,
       () => undefined,
     );

@@ -15,12 +15,12 @@ import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import { Bell } from "./bell.ts";
+import { Notifier } from "./bell.ts";
 import { keptHistoryOf, statusUpdateOf } from "./cohort-bulletin.ts";
 import { isStore } from "../../model/store.ts";
 
 /** Debounce delay: changes within this time share a frame. */
-const gatherMs = 50;
+const debounceMs = 50;
 /** Maximum interval between frames. */
 export const frameMs = 2_000;
 /** Approximate limit on the replicas in a frame. Each status update counts as one more. */
@@ -30,7 +30,7 @@ export interface StatusPublisherPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly groups: Pick<Groups, "all" | "allMade" | "get">;
+  readonly groups: Pick<Groups, "all" | "allCreated" | "get">;
   readonly view: FleetView;
 }
 
@@ -45,17 +45,17 @@ interface Listener {
   readonly abort: AbortController;
   /** Cohorts with unsent changes. A slow subscriber costs no more memory than this set. */
   readonly due: Set<GroupId>;
-  readonly told: Map<GroupId, StatusUpdate>;
+  readonly sent: Map<GroupId, StatusUpdate>;
   /** Cohorts that had no leader at the last check. */
-  headless: ReadonlySet<GroupId>;
-  readonly bell: Bell;
+  leaderless: ReadonlySet<GroupId>;
+  readonly notifier: Notifier;
 }
 
 export class StatusPublisher {
   readonly #ports: StatusPublisherPorts;
   readonly #listeners = new Set<Listener>();
   /** Cache of status updates by cohort state, shared by all subscribers. Cleared when the fleet changes. */
-  #made = new WeakMap<object, StatusUpdate>();
+  #cache = new WeakMap<object, StatusUpdate>();
 
   constructor(ports: StatusPublisherPorts) {
     this.#ports = ports;
@@ -68,9 +68,9 @@ export class StatusPublisher {
   }
 
   stepped({ id }: Group): void {
-    for (const { due, bell } of this.#listeners) {
+    for (const { due, notifier } of this.#listeners) {
       due.add(id);
-      bell.ring();
+      notifier.notify();
     }
   }
 
@@ -79,12 +79,12 @@ export class StatusPublisher {
    * as broken.
    */
   fleetChanged(): void {
-    this.#made = new WeakMap();
-    for (const { node, abort, due, told, bell } of this.#listeners) {
+    this.#cache = new WeakMap();
+    for (const { node, abort, due, sent, notifier } of this.#listeners) {
       const status = this.#ports.view.member(node)?.status;
       if (status === "dead" || status === "left") abort.abort();
-      for (const group of told.keys()) due.add(group);
-      bell.ring();
+      for (const group of sent.keys()) due.add(group);
+      notifier.notify();
     }
   }
 
@@ -99,60 +99,67 @@ export class StatusPublisher {
     yield { bulletins: [], withdrawn: [], isWhole: false };
     // Wait for cohorts that are being created, so that the snapshot includes a deployment whose creation was
     // just acknowledged.
-    const due = new Set((await groups.allMade()).map(({ id }) => id));
-    const bell = new Bell(signal);
-    const listener: Listener = { node, abort, due, bell, told: new Map(), headless: this.#headless() };
+    const due = new Set((await groups.allCreated()).map(({ id }) => id));
+    const notifier = new Notifier(signal);
+    const listener: Listener = {
+      node,
+      abort,
+      due,
+      notifier,
+      sent: new Map(),
+      leaderless: this.#leaderlessGroups(),
+    };
     this.#listeners.add(listener);
     try {
       for (let isWhole = false; !isWhole && !signal.aborted;) {
-        const news = this.#news(listener);
+        const nextUpdates = this.#nextUpdates(listener);
         isWhole = due.size === 0;
-        yield { ...news, isWhole };
+        yield { ...nextUpdates, isWhole };
       }
-      let lookAt = clock.now() + frameMs;
+      let pollAt = clock.now() + frameMs;
       while (!signal.aborted) {
         if (due.size === 0) {
-          const cancel = clock.at(lookAt, () => bell.ring());
-          await bell.rung();
+          const cancel = clock.at(pollAt, () => notifier.notify());
+          await notifier.wait();
           cancel();
-          if (due.size > 0) await pause(clock, gatherMs, signal);
+          if (due.size > 0) await pause(clock, debounceMs, signal);
         }
-        const isLook = clock.now() >= lookAt;
-        if (isLook) {
-          lookAt = clock.now() + frameMs;
+        const isPollDue = clock.now() >= pollAt;
+        if (isPollDue) {
+          pollAt = clock.now() + frameMs;
           // A member gets no input when its leader becomes unresponsive, so poll for that. Most elections
           // finish before the next poll.
-          const [before, now] = [listener.headless, this.#headless()];
+          const [before, now] = [listener.leaderless, this.#leaderlessGroups()];
           for (const group of before.symmetricDifference(now)) due.add(group);
-          listener.headless = now;
+          listener.leaderless = now;
         }
-        const news = this.#news(listener);
-        const isDue = isLook || news.bulletins.length + news.withdrawn.length > 0;
-        if (isDue && !signal.aborted) yield { ...news, isWhole: true };
+        const nextUpdates = this.#nextUpdates(listener);
+        const isDue = isPollDue || nextUpdates.bulletins.length + nextUpdates.withdrawn.length > 0;
+        if (isDue && !signal.aborted) yield { ...nextUpdates, isWhole: true };
       }
     } finally {
       this.#listeners.delete(listener);
-      if (this.#listeners.size === 0) this.#made = new WeakMap();
+      if (this.#listeners.size === 0) this.#cache = new WeakMap();
     }
   }
 
-  #headless(): Set<GroupId> {
-    const groups = this.#ports.groups.all().filter(isUnled);
+  #leaderlessGroups(): Set<GroupId> {
+    const groups = this.#ports.groups.all().filter(isLeaderless);
     return new Set(groups.map(({ id }) => id));
   }
 
-  #news({ due, told, headless }: Listener): Omit<Frame, "isWhole"> {
+  #nextUpdates({ due, sent, leaderless: leaderlessGroups }: Listener): Omit<Frame, "isWhole"> {
     const statusUpdates: StatusUpdate[] = [];
     const withdrawn: GroupId[] = [];
     let weight = 0;
     for (const id of due) {
       if (weight >= frameWeightMax) break;
       due.delete(id);
-      const statusUpdate = this.#statusUpdateOn(id, headless.has(id));
+      const statusUpdate = this.#statusUpdateOn(id, leaderlessGroups.has(id));
       if (statusUpdate === undefined) {
-        if (told.delete(id)) withdrawn.push(id);
-      } else if (!isSame(statusUpdate, told.get(id))) {
-        told.set(id, statusUpdate);
+        if (sent.delete(id)) withdrawn.push(id);
+      } else if (!isSame(statusUpdate, sent.get(id))) {
+        sent.set(id, statusUpdate);
         statusUpdates.push(statusUpdate);
         weight += 1 + statusUpdate.is.replicas.length;
       }
@@ -160,7 +167,7 @@ export class StatusPublisher {
     return { bulletins: statusUpdates, withdrawn };
   }
 
-  #statusUpdateOn(id: GroupId, wasHeadless: boolean): StatusUpdate | undefined {
+  #statusUpdateOn(id: GroupId, wasLeaderless: boolean): StatusUpdate | undefined {
     const { groups, view, peers } = this.#ports;
     const group = groups.get(id);
     const state = group?.state;
@@ -168,11 +175,11 @@ export class StatusPublisher {
     if (isStore(state.spec)) return undefined;
     const isDeleted = state.status === "deleted";
     const isSteward = group.isCurrentSteward && !isDeleted;
-    if (!isSteward && !isDeleted && !(wasHeadless && isUnled(group))) return undefined;
-    const made = this.#made.get(state);
+    if (!isSteward && !isDeleted && !(wasLeaderless && isLeaderless(group))) return undefined;
+    const cache = this.#cache.get(state);
     const statusUpdate =
-      made?.isSteward === isSteward ? made : statusUpdateOf(state, view, { node: peers.self, isSteward });
-    this.#made.set(state, statusUpdate);
+      cache?.isSteward === isSteward ? cache : statusUpdateOf(state, view, { node: peers.self, isSteward });
+    this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }
 
@@ -196,8 +203,8 @@ export class StatusPublisher {
  * Returns whether the cohort has no usable leader. A leader that was just elected cannot report the cohort's
  * state yet.
  */
-function isUnled(group: Group): boolean {
-  return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isHeadless);
+function isLeaderless(group: Group): boolean {
+  return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isLeaderless);
 }
 
 function isSame(a: StatusUpdate, b: StatusUpdate | undefined): boolean {

@@ -1,57 +1,57 @@
 /** A poller that runs periodically while a reader needs it, and can be triggered early. */
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { Bell } from "./bell.ts";
+import { Notifier } from "./bell.ts";
 
-export interface RoundPlan {
-  readonly look: (signal: AbortSignal) => Promise<void> | void;
+export interface PollerOptions {
+  readonly poll: (signal: AbortSignal) => Promise<void> | void;
   /** Interval between the starts of two polls. */
-  readonly everyMs: number;
+  readonly intervalMs: number;
   /** Minimum pause after a poll, even if another is triggered. */
-  readonly restMs: number;
+  readonly minPauseMs: number;
 }
 
-export class Round {
+export class Poller {
   readonly #ports: { readonly clock: Clock; readonly logger: Logger };
-  readonly #plan: RoundPlan;
-  #running: { readonly abort: AbortController; readonly bell: Bell; hasReason: boolean } | undefined;
+  readonly #options: PollerOptions;
+  #running: { readonly abort: AbortController; readonly bell: Notifier; hasReason: boolean } | undefined;
 
-  constructor(ports: { readonly clock: Clock; readonly logger: Logger }, plan: RoundPlan) {
+  constructor(ports: { readonly clock: Clock; readonly logger: Logger }, options: PollerOptions) {
     this.#ports = ports;
-    this.#plan = plan;
+    this.#options = options;
   }
 
-  wanted(isWanted: boolean): void {
-    if (isWanted && this.#running === undefined) void this.#run();
-    if (isWanted) return;
+  setEnabled(isEnabled: boolean): void {
+    if (isEnabled && this.#running === undefined) void this.#run();
+    if (isEnabled) return;
     this.#running?.abort.abort();
     this.#running = undefined;
   }
 
-  soon(): void {
+  trigger(): void {
     if (this.#running === undefined) return;
     this.#running.hasReason = true;
-    this.#running.bell.ring();
+    this.#running.bell.notify();
   }
 
   async #run(): Promise<void> {
     const { clock, logger } = this.#ports;
     const abort = new AbortController();
     const { signal } = abort;
-    const running = (this.#running = { abort, bell: new Bell(signal), hasReason: false });
+    const running = (this.#running = { abort, bell: new Notifier(signal), hasReason: false });
     const hasReason = (): boolean => running.hasReason;
     while (!signal.aborted) {
-      const nextAt = clock.now() + this.#plan.everyMs;
+      const nextAt = clock.now() + this.#options.intervalMs;
       running.hasReason = false;
       try {
-        await this.#plan.look(signal);
+        await this.#options.poll(signal);
       } catch (error) {
         logger.debug("watch poll failed", { error: String(error) });
       }
-      await pause(clock, this.#plan.restMs, signal);
+      await pause(clock, this.#options.minPauseMs, signal);
       if (hasReason()) continue;
-      const cancel = clock.at(nextAt, () => running.bell.ring());
-      await running.bell.rung();
+      const cancel = clock.at(nextAt, () => running.bell.notify());
+      await running.bell.wait();
       cancel();
     }
   }

@@ -16,16 +16,16 @@ import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/digest.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Followed, Following } from "../following/following.ts";
-import { lackingWitnesses } from "../requests/look-up.ts";
-import { Bell } from "./bell.ts";
+import { missingDirectoryNodes } from "../requests/look-up.ts";
+import { Notifier } from "./bell.ts";
 import { digestOf } from "./cohort-bulletin.ts";
 import { isUp } from "./sources.ts";
-import { untoldOf, type StewardlessPorts } from "./stewardless.ts";
+import { unannouncedDeployments, type StewardlessPorts } from "./stewardless.ts";
 
 /** Time after startup within which a node has received updates from all live leaders. */
-const hearingMs = 3_000;
+const startupGraceMs = 3_000;
 /** How long `synced` waits for the endpoints of leaderless deployments. */
-const surveyMs = 5_000;
+const discoveryTimeoutMs = 5_000;
 /** Each stream has its own range of this many line numbers, so a line number identifies its stream. */
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
@@ -44,14 +44,14 @@ export interface RoutesPorts extends StewardlessPorts {
 interface Reader {
   readonly program: DeploymentName;
   readonly feed: RouteFeed;
-  readonly bell: Bell;
+  readonly notifier: Notifier;
   /** Names of the deployments whose routes the reader has. */
   readonly names: Map<DeploymentId, DeploymentName>;
   /**
    * Deployments from `have`, and leaderless deployments. The node subscribes to each until it gets current
    * endpoints.
    */
-  readonly asked: Set<DeploymentId>;
+  readonly subscribed: Set<DeploymentId>;
   /** Leaderless deployments whose lines the reader has not yet been given. */
   readonly awaited: Set<DeploymentId>;
   readonly waits: Set<{ readonly n: number; readonly end: () => void }>;
@@ -61,18 +61,18 @@ interface Reader {
 export class Routes {
   readonly #ports: RoutesPorts;
   readonly #readers = new Map<number, Reader>();
-  readonly #heardAt: number;
+  readonly #graceEndsAt: number;
   #lastStream: number;
-  #ending: Problem | undefined;
+  #closeReason: Problem | undefined;
 
   constructor(ports: RoutesPorts) {
     this.#ports = ports;
-    this.#heardAt = ports.clock.now() + hearingMs;
+    this.#graceEndsAt = ports.clock.now() + startupGraceMs;
     // Start from the clock, so that an ack meant for an earlier agent run is unlikely to match a stream of
     // this one.
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
     ports.following.listenLast((followed) => this.#changed(followed));
-    ports.following.doubtAbsenceOf((deployment) => this.#isDoubted(deployment));
+    ports.following.doubtAbsenceOf((deployment) => this.#isAbsenceUncertain(deployment));
   }
 
   get size(): number {
@@ -91,17 +91,17 @@ export class Routes {
       left.abort();
       signal.removeEventListener("abort", leave);
       this.#readers.delete(stream);
-      for (const deployment of reader.asked) following.unfollow(deployment);
+      for (const deployment of reader.subscribed) following.unfollow(deployment);
       for (const { end } of reader.waits) end();
     };
     const reader: Reader = {
-      ...{ program, names, leave, asked: new Set(names.keys()), awaited: new Set(), waits: new Set() },
+      ...{ program, names, leave, subscribed: new Set(names.keys()), awaited: new Set(), waits: new Set() },
       feed: new RouteFeed(have, stream * numbersPerStream + 1),
-      bell: new Bell(left.signal),
+      notifier: new Notifier(left.signal),
     };
     this.#readers.set(stream, reader);
-    for (const deployment of reader.asked) following.follow(deployment);
-    this.#showAll([reader]);
+    for (const deployment of reader.subscribed) following.follow(deployment);
+    this.#updateAllRoutes([reader]);
     signal.addEventListener("abort", leave);
     if (signal.aborted) leave();
     return this.#lines(reader, left.signal);
@@ -111,7 +111,7 @@ export class Routes {
    * Acknowledges line `n`. Returns false if no open stream of the program has sent that line. An undefined
    * `program` matches any program.
    */
-  took(n: number, program: DeploymentName | undefined): boolean {
+  ack(n: number, program: DeploymentName | undefined): boolean {
     const reader = this.#readers.get(Math.floor(n / numbersPerStream));
     if (reader === undefined || (program ?? reader.program) !== reader.program) return false;
     if (!reader.feed.took(n)) return false;
@@ -121,11 +121,11 @@ export class Routes {
 
   /** Recomputes the routes, so that replicas of a dead node are removed before their cohorts report it. */
   fleetChanged(): void {
-    if (this.#readers.size > 0) this.#showAll([...this.#readers.values()]);
+    if (this.#readers.size > 0) this.#updateAllRoutes([...this.#readers.values()]);
   }
 
-  close(ending: Problem): void {
-    this.#ending = ending;
+  close(closeReason: Problem): void {
+    this.#closeReason = closeReason;
     for (const { leave } of this.#readers.values()) leave();
   }
 
@@ -133,26 +133,26 @@ export class Routes {
    * Returns true if a reader has the deployment's route, and too many of the nodes that would know the
    * deployment are down to trust its absence.
    */
-  #isDoubted(deployment: DeploymentId): boolean {
+  #isAbsenceUncertain(deployment: DeploymentId): boolean {
     const { membership } = this.#ports;
-    if (![...this.#readers.values()].some(({ asked }) => asked.has(deployment))) return false;
+    if (![...this.#readers.values()].some(({ subscribed }) => subscribed.has(deployment))) return false;
     const alive = membership.members().flatMap(({ id, status }) => (status === "alive" ? [id] : []));
-    return lackingWitnesses(membership, deployment, alive).length > 0;
+    return missingDirectoryNodes(membership, deployment, alive).length > 0;
   }
 
-  #showAll(readers: readonly Reader[]): void {
+  #updateAllRoutes(readers: readonly Reader[]): void {
     const machines = this.#machines();
     for (const followed of this.#ports.following.all())
-      for (const reader of readers) this.#show(reader, followed, machines);
+      for (const reader of readers) this.#updateRoute(reader, followed, machines);
   }
 
   #changed(followed: Followed): Promise<void> | undefined {
     if (this.#readers.size === 0) return undefined;
     const machines = this.#machines();
     const waits = [...this.#readers.values()].flatMap((reader) => {
-      const name = this.#show(reader, followed, machines);
+      const name = this.#updateRoute(reader, followed, machines);
       const n = name === undefined ? undefined : reader.feed.owed(name);
-      return n === undefined ? [] : [this.#taken(reader, n)];
+      return n === undefined ? [] : [this.#waitForAck(reader, n)];
     });
     return waits.length === 0 ? undefined : Promise.all(waits).then(() => {});
   }
@@ -161,9 +161,9 @@ export class Routes {
    * Updates the reader's route for a deployment. Returns the route's name, or undefined if there is nothing
    * to update.
    */
-  #show(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
+  #updateRoute(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
     const { deployment, endpoints, isFresh } = followed;
-    if (isFresh && reader.asked.delete(deployment)) this.#ports.following.unfollow(deployment);
+    if (isFresh && reader.subscribed.delete(deployment)) this.#ports.following.unfollow(deployment);
     // The deployment's state is unknown, so the reader keeps its current route.
     if (endpoints === undefined && !isFresh) return undefined;
     reader.awaited.delete(deployment);
@@ -173,7 +173,7 @@ export class Routes {
     if (route === undefined) reader.names.delete(deployment);
     else reader.names.set(deployment, name);
     reader.feed.set(name, route);
-    reader.bell.ring();
+    reader.notifier.notify();
     return name;
   }
 
@@ -206,7 +206,7 @@ export class Routes {
     return new Map(members.map((member) => [member.id, { name: member.name, isUp: isUp(member) }]));
   }
 
-  async #taken({ program, feed, waits }: Reader, n: number): Promise<void> {
+  async #waitForAck({ program, feed, waits }: Reader, n: number): Promise<void> {
     const { clock, logger } = this.#ports;
     await new Promise<void>((resolve) => {
       const cancel = clock.at(clock.now() + tookMs, () => {
@@ -226,28 +226,28 @@ export class Routes {
 
   /**
    * Subscribes to the deployments that no leader has announced. Returns a function that is true once the
-   * reader has their lines, or after `surveyMs`.
+   * reader has their lines, or after `discoveryTimeoutMs`.
    */
-  #survey(reader: Reader, left: AbortSignal): () => boolean {
+  #discoverLeaderless(reader: Reader, left: AbortSignal): () => boolean {
     const { clock, following } = this.#ports;
-    const endAt = clock.now() + surveyMs;
+    const endAt = clock.now() + discoveryTimeoutMs;
     let isOver = false;
     // By now, remembered machines that this node has not reached since it started count as dead.
-    this.#showAll([reader]);
+    this.#updateAllRoutes([reader]);
     void (async () => {
-      for await (const name of untoldOf(this.#ports, reader.program)) {
+      for await (const name of unannouncedDeployments(this.#ports, reader.program)) {
         if (left.aborted) return;
         const deployment = idOfName(name);
-        if (reader.asked.has(deployment)) continue;
+        if (reader.subscribed.has(deployment)) continue;
         reader.names.set(deployment, name);
-        reader.asked.add(deployment);
+        reader.subscribed.add(deployment);
         reader.awaited.add(deployment);
         following.follow(deployment);
         const followed = following.current(deployment);
-        if (followed !== undefined) this.#show(reader, followed, this.#machines());
+        if (followed !== undefined) this.#updateRoute(reader, followed, this.#machines());
       }
       isOver = true;
-      reader.bell.ring();
+      reader.notifier.notify();
     })();
     return () => clock.now() >= endAt || (isOver && reader.awaited.size === 0);
   }
@@ -256,16 +256,17 @@ export class Routes {
     const { clock, following, membership } = this.#ports;
     let beatAt = clock.now();
     let unsureText: string | undefined;
-    let isSurveyed: (() => boolean) | undefined;
+    let isDiscoveryDone: (() => boolean) | undefined;
     try {
       while (!left.aborted) {
-        if (membership.isSettled && clock.now() >= this.#heardAt) isSurveyed ??= this.#survey(reader, left);
+        if (membership.isSettled && clock.now() >= this.#graceEndsAt)
+          isDiscoveryDone ??= this.#discoverLeaderless(reader, left);
         const lines: WatchLine[] = [...reader.feed.take()];
         const isBeatDue = clock.now() >= beatAt;
         if (isBeatDue || unsureText === undefined) {
           const doubted = [...reader.names].filter(([id]) => following.current(id)?.isFresh !== true);
           const unsure = doubted.map(([, name]) => name).toSorted();
-          if (unsureText === undefined ? isSurveyed?.() === true : unsure.join() !== unsureText) {
+          if (unsureText === undefined ? isDiscoveryDone?.() === true : unsure.join() !== unsureText) {
             unsureText = unsure.join();
             lines.push({ synced: true, unsure });
           }
@@ -276,12 +277,12 @@ export class Routes {
         }
         if (lines.length > 0) yield lines;
         else {
-          const cancel = clock.at(beatAt, () => reader.bell.ring());
-          await reader.bell.rung();
+          const cancel = clock.at(beatAt, () => reader.notifier.notify());
+          await reader.notifier.wait();
           cancel();
         }
       }
-      if (this.#ending !== undefined) throw new ProblemError(this.#ending);
+      if (this.#closeReason !== undefined) throw new ProblemError(this.#closeReason);
     } finally {
       reader.leave();
     }

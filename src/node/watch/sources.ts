@@ -18,14 +18,14 @@ import { frameMs, type Frame, type StatusPublisher } from "./own-bulletins.ts";
 const openTimeoutMs = 1_000;
 const reopenPauseMs = 500;
 /** Idle timeout. A stream can break silently while other nodes still reach its source. */
-const silenceMs = 2.5 * frameMs;
+const idleTimeoutMs = 2.5 * frameMs;
 
-export interface SourcesPorts {
+export interface StatusSubscriberPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
   readonly membership: Pick<Membership, "members">;
-  readonly own: StatusPublisher;
+  readonly publisher: StatusPublisher;
   readonly feed: (input: WatchInput) => void;
 }
 
@@ -33,16 +33,16 @@ export function isUp({ status }: MemberRecord): boolean {
   return status === "alive" || status === "suspect";
 }
 
-export class Sources {
-  readonly #ports: SourcesPorts;
+export class StatusSubscriber {
+  readonly #ports: StatusSubscriberPorts;
   readonly #followed = new Map<NodeId, AbortController>();
 
-  constructor(ports: SourcesPorts) {
+  constructor(ports: StatusSubscriberPorts) {
     this.#ports = ports;
   }
 
   /** Opens the missing streams, and closes those of nodes that are gone. */
-  look(): void {
+  reconcile(): void {
     const { membership, peers, feed } = this.#ports;
     const others = membership.members().filter((member) => member.id !== peers.self && isUp(member));
     const wanted = new Set([peers.self, ...others.map(({ id }) => id)]);
@@ -69,13 +69,13 @@ export class Sources {
   }
 
   async #follow(node: NodeId, signal: AbortSignal): Promise<void> {
-    const { clock, logger, peers, own, feed } = this.#ports;
+    const { clock, logger, peers, publisher, feed } = this.#ports;
     while (!signal.aborted) {
       const attempt = new AbortController();
       const end = (): void => attempt.abort();
       signal.addEventListener("abort", end, { once: true });
       try {
-        const frames = node === peers.self ? own.frames(node, attempt) : this.#framesOf(node, attempt);
+        const frames = node === peers.self ? publisher.frames(node, attempt) : this.#framesOf(node, attempt);
         for await (const { isWhole, ...news } of frames)
           if (!attempt.signal.aborted)
             feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news });
@@ -94,12 +94,13 @@ export class Sources {
     const duplex = await peers.open(node, statusUpdatesMethod, {}, openTimeoutMs);
     if (attempt.signal.aborted) return duplex.abort();
     attempt.signal.addEventListener("abort", () => duplex.abort(), { once: true });
-    const watchSilence = () => clock.at(clock.now() + silenceMs + peers.leewayMs, () => attempt.abort());
-    let cancel = watchSilence();
+    const startIdleTimer = () =>
+      clock.at(clock.now() + idleTimeoutMs + peers.leewayMs, () => attempt.abort());
+    let cancel = startIdleTimer();
     try {
       for await (const message of new MessageStream(duplex).messages()) {
         cancel();
-        cancel = watchSilence();
+        cancel = startIdleTimer();
         yield jsonAs(statusUpdatesFrameSchema, v.parse(v.string(), message));
       }
     } finally {

@@ -10,7 +10,7 @@ import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Following } from "../following/following.ts";
-import { censusOf } from "./inquiries.ts";
+import { listDeploymentNames } from "./inquiries.ts";
 
 export interface StewardlessPorts {
   readonly groups: Pick<Groups, "all">;
@@ -19,25 +19,25 @@ export interface StewardlessPorts {
   readonly following: Pick<Following, "current">;
 }
 
-const lookUpsAtOnce = 32;
+const lookupConcurrency = 32;
 
 /** Yields the deployments that may name the program and that this node does not follow yet. Never rejects. */
-export async function* untoldOf(
+export async function* unannouncedDeployments(
   ports: StewardlessPorts,
   program: DeploymentName,
 ): AsyncGenerator<DeploymentName> {
   const { groups, directory, membership, following } = ports;
-  const isUntold = (name: DeploymentName): boolean =>
+  const isUnannounced = (name: DeploymentName): boolean =>
     following.current(idOfName(name))?.endpoints === undefined;
   const isNamed = ({ programs }: DeploymentSpec): boolean => programs?.[program] !== undefined;
   for (const { state } of groups.all())
-    if (state?.status === "active" && isNamed(state.spec) && isUntold(deploymentName(state.spec)))
+    if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
       yield deploymentName(state.spec);
   // A lookup per deployment is expensive, and every cohort has a leader while all machines are up.
   if (!membership.everybody().some(({ status }) => status === "dead" || status === "suspect")) return;
-  const names = (await censusOf(directory).catch(() => [])).filter(isUntold);
-  for (let at = 0; at < names.length; at += lookUpsAtOnce) {
-    const found = names.slice(at, at + lookUpsAtOnce).map(async (name) => {
+  const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
+  for (let at = 0; at < names.length; at += lookupConcurrency) {
+    const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
       const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
       // The directory record omits a large spec.
       const spec = charter?.declaration?.spec;

@@ -12,7 +12,7 @@ import type { SyncedLine, Versions, WatchLine } from "../../model/watch.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { StoreRoute } from "../stores/store-route.ts";
-import { Round } from "./round.ts";
+import { Poller } from "./round.ts";
 
 export interface ValueLinesPorts {
   readonly clock: Clock;
@@ -20,7 +20,7 @@ export interface ValueLinesPorts {
   readonly stores: Pick<StoreRoute, "charters" | "charterOf" | "read">;
 }
 
-interface Seat {
+interface ValueReader {
   /** Undefined means all namespaces. */
   readonly namespaces: readonly string[] | undefined;
   readonly feed: ValueFeed;
@@ -34,45 +34,49 @@ interface Seat {
 /** `group` is the cohort whose leader confirmed this state. */
 type Seen = StoreState & { readonly group?: GroupId };
 
-const lookMs = 1_000;
-const restMs = 50;
+const pollIntervalMs = 1_000;
+const minPauseMs = 50;
 
 export class ValueLines {
   readonly #ports: ValueLinesPorts;
-  readonly #seats = new Set<Seat>();
-  readonly #round: Round;
+  readonly #readers = new Set<ValueReader>();
+  readonly #poller: Poller;
   /** State from the last poll, so that polling an unchanged store costs the same for any number of keys. */
   #seen: ReadonlyMap<string, Seen> = new Map();
 
   constructor(ports: ValueLinesPorts) {
     this.#ports = ports;
-    this.#round = new Round(ports, { everyMs: lookMs, restMs, look: async () => this.#look() });
+    this.#poller = new Poller(ports, {
+      intervalMs: pollIntervalMs,
+      minPauseMs,
+      poll: async () => this.#poll(),
+    });
   }
 
   /**
    * Merges value lines into `others`, and ends when `others` does. The `synced` line is delayed until the
    * initial values have been sent.
    */
-  async *among(
+  async *mergeInto(
     others: AsyncGenerator<readonly WatchLine[]>,
     {
       namespaces,
       have,
       signal,
-    }: Pick<Seat, "namespaces"> & { readonly have: Versions; readonly signal: AbortSignal },
+    }: Pick<ValueReader, "namespaces"> & { readonly have: Versions; readonly signal: AbortSignal },
   ): AsyncGenerator<readonly WatchLine[]> {
     const feed = new ValueFeed(have, (namespace) => namespaces?.includes(namespace) ?? true);
-    const seat: Seat = { namespaces, feed, states: undefined, wake: () => {} };
+    const reader: ValueReader = { namespaces, feed, states: undefined, wake: () => {} };
     const leave = (): void => {
-      this.#seats.delete(seat);
-      this.#round.wanted(this.#seats.size > 0);
+      this.#readers.delete(reader);
+      this.#poller.setEnabled(this.#readers.size > 0);
     };
     signal.addEventListener("abort", leave, { once: true });
-    this.#seats.add(seat);
-    this.#round.soon();
-    this.#round.wanted(true);
+    this.#readers.add(reader);
+    this.#poller.trigger();
+    this.#poller.setEnabled(true);
     try {
-      yield* mixed(others, seat);
+      yield* mergeLines(others, reader);
     } finally {
       signal.removeEventListener("abort", leave);
       leave();
@@ -81,26 +85,26 @@ export class ValueLines {
     }
   }
 
-  async #look(): Promise<void> {
-    const seats = [...this.#seats];
+  async #poll(): Promise<void> {
+    const readers = [...this.#readers];
     const scopes = new Set(
-      seats.flatMap(({ namespaces }): readonly (string | undefined)[] => namespaces ?? [undefined]),
+      readers.flatMap(({ namespaces }): readonly (string | undefined)[] => namespaces ?? [undefined]),
     );
     const asked = scopes.has(undefined) ? [undefined] : [...scopes];
     const listed = (await Promise.all(asked.map((one) => this.#ports.stores.charters(one)))).flat();
     // The list may miss a store whose directory nodes are unresponsive, so also query each store that a
     // reader has by name.
     const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
-    const names = new Set([...charters.keys(), ...seats.flatMap(({ feed }) => feed.stores)]);
+    const names = new Set([...charters.keys(), ...readers.flatMap(({ feed }) => feed.stores)]);
     const states = await Promise.all(
       [...names].map(async (name) => [name, await this.#stateOf(name, charters.get(name))] as const),
     );
     this.#seen = new Map(states);
-    for (const seat of seats) {
+    for (const reader of readers) {
       const sees = (name: string): boolean =>
-        seat.namespaces?.some((one) => name.startsWith(`${one}/`)) ?? true;
-      seat.states = new Map(states.filter(([name]) => sees(name)));
-      seat.wake();
+        reader.namespaces?.some((one) => name.startsWith(`${one}/`)) ?? true;
+      reader.states = new Map(states.filter(([name]) => sees(name)));
+      reader.wake();
     }
   }
 
@@ -111,10 +115,10 @@ export class ValueLines {
     // Right after a recovery, the list may still name the previous cohort.
     const isSame = listed !== undefined && listed.group === seen?.group;
     const charter = isSame ? ok(listed) : await stores.charterOf({ namespace, name });
-    if (!charter.ok) return unread(charter.error);
+    if (!charter.ok) return unreadableState(charter.error);
     const selection = { withContents: false, ...(isSame && { unlessVersion: seen.version }) };
     const found = await stores.read(charter.value, selection, true);
-    if (!found.ok) return unread(found.error);
+    if (!found.ok) return unreadableState(found.error);
     const { state, freshness } = found.value;
     if (freshness.source !== "steward") return { ...state, isSure: false };
     return isSame && state.version === seen.version
@@ -123,37 +127,37 @@ export class ValueLines {
   }
 }
 
-function unread({ code }: Problem): StoreState {
+function unreadableState({ code }: Problem): StoreState {
   return { isSure: code === "not-found", version: 0, values: [] };
 }
 
-async function* mixed(
+async function* mergeLines(
   others: AsyncIterator<readonly WatchLine[]>,
-  seat: Seat,
+  reader: ValueReader,
 ): AsyncGenerator<readonly WatchLine[]> {
   let next = others.next();
-  let taken: Seat["states"];
+  let taken: ValueReader["states"];
   let synced: SyncedLine | undefined;
-  let told = "";
+  let lastSynced = "";
   for (;;) {
-    const looked = new Promise<undefined>((resolve) => {
-      seat.wake = () => resolve(undefined);
-      if (seat.states !== taken) seat.wake();
+    const polled = new Promise<undefined>((resolve) => {
+      reader.wake = () => resolve(undefined);
+      if (reader.states !== taken) reader.wake();
     });
-    const batch = await Promise.race([next, looked]);
+    const batch = await Promise.race([next, polled]);
     if (batch?.done === true) return;
     const lines: WatchLine[] = [];
     for (const line of batch?.value ?? [])
       if ("synced" in line) synced = line;
       else lines.push(line);
-    if (seat.states !== taken)
-      for (const [store, state] of seat.states ?? [])
-        if (state !== taken?.get(store)) lines.push(...seat.feed.take(store, state));
-    taken = seat.states;
+    if (reader.states !== taken)
+      for (const [store, state] of reader.states ?? [])
+        if (state !== taken?.get(store)) lines.push(...reader.feed.take(store, state));
+    taken = reader.states;
     const unsureStores = [...(taken ?? [])].flatMap(([store, { isSure }]) => (isSure ? [] : [store])).sort();
     const line = synced && taken && { ...synced, unsureStores };
-    if (line !== undefined && JSON.stringify(line) !== told) {
-      told = JSON.stringify(line);
+    if (line !== undefined && JSON.stringify(line) !== lastSynced) {
+      lastSynced = JSON.stringify(line);
       lines.push(line);
     }
     if (lines.length > 0) yield lines;

@@ -9,13 +9,16 @@ import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { usualWatchKinds, type WatchLine } from "../../model/watch.ts";
 import type { Group } from "../cohorts/group.ts";
-import { Audience, type AudiencePorts } from "./audience.ts";
+import { WatchDriver, type WatchDriverPorts } from "./audience.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./own-bulletins.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
 
 export const readersMax = 100;
 
-export type WatchingPorts = StatusPublisherPorts & RoutesPorts & ValueLinesPorts & Omit<AudiencePorts, "own">;
+export type WatchingPorts = StatusPublisherPorts &
+  RoutesPorts &
+  ValueLinesPorts &
+  Omit<WatchDriverPorts, "publisher">;
 
 const stopping: Problem = {
   code: "stopping",
@@ -25,24 +28,24 @@ const stopping: Problem = {
 
 export class Watching implements WatchApi {
   readonly #ports: WatchingPorts;
-  readonly #own: StatusPublisher;
+  readonly #publisher: StatusPublisher;
   readonly #routes: Routes;
   readonly #values: ValueLines;
   /** Undefined while this node has no readers. */
-  #audience: Audience | undefined;
+  #driver: WatchDriver | undefined;
   #isClosed = false;
 
   constructor(ports: WatchingPorts) {
     this.#ports = ports;
     this.#routes = new Routes(ports);
-    this.#own = new StatusPublisher(ports);
+    this.#publisher = new StatusPublisher(ports);
     this.#values = new ValueLines(ports);
   }
 
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
     const { kinds = usualWatchKinds, namespace, within, have = {}, tail, signal } = query;
     if (this.#isClosed) return refused(stopping);
-    if ((this.#audience?.size ?? 0) >= readersMax)
+    if ((this.#driver?.size ?? 0) >= readersMax)
       return refused({
         code: "too-many-requests",
         message: `this node already serves ${readersMax} watch streams`,
@@ -50,18 +53,18 @@ export class Watching implements WatchApi {
       });
     const namespaces =
       namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
-    const audience = (this.#audience ??= new Audience({ ...this.#ports, own: this.#own }));
-    const reader = audience.join({ kinds, namespaces, have, tail });
+    const driver = (this.#driver ??= new WatchDriver({ ...this.#ports, publisher: this.#publisher }));
+    const reader = driver.join({ kinds, namespaces, have, tail });
     const leave = (): void => {
       signal.removeEventListener("abort", leave);
-      audience.leave(reader);
-      if (audience.size === 0 && this.#audience === audience) this.#audience = undefined;
+      driver.leave(reader);
+      if (driver.size === 0 && this.#driver === driver) this.#driver = undefined;
     };
     signal.addEventListener("abort", leave);
     if (signal.aborted) leave();
-    const lines = this.#lines(audience, reader, leave);
+    const lines = this.#lines(driver, reader, leave);
     if (!kinds.includes("value")) return ok(lines);
-    return ok(this.#values.among(lines, { namespaces, have: have.value ?? {}, signal }));
+    return ok(this.#values.mergeInto(lines, { namespaces, have: have.value ?? {}, signal }));
   }
 
   /** Route readers have a separate limit, so that dashboards cannot lock out an ingress. */
@@ -75,40 +78,40 @@ export class Watching implements WatchApi {
     });
   }
 
-  took(n: number, program: string | undefined): boolean {
-    return this.#routes.took(n, program);
+  ack(n: number, program: string | undefined): boolean {
+    return this.#routes.ack(n, program);
   }
 
   /** Called when the cohort's state or this node's role in it may have changed. */
   stepped(group: Group): void {
-    this.#own.stepped(group);
+    this.#publisher.stepped(group);
   }
 
   /** `isOfWork` is true if only the free capacity of a machine has changed. */
   fleetChanged(isOfWork: boolean): void {
-    if (!isOfWork) this.#own.fleetChanged();
+    if (!isOfWork) this.#publisher.fleetChanged();
     if (!isOfWork) this.#routes.fleetChanged();
-    this.#audience?.fleetChanged(isOfWork);
+    this.#driver?.fleetChanged(isOfWork);
   }
 
   namespacesChanged(): void {
-    this.#audience?.namespacesChanged();
+    this.#driver?.namespacesChanged();
   }
 
   close(): void {
     this.#isClosed = true;
     this.#routes.close(stopping);
-    this.#audience?.close();
-    this.#own.close();
+    this.#driver?.close();
+    this.#publisher.close();
   }
 
   async *#lines(
-    audience: Audience,
+    driver: WatchDriver,
     reader: ReaderId,
     leave: () => void,
   ): AsyncGenerator<readonly WatchLine[]> {
     try {
-      for (let lines = await audience.next(reader); lines !== undefined; lines = await audience.next(reader))
+      for (let lines = await driver.next(reader); lines !== undefined; lines = await driver.next(reader))
         yield lines;
       if (this.#isClosed) throw new ProblemError(stopping);
     } finally {

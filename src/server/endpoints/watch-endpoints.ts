@@ -141,8 +141,8 @@ function ackEndpoint<const Path extends string>(path: Path, summary: string) {
     takes: body(closedObject({ n: whole(0, Number.MAX_SAFE_INTEGER) })),
     answer: json("took"),
     handle: ({ api, caller, given: { n } }) => {
-      if (hasRole(caller, "operator")) return { isKnown: api.watch.took(n, undefined) };
-      return { isKnown: caller.program !== undefined && api.watch.took(n, caller.program.deployment) };
+      if (hasRole(caller, "operator")) return { isKnown: api.watch.ack(n, undefined) };
+      return { isKnown: caller.program !== undefined && api.watch.ack(n, caller.program.deployment) };
     },
   });
 }

@@ -91,7 +91,7 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
     // The endpoint already limits a caller to its own program. A deployment that names a program shares its
     // routes with it, across namespaces.
     routes: (query) => api.routes(query),
-    took: (n, program) => api.took(n, program),
+    ack: (n, program) => api.ack(n, program),
   };
 }
 

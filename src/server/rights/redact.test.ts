@@ -18,7 +18,7 @@ import { takenPortsProblem } from "../../model/network/port-claims.ts";
 import type { PlacementRequest } from "../../model/placement.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instance-probes.ts";
-import { KeptRooms } from "../../node/promises/kept-rooms.ts";
+import { Reservations } from "../../node/promises/kept-rooms.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { otherDeployment, redacted } from "./redact.ts";
 
@@ -100,7 +100,7 @@ test.each([
 test("the cause of a preemption hides another namespace's deployment", () => {
   const reasons: string[] = [];
   const record = (_promises: unknown, reason: string): void => void reasons.push(reason);
-  const rooms = new KeptRooms({ clock, withdraw: record, giveBack: record, changed: () => undefined });
+  const rooms = new Reservations({ clock, withdraw: record, giveBack: record, changed: () => undefined });
   rooms.keep({ ...simulatedTerms(1, 0, "always"), namespace: "bank", name: "vault" }, [foreign]);
   expect(reasons.map(shown)).toEqual([`made room for ${otherDeployment}, which is more important`]);
 });

@@ -12,7 +12,7 @@ import { methods } from "../../../wire/calls.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Membership } from "../../fleet/membership.ts";
 import type { Network } from "../../network/network.ts";
-import { askMembers, askTimeoutMs } from "../../peers/ask-members.ts";
+import { queryMembers, queryTimeoutMs } from "../../peers/ask-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { takenPorts } from "../../promises/offers.ts";
 import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
@@ -93,11 +93,11 @@ export class TakenPorts {
     const takenAt = async (node: NodeId): Promise<readonly PortHolder[]> =>
       node === peers.self
         ? this.#takenHere(ports)
-        : (await peers.call(node, methods.portHolders, { ports }, askTimeoutMs)).taken;
+        : (await peers.call(node, methods.portHolders, { ports }, queryTimeoutMs)).taken;
     const members = membership
       .everybody()
       .filter(({ meta }) => !isBehind(meta.protocolVersions[1], portHoldersSince));
-    const { answers } = await askMembers(members, async ({ id, name }) =>
+    const { answers } = await queryMembers(members, async ({ id, name }) =>
       (await takenAt(id))
         .filter(({ holder }) => holder.split(",")[0] !== deploymentName(key))
         .map((taken) => ({ ...taken, holder: `${taken.holder} on ${name}` })),

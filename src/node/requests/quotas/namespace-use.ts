@@ -20,13 +20,13 @@ import type { Groups } from "../../cohorts/groups.ts";
 import { nodeNameOf, type FleetView } from "../../cohorts/views.ts";
 import { indexRefOf } from "../../fleet/charter-records.ts";
 import type { Directory } from "../../fleet/directory.ts";
-import { lackingWitnesses, lookUp, type LookUpPorts } from "../look-up.ts";
+import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../look-up.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { isStore } from "../../../model/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/listed-deployment.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
-  readonly groups: LookUpPorts["groups"] & Pick<Groups, "allMade">;
+  readonly groups: LookUpPorts["groups"] & Pick<Groups, "allCreated">;
   readonly directory: Pick<Directory, "lookUp" | "get">;
   readonly fleet: () => Members;
   readonly view: FleetView;
@@ -47,7 +47,7 @@ export type Finding =
 export async function findDemand(ports: NamespaceUsePorts, deployment: DeploymentId): Promise<Finding> {
   const { charter, heard } = await lookUp(ports, deployment);
   if (charter === undefined) {
-    const unreachable = lackingWitnesses(ports.membership, deployment, heard);
+    const unreachable = missingDirectoryNodes(ports.membership, deployment, heard);
     return unreachable.length === 0 ? { kind: "absent" } : { kind: "unknown", unreachable };
   }
   if (charter.deleted) return { kind: "absent" };
@@ -94,14 +94,14 @@ export async function namespaceUse(ports: NamespaceUsePorts, namespace: string):
   const index = indexRefOf(namespace);
   const { entries, heard } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
-  for (const { charter } of await ports.groups.allMade())
+  for (const { charter } of await ports.groups.allCreated())
     if (charter.namespace === namespace && !isStore(charter)) ids.add(charter.deployment);
   const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
   const deployments = findings
     .flatMap((one) => (one.kind === "declared" && one.demand.replicas > 0 ? [useIn(ports, one.demand)] : []))
     .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const unreachable = new Set([
-    ...lackingWitnesses(ports.membership, index.key, heard),
+    ...missingDirectoryNodes(ports.membership, index.key, heard),
     ...findings.flatMap((one) => (one.kind === "unknown" ? one.unreachable : [])),
   ]);
   return {

@@ -22,7 +22,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { Directory } from "../../fleet/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { lookUp } from "../look-up.ts";
-import { OneByOne } from "../one-by-one.ts";
+import { KeyedMutex } from "../one-by-one.ts";
 import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {
@@ -42,7 +42,7 @@ type Written = Outcome<WriteAnswer, Problem>;
 export class QuotaGate {
   readonly #ports: QuotaGatePorts;
   /** Serializes growing changes per namespace. */
-  readonly #growing = new OneByOne();
+  readonly #growing = new KeyedMutex();
 
   constructor(ports: QuotaGatePorts) {
     this.#ports = ports;
@@ -62,7 +62,7 @@ export class QuotaGate {
     const before = finding.kind === "declared" ? useIn(ports, finding.demand) : undefined;
     const writeUnless = async (problem: Problem | undefined): Promise<Written> => {
       const outcome = problem === undefined ? await write() : refused(problem);
-      if (outcome.ok && before === undefined) await this.#enter(key);
+      if (outcome.ok && before === undefined) await this.#confirmIndexed(key);
       return outcome;
     };
     if (!grows(quota, before, wanted))
@@ -98,7 +98,7 @@ export class QuotaGate {
    * Waits until the directory lists a new deployment. Its creation can be acknowledged before the directory
    * nodes and the last voter know of it, and the next request may go to one of those.
    */
-  async #enter(key: DeploymentKey): Promise<void> {
+  async #confirmIndexed(key: DeploymentKey): Promise<void> {
     const { directory, logger } = this.#ports;
     try {
       const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
