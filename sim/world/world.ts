@@ -292,7 +292,7 @@ export class World {
           addresses: () => [node.address.replace(/:\d+$/, "")],
           lookUp: async () => undefined,
           isLinked: () => true,
-          askGateways: () => undefined,
+          probeGateways: () => undefined,
         },
         connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
         volumes: node.volumes,

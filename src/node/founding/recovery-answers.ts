@@ -20,7 +20,7 @@ export interface RecoveryQueryPorts extends RecoverCohortPorts {
   readonly book: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
   readonly machineNetwork: {
     readonly isLinked: (addresses: readonly string[]) => boolean;
-    readonly askGateways: () => void;
+    readonly probeGateways: () => void;
   };
   readonly membership: Pick<Membership, "everybody" | "isSettled">;
   readonly transport: Pick<Transport, "addresses">;

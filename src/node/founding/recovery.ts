@@ -122,7 +122,7 @@ export class Recovery {
         return void peers.call(steward, methods.change, request, queryTimeoutMs).catch(() => undefined);
       }
       case "probe-gateways":
-        return machineNetwork.askGateways();
+        return machineNetwork.probeGateways();
       case "may-lead":
         return reply(this.#elected, effect.request, effect.mayLead);
       case "refuse":

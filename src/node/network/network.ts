@@ -55,7 +55,7 @@ export interface MachineNetwork {
   /** Resolves a host name to an IP address. Returns undefined if it has none. */
   readonly lookUp: (host: string) => Promise<string | undefined>;
   /** Starts a probe of the default gateways. The result is available a few seconds later. */
-  readonly askGateways: () => void;
+  readonly probeGateways: () => void;
   /** Returns false if the link with these addresses is down or the default gateway does not respond. */
   readonly isLinked: (addresses: readonly string[]) => boolean;
 }

@@ -58,5 +58,5 @@ export const machineNetwork = {
   addresses,
   lookUp,
   isLinked: (own: readonly string[]): boolean => isLinked(own) && !areGatewaysUnresponsive(),
-  askGateways: (): void => probeGateways(openNetworkCalls()),
+  probeGateways: (): void => probeGateways(openNetworkCalls()),
 };
