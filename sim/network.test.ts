@@ -233,10 +233,10 @@ test("a node whose replicas are unreachable is removed from other nodes' service
     const led = (): number => [...routes.services.values()].flatMap(({ replicas }) => replicas).length;
     expect(await world.until(() => led() === 3, 10_000)).toBe(true);
     routes.silent.add(world.node(2).id);
-    routes.waysChanged();
+    routes.pathsChanged();
     expect(await world.until(() => led() === 2, 1_000)).toBe(true);
     routes.silent.clear();
-    routes.waysChanged();
+    routes.pathsChanged();
     expect(await world.until(() => led() === 3, 1_000)).toBe(true);
   } finally {
     await world.close();

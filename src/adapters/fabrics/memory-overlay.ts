@@ -20,7 +20,7 @@ export class MemoryRoutes {
   /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
   /** Callback of the running agent. */
-  waysChanged = (): void => {};
+  pathsChanged = (): void => {};
   /** Simulated disk state: a service keeps its address permanently. */
   readonly addresses = new Map<DeploymentId, string>();
 
@@ -96,7 +96,7 @@ export class MemoryOverlay implements Overlay {
   }
 
   watchWays(changed: () => void): void {
-    this.#routes.waysChanged = changed;
+    this.#routes.pathsChanged = changed;
   }
 
   async measure(): Promise<void> {}

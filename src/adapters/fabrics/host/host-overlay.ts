@@ -276,7 +276,7 @@ export class HostOverlay implements Overlay {
       space: space.number,
       offload: new OffloadWorkaround({ clock, log, within: (open) => space.within(open) }),
       tunnel: new Tunnel(
-        { clock, log, machine: machineSide, fabric: space, waysChanged: () => this.#pathsChanged() },
+        { clock, log, machine: machineSide, fabric: space, pathsChanged: () => this.#pathsChanged() },
         {
           ...tunnelDefaults,
           table: this.#tables.tunnel,

@@ -49,7 +49,7 @@ export interface TunnelPorts {
   readonly machine: MachineSide;
   readonly fabric: FabricSide;
   /** Called when a peer becomes unresponsive or recovers. */
-  readonly waysChanged?: () => void;
+  readonly pathsChanged?: () => void;
 }
 
 export interface MachineSide extends NetfilterAccess {
@@ -127,7 +127,7 @@ export class Tunnel {
   #isClosed = false;
 
   constructor(ports: TunnelPorts, options: TunnelOptions) {
-    const { clock, log, machine, fabric, waysChanged = () => {} } = ports;
+    const { clock, log, machine, fabric, pathsChanged = () => {} } = ports;
     this.#clock = clock;
     this.#options = options;
     this.#machine = machine.openNetlink(netlinkFamily.route);
@@ -142,7 +142,7 @@ export class Tunnel {
     this.#filter = new MemberFilter(ports, options.table);
     this.#watch = new TableWatch(clock, (open) => fabric.within(open));
     this.#paths = new PeerPaths({ clock, machine: this.#machine, within: (open) => fabric.within(open) });
-    this.#peers = new PeerTable(this.#paths, waysChanged);
+    this.#peers = new PeerTable(this.#paths, pathsChanged);
     this.#discovery = new PeerDiscovery(
       { clock, log, paths: this.#paths, peers: this.#peers },
       {
