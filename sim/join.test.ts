@@ -74,7 +74,7 @@ test("a node that reaches no peer still lists the members of its fleet", async (
   const [self] = a.members();
   const gone = { ...defined(self, "itself"), id: "d".repeat(32), name: "d", addresses: ["d:7"] };
   await a.resume([gone], [], []);
-  const known = (): readonly string[] => a.everybody().map(({ name, status }) => `${name} ${status}`);
+  const known = (): readonly string[] => a.allKnownMembers().map(({ name, status }) => `${name} ${status}`);
   expect(known()).toEqual(["a alive", "d suspect"]);
   const meeting = met(a, "b");
   const b = await startNode(network, "b");

@@ -19,7 +19,7 @@ import type { Peers } from "../peers/peers.ts";
 import type { Membership } from "./membership.ts";
 
 export interface FleetInvitesPorts {
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
@@ -61,7 +61,7 @@ export class FleetInvites {
 
   async list(): Promise<InvitesView> {
     const { membership } = this.#ports;
-    const { answers, unreachable } = await queryMembers(membership.everybody(), async ({ id, name }) =>
+    const { answers, unreachable } = await queryMembers(membership.allKnownMembers(), async ({ id, name }) =>
       (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
     );
     return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
@@ -72,7 +72,7 @@ export class FleetInvites {
     const { membership, peers, clock, book: promiseTable } = this.#ports;
     const invite = await this.#find(wanted);
     await promiseTable.revoke(invite, clock.wallMs());
-    const others = membership.everybody().filter(({ id }) => id !== peers.self);
+    const others = membership.allKnownMembers().filter(({ id }) => id !== peers.self);
     const { unreachable } = await queryMembers(others, ({ id }) =>
       peers.call(id, methods.takeBackInvite, invite, queryTimeoutMs),
     );
@@ -84,7 +84,7 @@ export class FleetInvites {
     const isIn = (list: readonly ExpiringInvite[]): boolean => list.some((one) => one.id === id);
     if (isIn(await promiseTable.revoked())) return true;
     const others = membership
-      .everybody()
+      .allKnownMembers()
       .filter((one) => one.id !== peers.self && one.status === "alive")
       // The invite ID selects the members to query, so every member queries the same ones for a given invite.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));

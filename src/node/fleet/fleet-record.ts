@@ -155,7 +155,7 @@ export class FleetRecord<K extends RecordKind> {
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
-    const result = await queryMembers(this.#ports.membership.everybody(), ({ id }) =>
+    const result = await queryMembers(this.#ports.membership.allKnownMembers(), ({ id }) =>
       this.#exchange(id, entries, broadcastTimeoutMs),
     );
     return [...result.unreachable, ...this.#longLost.names()].toSorted();
@@ -169,7 +169,7 @@ export class FleetRecord<K extends RecordKind> {
   /** Returns the directory nodes among the live nodes, the nearest first. */
   #directoryNodes(): readonly NodeId[] {
     const live = this.#ports.membership
-      .everybody()
+      .allKnownMembers()
       .filter(({ status }) => status === "alive" || status === "suspect");
     return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
   }
@@ -227,7 +227,7 @@ export class FleetRecord<K extends RecordKind> {
     if (!this.hasCaughtUp || directoryNode === undefined || !(await this.#compare(directoryNode)))
       await this.read();
     const isCutOff =
-      directoryNode === undefined && membership.everybody().some(({ status }) => status === "dead");
+      directoryNode === undefined && membership.allKnownMembers().some(({ status }) => status === "dead");
     return this.hasCaughtUp && !isCutOff ? pollIntervalMs : fastPollIntervalMs;
   }
 

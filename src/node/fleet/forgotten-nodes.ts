@@ -20,7 +20,7 @@ import { nodeToForget } from "./node-to-forget.ts";
 import type { Membership } from "./membership.ts";
 
 export interface ForgottenNodesPorts {
-  readonly membership: Pick<Membership, "everybody" | "knownNodes" | "listen">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -76,7 +76,7 @@ export class ForgottenNodes {
    */
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp } = this.#ports;
-    const known = { members: membership.everybody(), acquaintances: membership.knownNodes() };
+    const known = { members: membership.allKnownMembers(), acquaintances: membership.knownNodes() };
     const found = nodeToForget(wanted, { ...known, forgotten: keyring.forgotten, self: peers.self });
     if (!found.ok) return found;
     const { id, name } = found.value;
@@ -91,7 +91,7 @@ export class ForgottenNodes {
   async #rotateKeys(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
     const staying = membership
-      .everybody()
+      .allKnownMembers()
       .filter(({ id, status }) => status !== "left" && id !== forgotten.id && !keyring.isForgotten(id));
     const alive = staying.filter(({ status }) => status === "alive");
     if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
@@ -227,7 +227,7 @@ export class ForgottenNodes {
     const diverged = new Set<string>();
     for (let turn = 0; ; turn += 1) {
       const all = membership
-        .everybody()
+        .allKnownMembers()
         .filter(
           ({ status, meta }) =>
             status === "alive" &&

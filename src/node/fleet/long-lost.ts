@@ -5,7 +5,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Membership } from "./membership.ts";
 
-export type DroppedMembersSource = Pick<Membership, "everybody" | "knownNodes" | "listen">;
+export type DroppedMembersSource = Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
 
 export class DroppedMembers {
   readonly #membership: DroppedMembersSource;
@@ -23,7 +23,7 @@ export class DroppedMembers {
   }
 
   names(): readonly string[] {
-    const listed = new Set(this.#membership.everybody().map(({ id }) => id));
+    const listed = new Set(this.#membership.allKnownMembers().map(({ id }) => id));
     return this.#membership
       .knownNodes()
       .filter(({ id }) => !listed.has(id) && !this.#leavers.has(id))

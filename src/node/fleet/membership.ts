@@ -126,7 +126,7 @@ export class Membership {
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.#newcomer = new Newcomer({
       ...ports,
-      others: () => this.everybody().filter(({ id }) => id !== options.id),
+      others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
     });
     this.former = new FormerAddresses({
       ...ports,
@@ -243,7 +243,7 @@ export class Membership {
    * Returns all members, plus those from an earlier agent run that gossip has not mentioned since. After a
    * fleet-wide power failure, only the cache shows which machines did not come back.
    */
-  everybody(): readonly MemberRecord[] {
+  allKnownMembers(): readonly MemberRecord[] {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
     const isForgotten = waitedMs > this.#options.membership.forgetAfterMs;
     const cachedOnly = [...this.#remembered.values()]
@@ -264,9 +264,9 @@ export class Membership {
     return this.#ports.clock.now() < at && this.#remembered.size > 0 ? at : Infinity;
   }
 
-  /** Returns one member from `everybody`. */
+  /** Returns one member from `allKnownMembers`. */
   remembered(id: NodeId): MemberRecord | undefined {
-    return this.everybody().find((member) => member.id === id);
+    return this.allKnownMembers().find((member) => member.id === id);
   }
 
   /** Bans these nodes, regardless of gossip and of the member cache. */
@@ -283,7 +283,7 @@ export class Membership {
 
   /** Returns all nodes that may come back, including those that gossip has dropped. */
   knownNodes(): readonly { readonly id: NodeId; readonly name: string }[] {
-    const all = [...this.#met, ...this.everybody().map(({ id, name }) => [id, name] as const)];
+    const all = [...this.#met, ...this.allKnownMembers().map(({ id, name }) => [id, name] as const)];
     return [...new Map(all)].map(([id, name]) => ({ id, name }));
   }
 

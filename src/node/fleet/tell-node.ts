@@ -8,7 +8,7 @@ import type { Peers } from "../peers/peers.ts";
 import type { Membership } from "./membership.ts";
 
 export interface RunOnNodePorts {
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly peers: Peers;
 }
 
@@ -20,7 +20,7 @@ export async function runOnNode<Result>(
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly answer: Result }, Problem>> {
-  const found = findMember(membership.everybody(), wanted);
+  const found = findMember(membership.allKnownMembers(), wanted);
   if (!found.ok) return found;
   const member = found.value;
   try {

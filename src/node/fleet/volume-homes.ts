@@ -34,7 +34,7 @@ export interface VolumeHomesPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  readonly membership: { everybody(): readonly MemberRecord[]; readonly isSettled: boolean };
+  readonly membership: { allKnownMembers(): readonly MemberRecord[]; readonly isSettled: boolean };
 }
 
 const requestTimeoutMs = 300;
@@ -161,7 +161,7 @@ export class VolumeHomes {
   async #isVoid({ volume, node, isMade, isGivenUp }: VolumeHome): Promise<boolean> {
     if (isGivenUp || this.#ports.keyring.isForgotten(node)) return true;
     if (isMade || node === this.#self) return false;
-    const member = this.#ports.membership.everybody().find(({ id }) => id === node);
+    const member = this.#ports.membership.allKnownMembers().find(({ id }) => id === node);
     if (member === undefined || member.status === "dead" || member.status === "left") return true;
     try {
       return !(await this.#ports.peers.call(node, methods.keepsVolume, { volume }, requestTimeoutMs)).isKept;
@@ -172,7 +172,7 @@ export class VolumeHomes {
 
   /** Builds a record that assigns the volume to this node. */
   #here(volume: SharedVolume, epoch: number): VolumeHome {
-    const alive = this.#ports.membership.everybody().filter(({ status }) => status === "alive").length;
+    const alive = this.#ports.membership.allKnownMembers().filter(({ status }) => status === "alive").length;
     return {
       volume,
       node: this.#self,
@@ -184,12 +184,12 @@ export class VolumeHomes {
   }
 
   #seesMajority(): boolean {
-    const fleet = this.#ports.membership.everybody().filter(({ status }) => status !== "left");
+    const fleet = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
     return fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
   }
 
   #nameOf(node: NodeId): string {
-    return this.#ports.membership.everybody().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
+    return this.#ports.membership.allKnownMembers().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
   }
 }
 

@@ -181,7 +181,9 @@ class BootstrapNode {
    * may be gone before the cohort can replace it as a voter.
    */
   #withoutLeaving(nodes: readonly NodeId[]): readonly NodeId[] {
-    const leaving = this.#ports.membership.everybody().filter(({ meta }) => meta.condition === "leaving");
+    const leaving = this.#ports.membership
+      .allKnownMembers()
+      .filter(({ meta }) => meta.condition === "leaving");
     const withoutLeaving = nodes.filter((node) => !leaving.some(({ id }) => id === node));
     return withoutLeaving.length > 0 ? withoutLeaving : nodes;
   }
@@ -267,7 +269,11 @@ class BootstrapNode {
   #problemOf(obstacle: Obstacle): Problem {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
     if (obstacle.kind === "unwitnessed")
-      return unwitnessedProblem(this.#request.spec, obstacle.silent, this.#ports.membership.everybody());
+      return unwitnessedProblem(
+        this.#request.spec,
+        obstacle.silent,
+        this.#ports.membership.allKnownMembers(),
+      );
     if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#volunteers?.failure);
     if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);
     return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#volunteers, "volunteers"));

@@ -22,7 +22,7 @@ export interface RecoveryQueryPorts extends RecoverCohortPorts {
     readonly isLinked: (addresses: readonly string[]) => boolean;
     readonly probeGateways: () => void;
   };
-  readonly membership: Pick<Membership, "everybody" | "isSettled">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
   readonly transport: Pick<Transport, "addresses">;
 }
 

@@ -23,7 +23,7 @@ export interface OfferRequestPorts {
   readonly logger: Logger;
   readonly policy: PlacementPolicy;
   readonly fleet: () => Members;
-  readonly membership: { everybody(): readonly MemberRecord[] };
+  readonly membership: { allKnownMembers(): readonly MemberRecord[] };
 }
 
 export interface OfferResults {
@@ -85,7 +85,7 @@ export async function requestOffers(
   // A published port is occupied on every machine, so waiting for other machines cannot help.
   const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
   const awaited = ports.membership
-    .everybody()
+    .allKnownMembers()
     .map((member) => withEffectiveStatus(member, ports.peers.self))
     .filter(({ id, status }) => !answers.has(id) && (status !== "alive" || first.includes(id)))
     .filter((member) => !isHopeless && wouldFit(member, request));

@@ -11,7 +11,7 @@ import type { Peers } from "../peers/peers.ts";
 
 export interface WitnessPorts {
   readonly peers: Peers;
-  readonly membership: { everybody(): readonly MemberRecord[] };
+  readonly membership: { allKnownMembers(): readonly MemberRecord[] };
 }
 
 const responseTimeoutMs = 400;
@@ -26,7 +26,7 @@ export async function queryWitnesses(
   { peers, membership }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly Testimony[]> {
-  const members = membership.everybody().filter(({ status }) => status !== "left");
+  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const asked = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
   const testimonies = asked.map(async (node): Promise<Testimony> => {
     try {

@@ -36,7 +36,7 @@ export interface MoveRequestsPorts extends PlanningPorts, TargetPorts {
   readonly viewOf: (departure: Departure) => MoveView;
   readonly copier: Pick<VolumeCopier, "sizeOf">;
   readonly entropy: Entropy;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
 }
 
 /** The timeout is long because the source measures the volumes and queries candidate nodes. */
@@ -81,7 +81,7 @@ export class MoveRequests implements MovesApi {
 
   async list(from?: NodeId): Promise<MovesView> {
     const { peers, membership } = this.#ports;
-    const members = membership.everybody().filter(({ id }) => id === (from ?? id));
+    const members = membership.allKnownMembers().filter(({ id }) => id === (from ?? id));
     const { answers, unreachable } = await queryMembers(members, ({ id }) =>
       peers.call(id, methods.moves, {}, askTimeoutMs),
     );
@@ -168,7 +168,7 @@ export class MoveRequests implements MovesApi {
   }
 
   #findTarget(wanted: string): MemberRecord {
-    const members = this.#ports.membership.everybody().filter(({ status }) => status !== "left");
+    const members = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
     const findTarget = calledSo(members, wanted);
     const found =
       findTarget.length > 0
@@ -217,7 +217,7 @@ export class MoveRequests implements MovesApi {
   ): Promise<Move> {
     const { peers, membership } = this.#ports;
     const open = membership
-      .everybody()
+      .allKnownMembers()
       .filter(
         ({ id, status, meta }) => id !== peers.self && status === "alive" && meta.condition === undefined,
       )

@@ -64,7 +64,7 @@ export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> 
   readonly machineNetwork: MachineNetwork;
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
-  readonly membership: Pick<Membership, "everybody" | "isSettled" | "isCutOff" | "cachedMembersDeadAt">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled" | "isCutOff" | "cachedMembersDeadAt">;
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
   readonly book: ListenedFamiliesPorts["book"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
@@ -290,7 +290,10 @@ export class Network {
   overlaps(): readonly Advised[] {
     const { block } = this.#own;
     const own = block === undefined ? [] : [{ id: this.#options.id, block }];
-    return this.#surroundings.problems(this.#ports.membership.everybody(), [...own, ...this.#peers.claims]);
+    return this.#surroundings.problems(this.#ports.membership.allKnownMembers(), [
+      ...own,
+      ...this.#peers.claims,
+    ]);
   }
 
   /**
@@ -411,7 +414,9 @@ export class Network {
     const { clock, membership, namespaces, gossip } = this.#ports;
     const { id } = this.#options;
     this.#isFleetDirty = false;
-    const members = membership.everybody().map((member): MemberRecord => withEffectiveStatus(member, id));
+    const members = membership
+      .allKnownMembers()
+      .map((member): MemberRecord => withEffectiveStatus(member, id));
     // Until membership has settled, this node's view of the fleet is incomplete.
     const hasMet = membership.isSettled;
     this.#recheckAt = hasMet ? membership.cachedMembersDeadAt : clock.now() + firstContactPollMs;

@@ -32,7 +32,7 @@ import type { Peers } from "../peers/peers.ts";
 import { areMutuallyOpen } from "./open-namespaces.ts";
 
 export interface TracesPorts {
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly peers: Peers;
   readonly namespaces: Pick<Namespaces, "open">;
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
@@ -207,7 +207,7 @@ export class Traces {
   }
 
   #members(): readonly MemberRecord[] {
-    return this.#ports.membership.everybody().filter(({ status }) => status !== "left");
+    return this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
   }
 
   #isDead(node: NodeId): boolean {

@@ -113,7 +113,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
-    const unfit = specAcceptanceProblem(spec, this.#ports.membership.everybody());
+    const unfit = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
     const whole = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;

@@ -37,7 +37,7 @@ import { isStore } from "../../model/store.ts";
 export interface FleetRequestsPorts extends UsagePorts {
   readonly membership: Pick<
     Membership,
-    "everybody" | "members" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
+    "allKnownMembers" | "members" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -169,7 +169,7 @@ export class FleetRequests implements FleetApi {
   /** Returns the members without forgotten ones, which membership lists as `left` for a while. */
   #members(): readonly MemberRecord[] {
     const { membership, keyring } = this.#ports;
-    return membership.everybody().filter(({ id }) => !keyring.isForgotten(id));
+    return membership.allKnownMembers().filter(({ id }) => !keyring.isForgotten(id));
   }
 
   async invite(

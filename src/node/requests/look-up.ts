@@ -19,7 +19,7 @@ import type { Groups } from "../cohorts/groups.ts";
 export interface LookUpPorts {
   readonly groups: Pick<Groups, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
 }
 
 /**
@@ -66,7 +66,7 @@ export function missingDirectoryNodes(
   recordKey: string,
   heard: LookedUp["heard"],
 ): readonly string[] {
-  const members = membership.everybody().filter(({ status }) => status !== "left");
+  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const ids = members.map(({ id }) => id).toSorted();
   const witnesses = nearestIds(recordKey, ids, directoryDefaults.guardians);
   const silent = members.filter(({ id }) => witnesses.includes(id) && !heard.includes(id));

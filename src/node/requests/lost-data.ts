@@ -32,7 +32,7 @@ export interface LostDataPorts {
   readonly peers: Peers;
   readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
 }
 
 export interface LostData {
@@ -54,7 +54,7 @@ export async function lostData(
   const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
   const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
   const entered = await dataPlaces.of(deployment);
-  const members = membership.everybody();
+  const members = membership.allKnownMembers();
   const known = calledSo(members, node)[0] ?? members.find(({ id }) => id === node);
   const named = [...entered, ...homes].find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,

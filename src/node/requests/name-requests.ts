@@ -20,7 +20,7 @@ import { areMutuallyOpen } from "../network/open-namespaces.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly following: Pick<Following, "current">;
   readonly namespaces: Pick<Namespaces, "open">;
 }
@@ -55,7 +55,7 @@ export async function resolveName(
       (await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, resolution),
     );
   const { endpoints, isFresh } = known;
-  const nodes = new Map<NodeId, string>(ports.membership.everybody().map((one) => [one.id, one.name]));
+  const nodes = new Map<NodeId, string>(ports.membership.allKnownMembers().map((one) => [one.id, one.name]));
   const nodeOf = new Map(endpoints.replicas.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
   return ok({
     query,

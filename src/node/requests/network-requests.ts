@@ -33,7 +33,7 @@ export interface NetworkRequestsPorts extends TracesPorts {
   /** Undefined if this machine is not part of the fleet network. */
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
-  readonly membership: Pick<Membership, "everybody" | "remembered" | "through">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "remembered" | "through">;
   readonly following: Pick<Following, "current">;
   readonly peers: Peers;
 }
@@ -67,7 +67,7 @@ export class NetworkRequests implements NetworkApi {
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
     const { answers, unreachable } = await queryMembers(
-      membership.everybody(),
+      membership.allKnownMembers(),
       async ({ id, name, addresses }) => {
         const address = addresses[0] === undefined ? {} : { address: addresses[0] };
         if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
@@ -166,7 +166,7 @@ export class NetworkRequests implements NetworkApi {
   /** Returns a problem message for each machine that this agent reaches only through a relay. */
   #relayProblems(): readonly string[] {
     const { membership } = this.#ports;
-    return membership.everybody().flatMap(({ id, name }) => {
+    return membership.allKnownMembers().flatMap(({ id, name }) => {
       const way = membership.through(id);
       return way === undefined
         ? []

@@ -26,7 +26,7 @@ export interface NodeVolumesPorts {
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
   readonly book: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
   readonly peers: Peers;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Throws ProblemError while the volume is being moved to or from this node. */
@@ -53,7 +53,7 @@ export class NodeVolumes implements VolumesApi {
 
   async listAll(): Promise<VolumesView> {
     const { peers, membership } = this.#ports;
-    const members = membership.everybody();
+    const members = membership.allKnownMembers();
     const { answers, unreachable } = await queryMembers(members, async ({ id, name }) => {
       const [volumes, oldCopies] = await Promise.all(
         id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],

@@ -144,7 +144,7 @@ export class WatchDriver {
   async #namespaces(): Promise<Listing<NamespaceView>> {
     const { namespaceViews, membership } = this.#ports;
     const reachesHalf = (): boolean => {
-      const members = membership.everybody().filter(({ status }) => status !== "left");
+      const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
       return (
         membership.isSettled &&
         2 * members.filter(({ status }) => status === "alive").length >= members.length

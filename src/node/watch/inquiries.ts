@@ -15,7 +15,7 @@ import { missingDirectoryNodes } from "../requests/look-up.ts";
 export interface WatchQueriesPorts {
   readonly peers: Peers;
   readonly directory: Pick<Directory, "get" | "lookUp">;
-  readonly membership: Pick<Membership, "everybody" | "isSettled">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
 }
 
 /** Returns the names of all deployments in the directory. Rejects with ProblemError. */

@@ -33,7 +33,7 @@ const streamsMax = 2 ** 20;
 export interface RoutesPorts extends StewardlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly membership: Pick<Membership, "members" | "everybody" | "isSettled">;
+  readonly membership: Pick<Membership, "members" | "allKnownMembers" | "isSettled">;
   readonly following: Pick<
     Following,
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf"
@@ -202,7 +202,7 @@ export class Routes {
   }
 
   #machines(): Machines {
-    const members = this.#ports.membership.everybody();
+    const members = this.#ports.membership.allKnownMembers();
     return new Map(members.map((member) => [member.id, { name: member.name, isUp: isUp(member) }]));
   }
 

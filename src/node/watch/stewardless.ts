@@ -15,7 +15,7 @@ import { listDeploymentNames } from "./inquiries.ts";
 export interface StewardlessPorts {
   readonly groups: Pick<Groups, "all">;
   readonly directory: Pick<Directory, "get" | "lookUp">;
-  readonly membership: Pick<Membership, "everybody">;
+  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly following: Pick<Following, "current">;
 }
 
@@ -34,7 +34,7 @@ export async function* unannouncedDeployments(
     if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
       yield deploymentName(state.spec);
   // A lookup per deployment is expensive, and every cohort has a leader while all machines are up.
-  if (!membership.everybody().some(({ status }) => status === "dead" || status === "suspect")) return;
+  if (!membership.allKnownMembers().some(({ status }) => status === "dead" || status === "suspect")) return;
   const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {

@@ -19,7 +19,7 @@ import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
 
 export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
-  readonly membership: NamespaceUsePorts["membership"] & Pick<Membership, "everybody">;
+  readonly membership: NamespaceUsePorts["membership"] & Pick<Membership, "allKnownMembers">;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly book: { summary(): PromiseTableSummary };
   readonly peers: Peers;
@@ -95,7 +95,7 @@ export class TakenPorts {
         ? this.#takenHere(ports)
         : (await peers.call(node, methods.portHolders, { ports }, queryTimeoutMs)).taken;
     const members = membership
-      .everybody()
+      .allKnownMembers()
       .filter(({ meta }) => !isBehind(meta.protocolVersions[1], portHoldersSince));
     const { answers } = await queryMembers(members, async ({ id, name }) =>
       (await takenAt(id))
