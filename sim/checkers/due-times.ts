@@ -3,7 +3,7 @@
  * list must match what the nodes saw. No run starts twice, unless both sides of a partition continued and
  * both runs are listed.
  */
-import { isLine } from "../../src/core/cohort/jobs/runs.ts";
+import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
 import type { Run } from "../../src/model/jobs/job.ts";
 
 /** A try of a run, as observed on a node. */
@@ -32,11 +32,11 @@ export function judgeDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
   const fault = (dueMs: number, words: string) => faults.push(`${new Date(dueMs).toISOString()}: ${words}`);
   const fates = dueTimes.map((dueMs): Fate => {
     const listed = runs.filter((run) => run.dueMs <= dueMs && dueMs <= (run.untilMs ?? run.dueMs));
-    const real = listed.filter((run) => !isLine(run));
+    const real = listed.filter((run) => !isPlaceholder(run));
     const tries = begun.filter((one) => one.dueMs === dueMs);
     const times = Math.max(0, ...tries.map((one) => tries.filter((other) => other.try === one.try).length));
     if (listed.length === 0) fault(dueMs, "not listed as run, skipped or missed");
-    if (listed.some((run) => isLine(run) && (run.reason ?? "") === ""))
+    if (listed.some((run) => isPlaceholder(run) && (run.reason ?? "") === ""))
       fault(dueMs, "skipped or missed without a reason");
     if (listed.filter((run) => run.isOfOtherSide !== true).length > 1)
       fault(dueMs, "two runs on the same side of a partition");

@@ -3,7 +3,7 @@
  * A module that depends on one constructed later gets a callback, which looks it up when called.
  */
 import type { FleetApi } from "../api/fleet.ts";
-import { fleetOf, namesBehind } from "../core/cohort/fleet.ts";
+import { fleetOf, outdatedNodeNames } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/keeper/options.ts";
 import { stretchedDefaults } from "../core/membership/options.ts";
@@ -219,7 +219,7 @@ export class Modules {
         namesAt: async () => this.network?.dnsServerAddress(),
         hasEditor: (namespace) => this.access.hasEditor(namespace),
         mayReportProblems: () =>
-          namesBehind(fleetOf(this.fleetSnapshot()), reportedProblemsSince).length === 0,
+          outdatedNodeNames(fleetOf(this.fleetSnapshot()), reportedProblemsSince).length === 0,
         isClosed: () => availability.current !== "open",
         marks: () => marks.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),

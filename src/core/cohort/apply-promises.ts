@@ -12,7 +12,7 @@ import type { StewardChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
 import { isFilling } from "./places/filling.ts";
 import { hasRun, homesAfter } from "./places/homes.ts";
-import { mayGoOn } from "./places/going-on.ts";
+import { mayReinstate } from "./places/going-on.ts";
 import { isWaiting } from "./order.ts";
 import { isWantedSlot } from "./slots.ts";
 import { isOccupying, isServing, type PromiseRecord } from "./state.ts";
@@ -57,7 +57,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
 export function applyAnswer(draft: Draft, change: Change<"answer">): void {
   for (const id of change.promised) {
     const promise = draft.promises.get(id);
-    if (promise?.stage === "awarded") promised(draft, promise);
+    if (promise?.stage === "awarded") markPromised(draft, promise);
   }
   for (const { promise: id, refusal } of change.refused) {
     const promise = draft.promises.get(id);
@@ -81,7 +81,7 @@ export function applyReports(draft: Draft, change: Change<"report">): void {
 function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
   const found = draft.promises.get(report.promise);
   if (found === undefined || found.node !== node || report.seq <= found.seq) return;
-  const promise = found.stage === "awarded" ? promised(draft, found) : found;
+  const promise = found.stage === "awarded" ? markPromised(draft, found) : found;
   if (report.phase === "stopped") {
     draft.promises.delete(promise.id);
     const cause = report.message ?? "nothing of it is left on the node";
@@ -118,10 +118,10 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
     ...(report.network === undefined ? {} : { network: report.network }),
     ...(report.problems === undefined ? {} : { problems: report.problems }),
   });
-  if (promise.isLeftBehind !== true) settle(draft, promise, report.phase);
+  if (promise.isLeftBehind !== true) recordDataNode(draft, promise, report.phase);
   const kind = historyKindOf(report.phase);
-  const isNews = report.phase !== promise.phase || report.restarts !== promise.restarts;
-  if (kind !== undefined && isNews)
+  const hasChanged = report.phase !== promise.phase || report.restarts !== promise.restarts;
+  if (kind !== undefined && hasChanged)
     note(draft, { kind, cause: report.message ?? causeOf(report, promise) }, promise);
   noteReadiness(draft, promise, report);
   noteLimits(draft, promise, report);
@@ -130,7 +130,8 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
 
 function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: InstanceReport): void {
   for (const [at, { name, limitHits }] of containers.entries()) {
-    if (limitHits === undefined || !isWorthALine(limitHits, promise.containers[at]?.limitHits)) continue;
+    if (limitHits === undefined || !shouldRecordLimitHit(limitHits, promise.containers[at]?.limitHits))
+      continue;
     const cause = `${containers.length === 1 ? "" : `${name}: `}${limitWords(limitHits)}`;
     note(draft, { kind: "limited", cause }, promise);
   }
@@ -140,7 +141,7 @@ function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: Instan
  * Returns true for the first limit hit, the first after a quiet period, and each power of two. Hits that
  * continue for days must not push all other events out of the history.
  */
-function isWorthALine(hits: LimitHits, before: LimitHits | undefined): boolean {
+function shouldRecordLimitHit(hits: LimitHits, before: LimitHits | undefined): boolean {
   if (before === undefined || hits.atMs - before.atMs > limitHitsOverMs) return true;
   return (["oomKills", "refusedForks"] as const).some(
     (count) => Math.clz32(hits[count]) !== Math.clz32(before[count]),
@@ -151,7 +152,11 @@ function isWorthALine(hits: LimitHits, before: LimitHits | undefined): boolean {
  * Records the node as the slot's data node once the replica has run, because it may have written to its
  * volumes.
  */
-function settle(draft: Draft, { replica, node, templateHash }: PromiseRecord, phase: InstancePhase): void {
+function recordDataNode(
+  draft: Draft,
+  { replica, node, templateHash }: PromiseRecord,
+  phase: InstancePhase,
+): void {
   const template = draft.base.templates.get(templateHash);
   if (!hasRun(phase) || draft.homes.get(replica) === node) return;
   if (template !== undefined && keepsData(template)) draft.homes = new Map([...draft.homes, [replica, node]]);
@@ -213,10 +218,11 @@ export function applyBreak(draft: Draft, change: Change<"break">): void {
   }
 }
 
-export function applyGoneOn(draft: Draft, { node, reports }: Change<"gone-on">): void {
+export function applyReinstated(draft: Draft, { node, reports }: Change<"gone-on">): void {
   for (const report of reports) {
     const promise = draft.promises.get(report.promise);
-    if (promise?.node !== node || !isWantedSlot(draft, promise.replica) || !mayGoOn(draft, promise)) continue;
+    if (promise?.node !== node || !isWantedSlot(draft, promise.replica) || !mayReinstate(draft, promise))
+      continue;
     // While the promise was broken, only the `seq` of its reports was recorded. Reset `seq` so that this
     // report is applied in full.
     const kept: PromiseRecord = { ...promise, stage: "promised", seq: 0 };
@@ -253,7 +259,7 @@ export function applyReleased(draft: Draft, change: Change<"released">): void {
   }
 }
 
-function promised(draft: Draft, promise: PromiseRecord): PromiseRecord {
+function markPromised(draft: Draft, promise: PromiseRecord): PromiseRecord {
   const kept: PromiseRecord = {
     ...promise,
     stage: "promised",

@@ -13,16 +13,22 @@ import { changesBeside } from "../../model/spec-changes.ts";
 import { hashAlone, isSameVersion, restartedHash } from "../../model/spec-version.ts";
 import { endFailure, formerVersion, pause, resume } from "./versions/apply-rollout.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
-import { confinedProblem, confineFallback } from "./confined-change.ts";
+import { restrictedChangeProblem, restrictFallback } from "./confined-change.ts";
 import { note, type Draft } from "./draft.ts";
 import { applyRunChange } from "./jobs/apply-job.ts";
 import { applyHeld, applyMet } from "./lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
-import { isOccupying, isServing, type RequestAnswer, type WriteReceipt } from "./state.ts";
+import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "./state.ts";
 import { imageWords } from "../../model/template.ts";
 import { addPins, pinnedVersion } from "./versions/pins.ts";
 import { beginAfter, isWaiting, versionsAmong } from "./order.ts";
-import { dropUpdate, holdUpdate, takeBack, waitingUpdate, type HeldUpdate } from "./versions/held-update.ts";
+import {
+  dropUpdate,
+  holdUpdate,
+  cancelUpdate,
+  waitingUpdate,
+  type HeldUpdate,
+} from "./versions/held-update.ts";
 import { followsLoad, followsLoadWords, keepingNumber } from "../../model/scale.ts";
 import { applyMove } from "./places/moved-homes.ts";
 import { storeKeyOf } from "../../model/store.ts";
@@ -36,9 +42,9 @@ import { undoTarget } from "./versions/undo.ts";
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
   const { requestId, keepsAdvice } = change;
   if (draft.requests.has(requestId)) return;
-  const answer = change.isConfined === true ? confinedAnswerTo(draft, change) : answerTo(draft, change);
+  const answer = change.isConfined === true ? restrictedResponseTo(draft, change) : responseTo(draft, change);
   draft.requests.set(requestId, answer);
-  if (keepsAdvice !== true) dropAdvice(draft, requestId, answer);
+  if (keepsAdvice !== true) dropSuggestions(draft, requestId, answer);
   if (!answer.ok) return;
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
   // Clear the scheduling failures, so that a client that waits for this request does not abort because of an
@@ -51,22 +57,22 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
  * Removes the suggested commands for an entry without `keepsAdvice`. Stored logs have such entries, and every
  * release must replay them to the same state.
  */
-function dropAdvice({ history, requests }: Draft, requestId: string, answer: RequestAnswer): void {
+function dropSuggestions({ history, requests }: Draft, requestId: string, answer: RequestOutcome): void {
   for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
   if (answer.ok) return;
   const { helps: _helps, ...problem } = answer.error;
   requests.set(requestId, refused(problem));
 }
 
-function confinedAnswerTo(draft: Draft, change: UserChange): RequestAnswer {
-  const problem = confinedProblem(draft, change);
+function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome {
+  const problem = restrictedChangeProblem(draft, change);
   if (problem !== undefined) return refused(problem);
-  const answer = answerTo(draft, change);
-  confineFallback(draft);
+  const answer = responseTo(draft, change);
+  restrictFallback(draft);
   return answer;
 }
 
-function answerTo(draft: Draft, change: UserChange): RequestAnswer {
+function responseTo(draft: Draft, change: UserChange): RequestOutcome {
   if (change.kind === "delete") return applyDelete(draft);
   if (change.kind === "met") {
     applyMet(draft, change);
@@ -130,8 +136,8 @@ function answerTo(draft: Draft, change: UserChange): RequestAnswer {
       code: "invalid-request",
       message: `a declaration of ${deploymentName(change.spec)} came to the cohort of ${name}`,
     });
-  const unsure = guaranteeProblem(draft, change.spec);
-  if (unsure !== undefined) return unsure;
+  const guaranteeRefusal = guaranteeProblem(draft, change.spec);
+  if (guaranteeRefusal !== undefined) return guaranteeRefusal;
   const { basis } = change;
   const { templateHash: held, spec } = draft;
   if (basis !== undefined && !isSameVersion(basis, { ...spec, templateHash: held }))
@@ -143,7 +149,7 @@ function answerTo(draft: Draft, change: UserChange): RequestAnswer {
   return replicasProblem(change.spec.replicas) ?? declare(draft, change);
 }
 
-function applyStore(draft: Draft, change: StoreChange): RequestAnswer {
+function applyStore(draft: Draft, change: StoreChange): RequestOutcome {
   const outcome = changeStore(draft.store ?? emptyStore, change, {
     store: storeKeyOf(draft.spec),
     locks: draft.locks,
@@ -159,7 +165,7 @@ function applyStore(draft: Draft, change: StoreChange): RequestAnswer {
  * Applies new config versions. If replicas must be replaced, this works like a restart: the spec stays the
  * same and gets a new hash.
  */
-function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestAnswer {
+function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutcome {
   const hadDeclined = hasDeclined(draft.spec.template);
   const update = takeCopies(draft, copies);
   // The store and the deployment agree again, so clear the failure. Applying the manifest of a rolled-back
@@ -175,7 +181,7 @@ function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestAnswe
 /**
  * Sets the replica count, also in a held update, so that the update does not undo the scaling when it starts.
  */
-function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestAnswer {
+function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestOutcome {
   const { replicas } = change;
   const held = waitingUpdate(draft);
   if (held !== undefined) {
@@ -186,7 +192,7 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
 }
 
 /** Applies a new spec, which replaces any held update. */
-function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestAnswer {
+function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestOutcome {
   const { runsAgain, isConfined } = change;
   // Applying the running template again changes nothing, even if a restart has changed its hash.
   const isSame = change.templateHash === hashAlone(draft.templateHash);
@@ -221,14 +227,14 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
 export function applyHeldUpdate(draft: Draft, update: HeldUpdate | undefined): void {
   if (update === undefined) return;
   const { spec, templateHash, pins, isConfined } = update;
-  const unsure = guaranteeProblem(draft, spec);
-  if (unsure !== undefined) return takeBack(draft, update, unsure.error.message);
+  const guaranteeRefusal = guaranteeProblem(draft, spec);
+  if (guaranteeRefusal !== undefined) return cancelUpdate(draft, update, guaranteeRefusal.error.message);
   applySpec(draft, withKeptCopies(draft, spec), templateHash, {
     keepsVersion: true,
     keepsRunning: spec.replicas < draft.spec.replicas,
   });
   addPins(draft, templateHash, pins);
-  if (isConfined === true) confineFallback(draft);
+  if (isConfined === true) restrictFallback(draft);
 }
 
 function applyPinned(
@@ -236,7 +242,7 @@ function applyPinned(
   spec: DeploymentSpec,
   templateHash: string,
   change: SpecChange & { readonly pins?: readonly Pin[]; readonly words?: string },
-): RequestAnswer {
+): RequestOutcome {
   const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
   const isMoved = templateHash === draft.templateHash && version.templateHash !== templateHash;
   const answer = applySpec(
@@ -297,7 +303,7 @@ function applySpec(
   declared: DeploymentSpec,
   templateHash: string,
   { words, ...change }: SpecChange & { readonly words?: string } = {},
-): RequestAnswer {
+): RequestOutcome {
   const spec = keepingNumber(draft.spec, keptSpread(draft.spec, declared));
   const before = draft.spec.replicas;
   const isSameTemplate = templateHash === draft.templateHash;
@@ -322,7 +328,7 @@ function applySpec(
 function undo(
   draft: Draft,
   { to, keepsCopies }: Extract<UserChange, { readonly kind: "undo" }>,
-): RequestAnswer {
+): RequestOutcome {
   const why = "it is undone";
   // Undoing a held update returns to the running version.
   const isCurrent =
@@ -346,7 +352,7 @@ function undo(
  * Abandons the data on `node`. Only slots without a promise are affected, so replicas that run there
  * continue.
  */
-function forgetData(draft: Draft, node: NodeId): RequestAnswer {
+function forgetData(draft: Draft, node: NodeId): RequestOutcome {
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const given = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));
   if (given.length === 0) return receipt(draft, false);
@@ -361,7 +367,7 @@ function forgetData(draft: Draft, node: NodeId): RequestAnswer {
   return receipt(draft, true);
 }
 
-function applyDelete(draft: Draft): RequestAnswer {
+function applyDelete(draft: Draft): RequestOutcome {
   if (draft.status === "deleted")
     return refused({
       code: "not-found",
@@ -378,7 +384,7 @@ function applyDelete(draft: Draft): RequestAnswer {
   return receipt(draft, true);
 }
 
-function receipt(draft: Draft, changed: boolean): RequestAnswer {
+function receipt(draft: Draft, changed: boolean): RequestOutcome {
   return ok(receiptOf(draft, changed));
 }
 

@@ -4,7 +4,7 @@ import { defined } from "../../model/assert.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { applyCommand } from "./apply.ts";
 import type { CohortCommand, StewardChange, UserChange } from "./commands.ts";
-import { foundingIndex, foundingState } from "./founding.ts";
+import { bootstrapIndex, initialCohortState } from "./founding.ts";
 import { decodeState, encodeState } from "./state-codec.ts";
 import { brokenMax, historyMax, isOccupying, requestsMax, type CohortState } from "./state.ts";
 import { singleContainer } from "../../model/template.ts";
@@ -18,8 +18,8 @@ function specOf(replicas: number, image = "web:1"): DeploymentSpec {
   };
 }
 
-function founded(replicas: number): CohortState {
-  return foundingState({
+function initialState(replicas: number): CohortState {
+  return initialCohortState({
     group: "g",
     deployment: "d".repeat(32),
     epoch: 1,
@@ -87,14 +87,14 @@ function report(
 
 describe("requests", () => {
   test("the response to the create request is stored in the initial state", () => {
-    expect(new Log(founded(3)).answer("founding")).toMatchObject({
+    expect(new Log(initialState(3)).answer("founding")).toMatchObject({
       ok: true,
-      value: { desired: 3, changed: true, epoch: 1, index: foundingIndex },
+      value: { desired: 3, changed: true, epoch: 1, index: bootstrapIndex },
     });
   });
 
   test("H3: a request ID is applied once, even if it is reused for another change", () => {
-    const log = new Log(founded(3)).user("r", { kind: "scale", replicas: 5 });
+    const log = new Log(initialState(3)).user("r", { kind: "scale", replicas: 5 });
     log.user("other", { kind: "scale", replicas: 2 }).user("r", { kind: "scale", replicas: 5 });
     expect(log.state.spec.replicas).toBe(2);
     expect(log.answer("r")).toMatchObject({ ok: true, value: { desired: 5, index: 2 } });
@@ -108,7 +108,7 @@ describe("requests", () => {
       templateHash: "web:2",
       createOnly: false,
     } as const;
-    const log = new Log(founded(3)).user("other", { kind: "scale", replicas: 2 });
+    const log = new Log(initialState(3)).user("other", { kind: "scale", replicas: 2 });
     log.user("late", { ...change, basis });
     expect(log.answer("late")).toMatchObject({ ok: false, error: { code: "changed" } });
     expect(log.state).toMatchObject({ templateHash: "web:1", spec: { replicas: 2 } });
@@ -117,7 +117,7 @@ describe("requests", () => {
   });
 
   test("applying an unchanged spec changes nothing and adds no history", () => {
-    const log = new Log(founded(3)).user("r", {
+    const log = new Log(initialState(3)).user("r", {
       kind: "declare",
       spec: specOf(3),
       templateHash: "web:1",
@@ -131,7 +131,7 @@ describe("requests", () => {
   test("changing `allow` keeps the template, and a change based on the old list is refused", () => {
     const same = { kind: "declare", spec: specOf(2), templateHash: "web:1", createOnly: false } as const;
     const allow = ["blog/*", "crm/web"];
-    const log = new Log(founded(2)).steward(award([0, "a"], [1, "b"]));
+    const log = new Log(initialState(2)).steward(award([0, "a"], [1, "b"]));
     log.user("1", { ...same, spec: { ...specOf(2), allow } });
     expect(log.answer("1")).toMatchObject({ ok: true, value: { changed: true } });
     expect(log.state).toMatchObject({ templateHash: "web:1", specVersion: 2, spec: { allow } });
@@ -145,7 +145,7 @@ describe("requests", () => {
 
   test("changing `application` keeps the template", () => {
     const spec = { ...specOf(2), application: "shop" };
-    const log = new Log(founded(2)).user("1", {
+    const log = new Log(initialState(2)).user("1", {
       kind: "declare",
       spec,
       templateHash: "web:1",
@@ -158,7 +158,7 @@ describe("requests", () => {
 
   test("changing `update` keeps the template", () => {
     const spec = { ...specOf(2), update: { parallel: 2, watchMs: 30_000 } };
-    const log = new Log(founded(2)).user("1", {
+    const log = new Log(initialState(2)).user("1", {
       kind: "declare",
       spec,
       templateHash: "web:1",
@@ -169,7 +169,7 @@ describe("requests", () => {
   });
 
   test("a restart makes every replica outdated, and applying the same spec again does not undo it", () => {
-    const log = new Log(founded(2)).user("1", { kind: "restart" });
+    const log = new Log(initialState(2)).user("1", { kind: "restart" });
     expect([log.state.templateHash, log.state.specVersion]).toEqual(["web:1+2", 2]);
     expect(log.causes).toEqual(["restart of 2 replicas of web:1"]);
     const same = { kind: "declare", spec: specOf(2), templateHash: "web:1", createOnly: false } as const;
@@ -181,7 +181,7 @@ describe("requests", () => {
   });
 
   test("refusals change nothing", () => {
-    const log = new Log(founded(3))
+    const log = new Log(initialState(3))
       .user("run", { kind: "declare", spec: specOf(9), templateHash: "web:1", createOnly: true })
       .user("many", { kind: "scale", replicas: 10_001 })
       .user("half", { kind: "scale", replicas: 0.5 })
@@ -198,7 +198,7 @@ describe("requests", () => {
   });
 
   test("H7: deletion is final: it raises the directory record's version, refuses new specs and completes when no replica is left", () => {
-    const log = new Log(founded(2)).steward(award([0, "a"], [1, "b"]));
+    const log = new Log(initialState(2)).steward(award([0, "a"], [1, "b"]));
     log.user("del", { kind: "delete" });
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
     log.user("again", { kind: "declare", spec: specOf(3), templateHash: "web:1", createOnly: false });
@@ -215,7 +215,7 @@ describe("requests", () => {
   });
 
   test("responses are kept only for the newest requests", () => {
-    const log = new Log(founded(3));
+    const log = new Log(initialState(3));
     for (let i = 0; i < requestsMax + 10; i++) log.user(`r${i}`, { kind: "scale", replicas: 3 });
     expect(log.state.requests.size).toBe(requestsMax);
     expect(log.state.requests.has("founding")).toBe(false);
@@ -225,13 +225,16 @@ describe("requests", () => {
 
 describe("promises", () => {
   test("H1: an award for an occupied slot, an out-of-range slot or another template is ignored", () => {
-    const log = new Log(founded(2)).steward(award([0, "a"], [0, "b"], [2, "c"]), award([0, "c"], [1, "c"]));
+    const log = new Log(initialState(2)).steward(
+      award([0, "a"], [0, "b"], [2, "c"]),
+      award([0, "c"], [1, "c"]),
+    );
     log.steward({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: "" });
     expect(log.stages()).toEqual(["g/1 0@a awarded", "g/2 1@c awarded"]);
   });
 
   test("H1: a slot is free once its promise is broken or gone, not while it is releasing", () => {
-    const log = new Log(founded(1)).steward(award([0, "a"]), {
+    const log = new Log(initialState(1)).steward(award([0, "a"]), {
       kind: "release",
       promises: ["g/1"],
       reason: "update",
@@ -242,7 +245,7 @@ describe("promises", () => {
   });
 
   test("H2: promise IDs increase and are never reused", () => {
-    const log = new Log(founded(1)).steward(award([0, "a"]), {
+    const log = new Log(initialState(1)).steward(award([0, "a"]), {
       kind: "answer",
       promised: [],
       refused: [{ promise: "g/1", refusal: { node: "a", reason: "memory", detail: "full" } }],
@@ -252,7 +255,7 @@ describe("promises", () => {
   });
 
   test("a report confirms an unacknowledged award, and a later refusal is ignored", () => {
-    const log = new Log(founded(1)).steward(award([0, "a"]), report("a", "g/1", 1, "running"), {
+    const log = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, "running"), {
       kind: "answer",
       promised: [],
       refused: [{ promise: "g/1", refusal: { node: "a", reason: "busy", detail: "" } }],
@@ -262,7 +265,7 @@ describe("promises", () => {
   });
 
   test("a report is applied only if it is newer and comes from the promise's node", () => {
-    const log = new Log(founded(1)).steward(
+    const log = new Log(initialState(1)).steward(
       award([0, "a"]),
       report("a", "g/1", 2, "running"),
       report("a", "g/1", 1, "starting"),
@@ -274,7 +277,7 @@ describe("promises", () => {
   test("the history line of a restart says how the previous run ended", () => {
     const phase = "running" as const;
     const main = { name: "main", isInit: false, phase, ready: true, restarts: 1, lastEnd: "exited with 9" };
-    const log = new Log(founded(1)).steward(award([0, "a"]), report("a", "g/1", 1, phase));
+    const log = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, phase));
     const again = { promise: "g/1", seq: 2, phase, ready: true, restarts: 1, exitCode: 9, sinceMs: 9 };
     log.steward({ kind: "report", batches: [{ node: "a", reports: [{ ...again, containers: [main] }] }] });
     expect(log.causes.at(-1)).toBe("restart 1: exited with 9");
@@ -285,20 +288,20 @@ describe("promises", () => {
   });
 
   test("an unexpected stop breaks the promise, and a requested stop releases it", () => {
-    const asked = new Log(founded(1)).steward(
+    const asked = new Log(initialState(1)).steward(
       award([0, "a"]),
       { kind: "release", promises: ["g/1"], reason: "scaled" },
       report("a", "g/1", 1, "stopped"),
     );
     expect(asked.lines).toEqual(["awarded", "releasing", "released"]);
-    const unasked = new Log(founded(1)).steward(award([0, "a"]), report("a", "g/1", 1, "stopped"));
+    const unasked = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, "stopped"));
     expect(unasked.lines).toEqual(["awarded", "promised", "broken"]);
     expect(unasked.stages()).toEqual([]);
   });
 
   test("scaling down first removes a replica that restarted recently", () => {
     const closedAfter = (sinceMs: number): readonly number[] => {
-      const log = new Log(founded(3)).steward(award([0, "a"], [1, "b"], [2, "c"]));
+      const log = new Log(initialState(3)).steward(award([0, "a"], [1, "b"], [2, "c"]));
       const runs = { seq: 1, phase: "running" as const, ready: true, containers: [] };
       const reports = [1, 0, 0].map((restarts, slot) => ({
         ...runs,
@@ -316,7 +319,7 @@ describe("promises", () => {
   });
 
   test("templates stay as long as an occupied slot needs them", () => {
-    const log = new Log(founded(1)).steward(award([0, "a"]));
+    const log = new Log(initialState(1)).steward(award([0, "a"]));
     log.user("r", { kind: "declare", spec: specOf(1, "web:2"), templateHash: "web:2", createOnly: false });
     expect([...log.state.templates.keys()]).toEqual(["web:2", "web:1"]);
     log.steward({ kind: "release", promises: ["g/1"], reason: "update" }, report("a", "g/1", 1, "stopped"));
@@ -324,7 +327,7 @@ describe("promises", () => {
   });
 
   test("broken promises and history are bounded", () => {
-    const log = new Log(founded(1));
+    const log = new Log(initialState(1));
     for (let i = 1; i <= brokenMax + 5; i++)
       log.steward(award([0, "a"]), { kind: "break", promises: [`g/${i}`], reason: "node a is dead" });
     expect(log.state.promises.size).toBe(brokenMax);
@@ -337,7 +340,7 @@ describe("promises", () => {
 
 describe("leaders, voters and scheduling failures", () => {
   test("H4: a leader entry with an older term changes nothing", () => {
-    const log = new Log(founded(1)).steward(
+    const log = new Log(initialState(1)).steward(
       { kind: "steward", node: "b", term: 4 },
       { kind: "steward", node: "a", term: 3 },
     );
@@ -346,7 +349,7 @@ describe("leaders, voters and scheduling failures", () => {
   });
 
   test("a voter change raises the directory record's version and adds history lines", () => {
-    const log = new Log(founded(1)).steward({ kind: "voters-changed", voters: ["b", "c", "d"] });
+    const log = new Log(initialState(1)).steward({ kind: "voters-changed", voters: ["b", "c", "d"] });
     expect(log.state).toMatchObject({ voters: ["b", "c", "d"], charterVersion: 2 });
     expect(log.lines).toEqual(["voter-added", "voter-added", "voter-added", "voter-removed"]);
   });
@@ -357,7 +360,7 @@ describe("leaders, voters and scheduling failures", () => {
       key: "memory:2",
       reasons: ["2 nodes: not enough memory"],
     };
-    const log = new Log(founded(1)).steward(full, full, { kind: "placeable" }, { kind: "placeable" });
+    const log = new Log(initialState(1)).steward(full, full, { kind: "placeable" }, { kind: "placeable" });
     expect(log.lines).toEqual(["unplaceable", "placeable"]);
   });
 });
@@ -451,19 +454,19 @@ describe("arbitrary logs", () => {
   test("H1, H2: no slot is promised twice, no ID is reused, applying is deterministic, and the codec is lossless", () => {
     fc.assert(
       fc.property(logs, (log) => {
-        let state = founded(3);
-        let twin = founded(3);
+        let state = initialState(3);
+        let clone = initialState(3);
         const awarded = new Set<string>();
         log.forEach((command, position) => {
           const index = position + 2;
           const applied = applyCommand(state, command, index);
-          twin = applyCommand(
-            decodeState(structuredClone(encodeState(twin))),
+          clone = applyCommand(
+            decodeState(structuredClone(encodeState(clone))),
             structuredClone(command),
             index,
           ).state;
           state = applied.state;
-          expect(encodeState(twin)).toEqual(encodeState(state));
+          expect(encodeState(clone)).toEqual(encodeState(state));
           expect(applyCommand(state, command, index)).toEqual({ state, history: [] });
           const slots = [...state.promises.values()].filter(isOccupying).map((promise) => promise.replica);
           expect(new Set(slots).size).toBe(slots.length);
@@ -486,7 +489,7 @@ describe("arbitrary logs", () => {
       fc.property(logs, (log) => {
         const state = log.reduce(
           (before, command, i) => applyCommand(before, command, i + 2).state,
-          founded(3),
+          initialState(3),
         );
         expect(JSON.parse(JSON.stringify(encodeState(state)))).toEqual(encodeState(state));
       }),

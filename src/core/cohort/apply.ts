@@ -11,7 +11,7 @@ import {
   applyAnswer,
   applyAward,
   applyBreak,
-  applyGoneOn,
+  applyReinstated,
   applyRelease,
   applyReleased,
   applyReports,
@@ -89,7 +89,7 @@ function applySteward(draft: Draft, change: StewardChange): void {
     case "break":
       return applyBreak(draft, change);
     case "gone-on":
-      return applyGoneOn(draft, change);
+      return applyReinstated(draft, change);
     case "release":
       return applyRelease(draft, change);
     case "replace":
@@ -132,15 +132,15 @@ function applySteward(draft: Draft, change: StewardChange): void {
 }
 
 function applyUnplaced(draft: Draft, { key, reasons, obstacles, helps }: CohortState["unplaced"]): void {
-  const isNews = draft.unplaced.key !== key;
-  if (draft.status !== "active" || (!isNews && obstacles === undefined)) return;
+  const hasChanged = draft.unplaced.key !== key;
+  if (draft.status !== "active" || (!hasChanged && obstacles === undefined)) return;
   draft.unplaced = {
     key,
     reasons: [...reasons],
     ...(obstacles === undefined ? {} : { obstacles }),
     ...helpsField(helps),
   };
-  if (!isNews) return;
+  if (!hasChanged) return;
   if (reasons.length === 0) note(draft, { kind: "placeable", cause: "all replicas have a place" });
   else note(draft, { kind: "unplaceable", cause: reasons.join("; "), helps });
 }

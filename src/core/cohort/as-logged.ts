@@ -7,7 +7,7 @@ import {
 } from "../../model/protocol.ts";
 import { numberInHash } from "../../model/spec-version.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
-import { namesBehind, type KnownFleet } from "./fleet.ts";
+import { outdatedNodeNames, type KnownFleet } from "./fleet.ts";
 import { withoutRotation } from "./lineages/rotated-copies.ts";
 import { hasUnknownEnd, type CohortState } from "./state.ts";
 import { declaredHash } from "./versions/running-version.ts";
@@ -22,7 +22,7 @@ export function asLogged(
   fleet: KnownFleet | undefined,
 ): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
   const isKnown = (version: number): boolean =>
-    fleet !== undefined && namesBehind(fleet, version).length === 0;
+    fleet !== undefined && outdatedNodeNames(fleet, version).length === 0;
   const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
   const mayReuseNumber =
     state !== undefined &&

@@ -39,9 +39,9 @@ export interface CommandStamp {
 }
 
 /** A change that a user may request of an existing deployment. */
-export type UserChange = AskedChange & Confinement;
+export type UserChange = RequestedChange & Confinement;
 
-type AskedChange =
+type RequestedChange =
   | RunChange
   /** Valid only in the cohort of a store. */
   | { readonly kind: "store"; readonly change: StoreChange }

@@ -19,7 +19,7 @@ import { formerVersion } from "./versions/apply-rollout.ts";
 import { lastThatRan, type FormerVersion } from "./versions/versions.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 
-export function confinedProblem(draft: Draft, change: UserChange): Problem | undefined {
+export function restrictedChangeProblem(draft: Draft, change: UserChange): Problem | undefined {
   const { spec } = draft;
   const problem =
     specProblem(spec) ?? specProblem(waitingUpdate(draft)?.spec ?? spec) ?? lingeringProblem(draft);
@@ -38,7 +38,7 @@ export function confinedProblem(draft: Draft, change: UserChange): Problem | und
  * Prevents an automatic rollback to a version that `undo` would refuse. Otherwise an editor could reach that
  * version by making an update fail.
  */
-export function confineFallback(draft: Draft): void {
+export function restrictFallback(draft: Draft): void {
   const { rollout, spec } = draft;
   const isBarred = (one: FormerVersion | undefined): boolean =>
     one?.outcome === "ran" &&

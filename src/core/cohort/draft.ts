@@ -15,7 +15,7 @@ import {
   requestsMax,
   type CohortState,
   type PromiseRecord,
-  type RequestAnswer,
+  type RequestOutcome,
 } from "./state.ts";
 
 /** Maximum length of a cause, in characters. This also bounds text that nodes report. */
@@ -54,7 +54,7 @@ export interface Draft {
   job: CohortState["job"];
   store: CohortState["store"];
   readonly promises: Map<PromiseId, PromiseRecord>;
-  readonly requests: Map<string, RequestAnswer>;
+  readonly requests: Map<string, RequestOutcome>;
   readonly history: HistoryEvent[];
   locks: CohortState["locks"];
 }

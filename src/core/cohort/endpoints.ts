@@ -11,7 +11,7 @@ import { portsOf } from "../../model/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/version-order.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
-import { waitsInVain } from "./order.ts";
+import { hasFailedDependency } from "./order.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 
@@ -101,7 +101,7 @@ function failureOf(state: CohortState, standing: ListedVersion["standing"]): Lis
   if (heldUpdate?.failure !== undefined)
     return { ...heldUpdate.failure, templateHash: heldUpdate.templateHash };
   if (rollout?.failure !== undefined && rollout.failure.isOver !== true) return rollout.failure;
-  if (waitsInVain(state)) return { templateHash, cause: `it ${unplaced.reasons.join("; ")}` };
+  if (hasFailedDependency(state)) return { templateHash, cause: `it ${unplaced.reasons.join("; ")}` };
   if (standing !== "failed") return undefined;
   const run = state.job && runOfTemplate(state.job, templateHash);
   if (run !== undefined) return { templateHash, cause: causeOfRun(run) };

@@ -63,7 +63,7 @@ export class PendingCalls {
    * Restarts the award's timeout while the node preempts other replicas, which can take as long as they need
    * to stop.
    */
-  roomIsMade(promise: PromiseId, now: Instant): void {
+  preemptionStarted(promise: PromiseId, now: Instant): void {
     const sent = this.#awards.get(promise);
     if (sent !== undefined) this.#awards.set(promise, { ...sent, firstAt: now });
   }
@@ -204,14 +204,20 @@ export class PendingCalls {
   }
 }
 
-const mayBringCopies: ReadonlySet<string> = new Set(["configs", "declare", "awaited", "met", "answer"]);
+const kindsThatChangeCopies: ReadonlySet<string> = new Set([
+  "configs",
+  "declare",
+  "awaited",
+  "met",
+  "answer",
+]);
 
 /**
  * Returns the nodes to send an inquiry to after this entry, because an inquiry carries the config copies that
  * are reloaded in place. An award that was in flight has older copies.
  */
-export function holdersToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
-  if (!mayBringCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
+export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
+  if (!kindsThatChangeCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
   return [...promises.values()]
     .filter(({ id }) => command.kind !== "answer" || command.promised.includes(id))
     .map(({ node }) => node);

@@ -29,7 +29,7 @@ export function isUnknown(fleet: KnownFleet, node: NodeId): boolean {
 }
 
 /** Returns whether the node supports a protocol version. */
-export function knows({ protocol }: NamedNode, version: number): boolean {
+export function supportsProtocol({ protocol }: NamedNode, version: number): boolean {
   return protocol === undefined || protocol >= version;
 }
 
@@ -37,9 +37,9 @@ export function knows({ protocol }: NamedNode, version: number): boolean {
  * Returns the names of members that do not support a protocol version. Dead nodes are included, because they
  * may come back.
  */
-export function namesBehind(fleet: KnownFleet, version: number): readonly string[] {
+export function outdatedNodeNames(fleet: KnownFleet, version: number): readonly string[] {
   return [...fleet.alive.values(), ...fleet.suspect.values(), ...fleet.dead.values()]
-    .filter((node) => node.hasLeft !== true && !knows(node, version))
+    .filter((node) => node.hasLeft !== true && !supportsProtocol(node, version))
     .map(({ name }) => name)
     .toSorted();
 }

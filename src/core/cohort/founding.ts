@@ -20,7 +20,7 @@ import { imageWords } from "../../model/template.ts";
 import type { AwaitedVersions } from "../../model/version-order.ts";
 import type { StoreState } from "./store/state.ts";
 
-export interface Founding {
+export interface BootstrapParams {
   readonly group: GroupId;
   readonly deployment: DeploymentId;
   readonly epoch: number;
@@ -55,17 +55,17 @@ export interface Founding {
 }
 
 /** Index of the bootstrap snapshot: the log's first entry follows it. */
-export const foundingIndex = 1;
+export const bootstrapIndex = 1;
 /** Raft term of the bootstrap snapshot. */
-export const foundingTerm = 1;
+export const bootstrapTerm = 1;
 
-/** Returns the state as if the create request and the first awards had been applied at `foundingIndex`. */
-export function foundingState(founding: Founding): CohortState {
-  const state = declaredState(founding);
-  const { places = [], templateHash, atMs, founder: actor } = founding;
+/** Returns the state as if the create request and the first awards had been applied at `bootstrapIndex`. */
+export function initialCohortState(params: BootstrapParams): CohortState {
+  const state = declaredState(params);
+  const { places = [], templateHash, atMs, founder: actor } = params;
   if (state.spec.job !== undefined) {
     // A job gets no initial awards, because it may have no run yet. The leader schedules its tries.
-    const draft = openDraft(state, foundingIndex, { atMs, actor });
+    const draft = openDraft(state, bootstrapIndex, { atMs, actor });
     settleJob(draft);
     return closeDraft(draft);
   }
@@ -73,7 +73,7 @@ export function foundingState(founding: Founding): CohortState {
   const awards = places.map((node, replica) => ({ replica, node }));
   const reason = "offered when the deployment was founded";
   const command = { kind: "award", templateHash, awards, reason, atMs, actor, proposal: 0 } as const;
-  return applyCommand({ ...state, index: foundingIndex - 1 }, command, foundingIndex).state;
+  return applyCommand({ ...state, index: bootstrapIndex - 1 }, command, bootstrapIndex).state;
 }
 
 /** Returns each node's initial awards. */
@@ -87,24 +87,24 @@ export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly Pr
   return awards;
 }
 
-function declaredState(founding: Founding): CohortState {
-  const { spec, templateHash, voters, lead, pins = [] } = founding;
-  const awaits = founding.hasBegun === true ? {} : (spec.after ?? {});
+function declaredState(params: BootstrapParams): CohortState {
+  const { spec, templateHash, voters, lead, pins = [] } = params;
+  const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
   assert(voters.length > 0, "a new cohort has at least one voter");
   const order = spec.after === undefined ? "" : `, after ${prerequisiteWords(spec.after)}`;
   const stamp = {
     deployment: deploymentName(spec),
-    index: foundingIndex,
-    epoch: founding.epoch,
-    atMs: founding.atMs,
+    index: bootstrapIndex,
+    epoch: params.epoch,
+    atMs: params.atMs,
   } as const;
   return {
-    group: founding.group,
-    deployment: founding.deployment,
-    epoch: founding.epoch,
-    founder: founding.founder,
-    declaredMs: founding.atMs,
-    index: foundingIndex,
+    group: params.group,
+    deployment: params.deployment,
+    epoch: params.epoch,
+    founder: params.founder,
+    declaredMs: params.atMs,
+    index: bootstrapIndex,
     status: "active",
     spec,
     templateHash,
@@ -112,7 +112,7 @@ function declaredState(founding: Founding): CohortState {
     charterVersion: 1,
     voters: [...voters],
     steward: lead,
-    stewardTerm: lead === undefined ? 0 : foundingTerm,
+    stewardTerm: lead === undefined ? 0 : bootstrapTerm,
     nextOrdinal: 1,
     emptyOtherwise: 0,
     promises: new Map(),
@@ -120,40 +120,40 @@ function declaredState(founding: Founding): CohortState {
     pins: new Map(pins.length === 0 ? [] : [[templateHash, pins]]),
     requests: new Map([
       [
-        founding.requestId,
+        params.requestId,
         ok({
-          deployment: founding.deployment,
+          deployment: params.deployment,
           templateHash,
           desired: spec.replicas,
           changed: true,
-          epoch: founding.epoch,
-          index: foundingIndex,
+          epoch: params.epoch,
+          index: bootstrapIndex,
           notes: [],
         }),
       ],
     ]),
     unplaced: waitingFor(awaits),
     awaits,
-    awaitedVersions: versionsAmong(founding.afterVersions, awaits),
+    awaitedVersions: versionsAmong(params.afterVersions, awaits),
     heldUpdate: undefined,
-    homes: founding.homes ?? new Map(),
+    homes: params.homes ?? new Map(),
     closed: new Set(),
     replacements: new Map(),
     rollout: undefined,
     relations: undefined,
-    job: founding.lastRun && jobRestored(founding.lastRun, templateHash, founding.atMs),
-    ...(founding.store === undefined ? {} : { store: founding.store }),
+    job: params.lastRun && jobRestored(params.lastRun, templateHash, params.atMs),
+    ...(params.store === undefined ? {} : { store: params.store }),
     history: [
       {
         ...stamp,
         kind: "declared",
         actor: "user",
-        ...byField(founding.by),
+        ...byField(params.by),
         cause: `founded with ${spec.replicas} of ${imageWords(spec.template)}${order}`,
       },
       ...(lead === undefined
         ? []
-        : [{ ...stamp, ...stewardEvent(lead, foundingTerm), actor: founding.founder }]),
+        : [{ ...stamp, ...stewardEvent(lead, bootstrapTerm), actor: params.founder }]),
     ],
     historyCount: lead === undefined ? 1 : 2,
   };

@@ -16,8 +16,8 @@ function withRoom(shares: Readonly<Record<string, number>>, sizes: Readonly<Reco
 
 test("a leader on a nearly full machine logs the reason, then transfers leadership to a voter with free capacity", () => {
   const harness = running().feed(withRoom({ a: 0.05, b: 0.2, c: 0.5 }));
-  expect(harness.pass(options.balanceMs / 2).took("transfer-leadership")).toEqual([]);
-  expect(harness.pass(longestMs).took("transfer-leadership")[0]).toEqual({
+  expect(harness.pass(options.balanceMs / 2).takeEffects("transfer-leadership")).toEqual([]);
+  expect(harness.pass(longestMs).takeEffects("transfer-leadership")[0]).toEqual({
     kind: "transfer-leadership",
     voter: "c",
   });
@@ -30,14 +30,14 @@ test("the leader stays if the shortage is brief, or if no voter has enough free 
     .feed(withRoom({ a: 0.05, b: 0.5, c: 0.5 }))
     .pass(options.balanceMs / 2);
   passing.feed(withRoom({ a: 0.2, b: 0.9, c: 0.9 }));
-  expect(passing.pass(longestMs).took("transfer-leadership")).toEqual([]);
+  expect(passing.pass(longestMs).takeEffects("transfer-leadership")).toEqual([]);
   const crowded = running().feed(withRoom({ a: 0.05, b: 0.25, c: 0.15 }));
-  expect(crowded.pass(longestMs).took("transfer-leadership")).toEqual([]);
+  expect(crowded.pass(longestMs).takeEffects("transfer-leadership")).toEqual([]);
 });
 
 test("a small machine transfers leadership to a much larger one, but not the reverse", () => {
   const weak = running().feed(withRoom({ a: 1, b: 0.5, c: 1 }, { b: 4 }));
-  expect(weak.pass(longestMs).took("transfer-leadership")[0]?.voter).toBe("b");
+  expect(weak.pass(longestMs).takeEffects("transfer-leadership")[0]?.voter).toBe("b");
   const great = running().feed(withRoom({ a: 1, b: 1, c: 1 }, { a: 4 }));
-  expect(great.pass(longestMs).took("transfer-leadership")).toEqual([]);
+  expect(great.pass(longestMs).takeEffects("transfer-leadership")).toEqual([]);
 });

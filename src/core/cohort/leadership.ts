@@ -7,12 +7,12 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Resources } from "../../model/spec.ts";
 import type { Instant } from "../machine.ts";
 import type { Candidate } from "./messages.ts";
-import { turnOf } from "./places/balance.ts";
+import { staggerOf } from "./places/balance.ts";
 import type { StewardStep } from "./steward-step.ts";
 
 /** A machine is nearly full if less than this share of its CPU or memory is free. */
-const crampedShare = 0.1;
-const roomyShare = 0.3;
+const nearlyFullShare = 0.1;
+const successorFreeShare = 0.3;
 /** A machine counts as weak if another one is this many times larger. */
 const weakFactor = 4;
 
@@ -37,7 +37,7 @@ export class Leadership {
   /**
    * Returns the voter that should take over as leader, once a better voter has been available for a while.
    */
-  look(step: StewardStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
+  check(step: StewardStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
     const { state, now, options } = step;
     this.#deadline = undefined;
     const successor = state.status === "active" ? betterSteward(step, self, voters) : undefined;
@@ -47,7 +47,7 @@ export class Leadership {
     }
     this.#since ??= now;
     // Stagger the transfers of this node's deployments, as replica moves are staggered.
-    const dueAt = this.#since + options.balanceMs * (1 + turnOf(state.deployment));
+    const dueAt = this.#since + options.balanceMs * (1 + staggerOf(state.deployment));
     if (now < dueAt) {
       this.#deadline = dueAt;
       return undefined;
@@ -67,19 +67,19 @@ function betterSteward(
   const roomy = voters
     .flatMap((id) => fleet.alive.get(id) ?? [])
     .filter((one) => one.id !== self && one.isClosed !== true && one.isLeaving !== true)
-    .filter((one) => freeShare(one) >= roomyShare)
+    .filter((one) => freeShare(one) >= successorFreeShare)
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const isFull = isNearlyFull(own);
   const able = isFull ? roomy : roomy.filter((one) => isWeak(own.capacity, one.capacity));
   // Spread the deployments that one machine leads over several successors.
-  const next = able[Math.floor((turnOf(deployment) * able.length) / 4) % able.length];
+  const next = able[Math.floor((staggerOf(deployment) * able.length) / 4) % able.length];
   if (next === undefined) return undefined;
   const why = isFull ? "is nearly full" : "is much smaller";
   return { voter: next.id, reason: `${own.name} ${why}, and ${next.name} has room` };
 }
 
 export function isNearlyFull(node: Candidate): boolean {
-  return freeShare(node) < crampedShare;
+  return freeShare(node) < nearlyFullShare;
 }
 
 /** Returns the smaller of the free shares of CPU and memory. */

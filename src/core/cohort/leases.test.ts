@@ -11,7 +11,7 @@ const exclusive = { ...specOf(2), guarantee: "exclusive" } as const;
 function granted(harness: Harness, node: NodeId, promises: readonly PromiseId[]): readonly PromiseId[] {
   harness.effects = [];
   harness.feed({ kind: "lease-asked", ask: 1, node, promises });
-  return harness.took("leases-granted").flatMap((one) => one.promises);
+  return harness.takeEffects("leases-granted").flatMap((one) => one.promises);
 }
 
 describe("H27: the slot of an exclusive deployment", () => {
@@ -22,10 +22,10 @@ describe("H27: the slot of an exclusive deployment", () => {
     harness.pass(1_000).members({ dead: ["c"] });
     harness.pass(leaseWaitMs - 1_001);
     expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c promised"]);
-    expect(harness.took("call")).toEqual([]);
+    expect(harness.takeEffects("call")).toEqual([]);
     harness.pass(1);
     expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c broken"]);
-    expect(harness.took("call").length).toBeGreaterThan(0);
+    expect(harness.takeEffects("call").length).toBeGreaterThan(0);
   });
 
   test("gets no lease renewal on a dead node, or while its promise is being broken", () => {
@@ -57,7 +57,7 @@ describe("H27: the slot of an exclusive deployment", () => {
   test("is freed after its lease expires if the node does not report the promise", () => {
     const harness = running(exclusive);
     harness.lead();
-    for (const { to, inquiry } of harness.took("inquire"))
+    for (const { to, inquiry } of harness.takeEffects("inquire"))
       harness.feed({ kind: "report", node: to, reports: [], inquiry });
     harness.pass(leaseWaitMs - 1);
     expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c promised"]);
@@ -86,7 +86,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     const spec = { ...specOf(1, "web:2"), guarantee: "exclusive" } as const;
     const change = { kind: "declare", spec, templateHash: "web:2", createOnly: false } as const;
     harness.feed({ kind: "request", requestId: "next", change });
-    for (const { to, replaces } of harness.took("prepare"))
+    for (const { to, replaces } of harness.takeEffects("prepare"))
       harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
     expect(harness.places()).toEqual(["g/2 0@a releasing"]);
   });
@@ -117,7 +117,7 @@ test("a deployment cannot become exclusive while replicas without a lease may st
     const template = singleContainer({ image: "web:1" });
     const change = { kind: "declare", spec: { ...spec, template }, templateHash: "web:1", createOnly: false };
     harness.feed({ kind: "request", requestId, change: { ...change, kind: "declare" } });
-    return harness.took("reply")[0]?.outcome;
+    return harness.takeEffects("reply")[0]?.outcome;
   };
   expect(ask("one")).toMatchObject({ ok: false, error: { code: "conflict" } });
   harness.members({ dead: ["b", "c"] });

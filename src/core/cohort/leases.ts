@@ -10,7 +10,7 @@ import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { leaseWaitMs } from "../../model/lease.ts";
 import type { Instant } from "../machine.ts";
 import { hasRun } from "./places/homes.ts";
-import { foundingTerm } from "./founding.ts";
+import { bootstrapTerm } from "./founding.ts";
 import { isOccupying, type CohortState } from "./state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 
@@ -43,7 +43,7 @@ export class Leases {
     if (state.epoch > 1 && isNew) this.#opensAt = now + leaseWaitMs;
     // No lease can have been granted before the first leader's term.
     for (const { id, stage } of state.promises.values())
-      if (term > foundingTerm || stage !== "awarded") this.#grantedAt.set(id, now);
+      if (term > bootstrapTerm || stage !== "awarded") this.#grantedAt.set(id, now);
   }
 
   /** Grants leases and returns the promises that got one. A lost node gets none. */

@@ -19,7 +19,7 @@ describe("a new leader", () => {
     harness.commit();
     expect(
       harness
-        .took("call")
+        .takeEffects("call")
         .map((call) => call.to)
         .toSorted(),
     ).toEqual(["a", "b"]);
@@ -29,9 +29,9 @@ describe("a new leader", () => {
     const harness = running();
     harness.holdsLog = true;
     harness.lead().report("b", "g/99", 1, "running");
-    expect(harness.took("ack-report")).toEqual([]);
+    expect(harness.takeEffects("ack-report")).toEqual([]);
     harness.commit().report("b", "g/99", 1, "running");
-    expect(harness.took("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
+    expect(harness.takeEffects("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
   });
 
   test("queries every replica's node, resends unacknowledged awards and publishes the directory record", () => {
@@ -47,18 +47,20 @@ describe("a new leader", () => {
   test("H17: demotes a voter that lost its log before this member took over", () => {
     const harness = new Harness(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
     harness.feed({ kind: "peer-forgot", node: "c" }).lead();
-    expect(harness.took("propose-conf-change").map(({ change }) => change.addLearners)).toEqual([["c"]]);
+    expect(harness.takeEffects("propose-conf-change").map(({ change }) => change.addLearners)).toEqual([
+      ["c"],
+    ]);
     // The node has caught up since, and another leader may have promoted it again.
     const later = new Harness(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
     later.feed({ kind: "peer-forgot", node: "c" }).feed({ kind: "role", role: "follower", term: 2 }).lead();
-    expect(later.took("propose-conf-change")).toEqual([]);
+    expect(later.takeEffects("propose-conf-change")).toEqual([]);
   });
 
   test("breaks a promise that a complete response lacks, or releases it if it was releasing", () => {
     const harness = running();
     harness.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });
     harness.lead();
-    for (const { to, inquiry } of harness.took("inquire"))
+    for (const { to, inquiry } of harness.takeEffects("inquire"))
       harness.feed({ kind: "report", node: to, reports: [], inquiry });
     expect(harness.places()).toEqual(["g/1 0@b broken"]);
   });
@@ -102,7 +104,7 @@ describe("offers and awards", () => {
     harness.holdsLog = true;
     harness.offers({ a: 0, b: 1 });
     expect(harness.effects.some((effect) => effect.kind === "award")).toBe(false);
-    const [award] = harness.commit().took("award");
+    const [award] = harness.commit().takeEffects("award");
     expect(award).toMatchObject({
       to: "b",
       promises: [
@@ -121,9 +123,9 @@ describe("offers and awards", () => {
 
   test("an unacknowledged award is resent, and broken after the timeout", () => {
     const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
-    expect(harness.took("award").length).toBe(1);
+    expect(harness.takeEffects("award").length).toBe(1);
     harness.pass(options.resendMs);
-    expect(harness.took("award").length).toBe(1);
+    expect(harness.takeEffects("award").length).toBe(1);
     harness.pass(options.awardTimeoutMs);
     expect(harness.places()).toContain("g/1 0@b broken");
   });
@@ -134,7 +136,7 @@ describe("offers and awards", () => {
     harness.effects = [];
     harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
     expect(harness.places()).toEqual(["g/2 0@c awarded"]);
-    expect(harness.took("call")).toEqual([]);
+    expect(harness.takeEffects("call")).toEqual([]);
   });
 
   test("a node that refused is not queried during its backoff", () => {
@@ -142,9 +144,9 @@ describe("offers and awards", () => {
     const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
     harness.effects = [];
     harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
-    expect(harness.took("call").map((call) => call.to)).toEqual(["a"]);
+    expect(harness.takeEffects("call").map((call) => call.to)).toEqual(["a"]);
     harness.pass(options.backoffMinMs);
-    expect(harness.took("call").map((call) => call.to)).not.toEqual([]);
+    expect(harness.takeEffects("call").map((call) => call.to)).not.toEqual([]);
   });
 
   test("a scheduling failure is logged once, retried with backoff and cleared on success", () => {
@@ -170,7 +172,7 @@ describe("offers and awards", () => {
       leaving: ["b", "c"],
     });
     harness.lead().pass(options.callTimeoutMs);
-    expect(harness.took("call")).toEqual([]);
+    expect(harness.takeEffects("call")).toEqual([]);
     expect(defined(harness.machine.state, "a state").unplaced.reasons).toEqual([
       "3 nodes: is leaving the fleet; takes nothing new until muster node uncordon",
     ]);
@@ -232,9 +234,9 @@ describe("node loss", () => {
     harness.members({ alive: ["c"] });
     harness.effects = [];
     harness.pass(options.backoffMaxMs);
-    expect(new Set(harness.took("call").map((call) => call.to))).toEqual(new Set(["a", "b"]));
+    expect(new Set(harness.takeEffects("call").map((call) => call.to))).toEqual(new Set(["a", "b"]));
     harness.feed({ kind: "release-answer", node: "c", accepted: [], unknown: ["g/2"] });
-    expect(harness.took("call").map((call) => call.to)).toContain("c");
+    expect(harness.takeEffects("call").map((call) => call.to)).toContain("c");
   });
 
   test("a node unknown to the membership protocol counts as dead after the grace period", () => {
@@ -253,9 +255,9 @@ describe("node loss", () => {
 describe("a leaving leader", () => {
   test("H14: tries to transfer leadership to each voter in turn, and changes no voters", () => {
     const harness = running().members({ leaving: ["a"] });
-    expect(harness.took("transfer-leadership")).toEqual([{ kind: "transfer-leadership", voter: "b" }]);
+    expect(harness.takeEffects("transfer-leadership")).toEqual([{ kind: "transfer-leadership", voter: "b" }]);
     expect(harness.pass(options.transferTimeoutMs - 1).effects).toEqual([]);
-    expect(harness.pass(1).took("transfer-leadership")).toMatchObject([{ voter: "c" }]);
+    expect(harness.pass(1).takeEffects("transfer-leadership")).toMatchObject([{ voter: "c" }]);
     expect(harness.pass(options.transferTimeoutMs).effects).toMatchObject([
       { kind: "transfer-leadership", voter: "b" },
     ]);
@@ -265,7 +267,7 @@ describe("a leaving leader", () => {
     const joint = running().members({ leaving: ["a"] });
     joint.feed({ kind: "config", voters: ["a", "b", "c"], learners: [], joint: true });
     const proposed = running().feed({ kind: "peer-forgot", node: "c" });
-    expect(proposed.took("propose-conf-change")).toHaveLength(1);
+    expect(proposed.takeEffects("propose-conf-change")).toHaveLength(1);
     proposed.members({ leaving: ["a"] });
     for (const harness of [joint, proposed]) {
       harness.now += options.transferTimeoutMs + options.confChangeTimeoutMs;
@@ -280,7 +282,7 @@ describe("a leaving leader", () => {
     harness.effects = [];
     harness.members({ leaving: ["a"] });
     expect(harness.effects.map((effect) => effect.kind)).not.toContain("transfer-leadership");
-    expect(harness.took("propose-conf-change")).toMatchObject([
+    expect(harness.takeEffects("propose-conf-change")).toMatchObject([
       { change: { promote: ["b"], remove: ["a"] } },
     ]);
   });
@@ -297,7 +299,7 @@ describe("reports", () => {
     harness.report("b", "g/1", 4, "running");
     expect(harness.effects.map((effect) => effect.kind)).toEqual(["propose"]);
     harness.commit();
-    const acks = harness.took("ack-report").map(({ to, acked }) => [to, acked]);
+    const acks = harness.takeEffects("ack-report").map(({ to, acked }) => [to, acked]);
     expect(acks).toEqual([
       ["b", [{ promise: "g/1", seq: 2 }]],
       ["b", [{ promise: "g/1", seq: 4 }]],
@@ -309,7 +311,7 @@ describe("reports", () => {
   test("a report with nothing to log is acknowledged immediately, and an unknown promise is to be released", () => {
     const harness = running().report("b", "g/1", 9, "running").report("b", "g/77", 1, "running");
     harness.report("b", "g/78", 1, "stopped");
-    expect(harness.took("ack-report")).toMatchObject([
+    expect(harness.takeEffects("ack-report")).toMatchObject([
       { acked: [{ promise: "g/1", seq: 9 }], unknown: [] },
       { acked: [], unknown: ["g/77"] },
       { acked: [{ promise: "g/78", seq: 1 }], unknown: [] },
@@ -344,7 +346,7 @@ describe("requests", () => {
     const harness = new Harness(["a", "b"], specOf(1));
     harness.feed({ kind: "role", role: "follower", steward: "b", term: 1 });
     harness.feed({ kind: "request", requestId: "r", change: scale(2) });
-    expect(harness.took("reply")).toMatchObject([
+    expect(harness.takeEffects("reply")).toMatchObject([
       {
         outcome: { ok: false, error: { code: "no-steward", message: "the leader of shop/web is node-b" } },
       },
@@ -355,13 +357,13 @@ describe("requests", () => {
     const harness = running();
     harness.feed({ kind: "request", requestId: "r", change: { kind: "undo", to: 9 } });
     const helps = [{ kind: "list-versions", deployment: "shop/web" }];
-    expect(harness.took("reply")).toMatchObject([{ outcome: { error: { helps } } }]);
+    expect(harness.takeEffects("reply")).toMatchObject([{ outcome: { error: { helps } } }]);
   });
 
   test("the history names the caller of a request", () => {
     const harness = running();
     harness.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 0 }, by: "ann" });
-    const history = harness.took("event").map(({ event }) => event);
+    const history = harness.takeEffects("event").map(({ event }) => event);
     expect(history.filter(({ actor, by }) => actor !== "user" && by !== undefined)).toEqual([]);
     expect(history.find(({ kind }) => kind === "scaled")).toMatchObject({ actor: "user", by: "ann" });
   });
@@ -381,7 +383,7 @@ describe("requests", () => {
         dead: [{ id: "z", name: "old", protocol, hasLeft }],
       });
       harness.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change });
-      return harness.took("reply")[0]?.outcome;
+      return harness.takeEffects("reply")[0]?.outcome;
     };
     expect(told(nextVersion - 1)).toEqual({
       ok: false,
@@ -399,7 +401,7 @@ describe("requests", () => {
     const harness = running();
     harness.feed({ kind: "request", requestId: "r", change: scale(3) });
     harness.feed({ kind: "request", requestId: "r", change: scale(3) });
-    const replies = harness.took("reply");
+    const replies = harness.takeEffects("reply");
     expect(replies.length).toBe(2);
     expect(replies[0]).toEqual(defined(replies[1], "the second reply"));
     expect(harness.machine.state?.specVersion).toBe(2);
@@ -410,7 +412,7 @@ describe("requests", () => {
     harness.holdsLog = true;
     harness.feed({ kind: "request", requestId: "r", change: scale(3) });
     harness.feed({ kind: "role", role: "follower", term: 9 });
-    expect(harness.took("reply")).toMatchObject([
+    expect(harness.takeEffects("reply")).toMatchObject([
       { requestId: "r", outcome: { ok: false, error: { code: "no-steward" } } },
     ]);
   });
@@ -419,7 +421,7 @@ describe("requests", () => {
     const notes = (nodes: NodeId[], voters: NodeId[]): unknown => {
       const harness = new Harness(nodes, specOf(0), voters).lead();
       harness.feed({ kind: "request", requestId: "founding", change: scale(0) });
-      const [reply] = harness.took("reply");
+      const [reply] = harness.takeEffects("reply");
       return reply?.outcome.ok === true ? reply.outcome.value.notes : undefined;
     };
     expect(notes(["a"], ["a"])).toEqual(["one node: no loss is tolerated"]);
@@ -437,11 +439,13 @@ describe("requests", () => {
       .map((effect) => effect.kind)
       .filter((kind) => kind !== "event" && kind !== "propose");
     expect(kinds).toEqual(["reply", "publish-charter", "release", "release"]);
-    expect(harness.took("publish-charter")).toMatchObject([{ charter: { version: 3, deleted: true } }]);
+    expect(harness.takeEffects("publish-charter")).toMatchObject([
+      { charter: { version: 3, deleted: true } },
+    ]);
     harness.report("b", "g/1", 5, "stopped").members({ dead: ["c"] });
     expect(harness.machine.state?.status).toBe("deleted");
-    expect(harness.pass(options.lingerMs - 1).took("retire")).toEqual([]);
-    expect(harness.pass(1).took("retire").length).toBe(1);
+    expect(harness.pass(options.lingerMs - 1).takeEffects("retire")).toEqual([]);
+    expect(harness.pass(1).takeEffects("retire").length).toBe(1);
     expect(harness.machine.deadline()).toBeUndefined();
   });
 });

@@ -16,7 +16,7 @@ import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./apply.ts";
 import { asLogged } from "./as-logged.ts";
 import { protocolOfChange, type OwnChange } from "./commands.ts";
-import { fleetOf, namesBehind, nodeName, type KnownFleet } from "./fleet.ts";
+import { fleetOf, outdatedNodeNames, nodeName, type KnownFleet } from "./fleet.ts";
 import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./places/placement-policy.ts";
@@ -24,7 +24,7 @@ import { groupsBefore } from "../../model/ancestry.ts";
 import { Proposals } from "./proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
-import type { CohortState, RequestAnswer } from "./state.ts";
+import type { CohortState, RequestOutcome } from "./state.ts";
 import { Steward } from "./steward.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 import type { GroupConfig } from "./voter-desk.ts";
@@ -42,7 +42,7 @@ export interface CohortSetup {
 /** Maximum number of user requests that may wait for their entries to commit. */
 export const waitingRequestsMax = 1_000;
 
-const nobody: KnownFleet = fleetOf({ alive: [], suspect: [], dead: [] });
+const emptyFleet: KnownFleet = fleetOf({ alive: [], suspect: [], dead: [] });
 
 export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   readonly #self: NodeId;
@@ -61,13 +61,13 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
    * Voters that lost part of their log. Raft reports each only once, possibly before this member may act as
    * leader (H13).
    */
-  readonly #forgetful = new Set<NodeId>();
+  readonly #votersWithLostLog = new Set<NodeId>();
   #retireAt: Instant | undefined;
   #isRetired = false;
   #effects: CohortEffect[] = [];
 
   /**
-   * `state` comes from `foundingState` or a decoded snapshot. A new member has none until it receives a
+   * `state` comes from `initialCohortState` or a decoded snapshot. A new member has none until it receives a
    * snapshot.
    */
   constructor(setup: CohortSetup, options: CohortOptions, state: CohortState | undefined) {
@@ -89,8 +89,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#state !== undefined && (this.#steward?.isActive(this.#state) ?? false);
   }
 
-  isBeingBriefed(now: Instant): boolean {
-    return this.#steward?.isBeingBriefed(now) ?? false;
+  isAwaitingInquiries(now: Instant): boolean {
+    return this.#steward?.isAwaitingInquiries(now) ?? false;
   }
 
   /**
@@ -151,11 +151,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       case "peer-progress":
         return this.#steward?.progress(input.node, input.caughtUp);
       case "other":
-        return this.#steward?.heard(input, now);
+        return this.#steward?.dependencyChanged(input, now);
       case "clock-answer":
-        return this.#steward?.jobs.clock.heard(input.ask, input.node, input.wallMs, now);
+        return this.#steward?.jobs.clock.record(input.ask, input.node, input.wallMs, now);
       case "peer-forgot":
-        if (this.#steward === undefined) this.#forgetful.add(input.node);
+        if (this.#steward === undefined) this.#votersWithLostLog.add(input.node);
         return this.#steward?.forgot(input.node);
       case "dropped":
         return this.#takeDropped(input.proposal, now);
@@ -182,8 +182,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   #takeRole(input: Extract<CohortInput, { kind: "role" }>): void {
-    const forgetful = [...this.#forgetful];
-    this.#forgetful.clear();
+    const votersWithLostLog = [...this.#votersWithLostLog];
+    this.#votersWithLostLog.clear();
     this.#leader = input.role === "steward" ? this.#self : input.steward;
     const isSame =
       input.role === "steward" ? this.#steward?.term === input.term : this.#steward === undefined;
@@ -203,7 +203,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       },
       this.#options,
     );
-    for (const node of forgetful) this.#steward.forgot(node);
+    for (const node of votersWithLostLog) this.#steward.forgot(node);
   }
 
   #takeCommitted({ index, term, command }: Extract<CohortInput, { kind: "committed" }>, now: Instant): void {
@@ -213,7 +213,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#state = state;
     for (const event of history) this.#effects.push({ kind: "event", event });
     const isOwn = this.#steward?.term === term && this.#proposals.take(command.proposal) !== undefined;
-    if ("requestId" in command) this.#answer(command.requestId);
+    if ("requestId" in command) this.#replyFromState(command.requestId);
     if (this.#steward !== undefined)
       this.#steward.applied(this.#stepOf(now, this.#steward), command, {
         isOwn,
@@ -224,7 +224,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #takeRestored(state: CohortState): void {
     if (this.#state !== undefined && state.index <= this.#state.index) return;
     this.#state = state;
-    for (const requestId of this.#waiting) this.#answer(requestId);
+    for (const requestId of this.#waiting) this.#replyFromState(requestId);
   }
 
   #takeMembers(fleet: KnownFleet, now: Instant): void {
@@ -237,10 +237,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (this.#steward === undefined) return this.#refuseNoSteward(requestId);
     if (this.#state?.requests.has(requestId)) {
       this.#waiting.add(requestId);
-      return this.#answer(requestId);
+      return this.#replyFromState(requestId);
     }
     if (this.#waiting.has(requestId)) return;
-    const behind = namesBehind(this.#fleet ?? nobody, protocolOfChange(change));
+    const behind = outdatedNodeNames(this.#fleet ?? emptyFleet, protocolOfChange(change));
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
     if (this.#waiting.size >= waitingRequestsMax)
       return this.#refuse(requestId, "too-many-requests", {
@@ -304,7 +304,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   #stepOf(now: Instant, steward: Steward): StewardStep {
-    const fleet = this.#fleet ?? nobody;
+    const fleet = this.#fleet ?? emptyFleet;
     const state = defined(this.#state, "the leader's state");
     const { group, deployment, epoch, founder } = state;
     const first = state.relations?.first;
@@ -361,23 +361,24 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   /** Replies to a pending request with the stored response, plus notes that only this member can add. */
-  #answer(requestId: string): void {
-    const answer = this.#state?.requests.get(requestId);
-    if (answer === undefined || !this.#waiting.delete(requestId)) return;
-    this.#reply(requestId, answer.ok ? this.#withNotes(answer) : answer);
+  #replyFromState(requestId: string): void {
+    const replyFromState = this.#state?.requests.get(requestId);
+    if (replyFromState === undefined || !this.#waiting.delete(requestId)) return;
+    this.#reply(requestId, replyFromState.ok ? this.#withNotes(replyFromState) : replyFromState);
   }
 
-  #withNotes(answer: Extract<RequestAnswer, { ok: true }>): RequestAnswer {
-    if (this.#fleet === undefined) return answer;
+  #withNotes(replyFromState: Extract<RequestOutcome, { ok: true }>): RequestOutcome {
+    if (this.#fleet === undefined) return replyFromState;
     const voters = this.#config?.voters ?? this.#state?.voters ?? [];
     const paused = pauseNote(this.#state);
-    const outage = answer.value.changed && this.#state !== undefined ? outageWarning(this.#state) : undefined;
+    const outage =
+      replyFromState.value.changed && this.#state !== undefined ? outageWarning(this.#state) : undefined;
     const notes = [
       ...toleranceNotes(voters, this.#fleet, this.#state?.spec ?? {}),
       ...(paused === undefined ? [] : [paused.next]),
       ...(outage === undefined ? [] : [outage]),
     ];
-    return ok({ ...answer.value, notes, ...helpsField(paused?.helps) });
+    return ok({ ...replyFromState.value, notes, ...helpsField(paused?.helps) });
   }
 
   #refuseNoSteward(requestId: string): void {
@@ -386,7 +387,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       message:
         this.#leader === undefined || this.#leader === this.#self
           ? `${name} has no leader at the moment`
-          : `the leader of ${name} is ${nodeName(this.#fleet ?? nobody, this.#leader)}`,
+          : `the leader of ${name} is ${nodeName(this.#fleet ?? emptyFleet, this.#leader)}`,
       next: "retry with the same request id",
     });
   }
@@ -399,7 +400,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#reply(requestId, refused({ code, ...words }));
   }
 
-  #reply(requestId: string, outcome: RequestAnswer): void {
+  #reply(requestId: string, outcome: RequestOutcome): void {
     this.#effects.push({ kind: "reply", requestId, outcome });
   }
 

@@ -18,21 +18,21 @@ const reasonsOf = (harness: Harness) => stateOf(harness).unplaced.reasons;
 test("H21: no offers are requested until each condition has been met once, even if it stops being met", () => {
   const harness = waiting();
   expect(reasonsOf(harness)).toEqual(["waits for shop/db to be ready", "waits for shop/migrate to end well"]);
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
   expect(harness.machine.deadline()).toBeUndefined();
   harness.feed({ kind: "other", deployment: "shop/db", standing: "started" });
   expect(harness.effects).toEqual([]);
   harness.feed({ kind: "other", deployment: "shop/db", standing: "ready" });
   expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
   harness.feed({ kind: "other", deployment: "shop/db", standing: "missing" });
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
   harness.feed({ kind: "other", deployment: "shop/migrate", standing: "ended" });
   expect(stateOf(harness)).toMatchObject({ awaits: {}, unplaced: { reasons: [] } });
   harness.offers({ a: 0, b: 1, c: 0 });
   expect(harness.places()).toEqual(["g/1 0@b awarded"]);
   // The replica's node dies while the database is gone, and the replacement is scheduled immediately.
   harness.promiseAll().members({ dead: ["b"] });
-  expect(harness.took("call").length).toBeGreaterThan(0);
+  expect(harness.takeEffects("call").length).toBeGreaterThan(0);
 });
 
 test("H21: met conditions are logged, so the next leader waits only for the rest", () => {
@@ -41,7 +41,7 @@ test("H21: met conditions are logged, so the next leader waits only for the rest
   expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
   expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
   harness.feed({ kind: "other", deployment: "shop/migrate", standing: "ended" });
-  expect(harness.took("call").length).toBeGreaterThan(0);
+  expect(harness.takeEffects("call").length).toBeGreaterThan(0);
 });
 
 test("a problem with a dependency is reported once, and cleared when it ends", () => {
@@ -87,9 +87,9 @@ test("a waiting deployment that is applied again waits for its new dependencies"
   expect(stateOf(harness).awaits).toEqual({ "shop/cache": "ready", "shop/migrate": "ended" });
   harness.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });
   harness.feed({ kind: "request", requestId: "r", change: { kind: "restart" } });
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
   declare(undefined);
-  expect(harness.took("call").length).toBeGreaterThan(0);
+  expect(harness.takeEffects("call").length).toBeGreaterThan(0);
   harness.effects = [];
   declare(after);
   expect(stateOf(harness)).toMatchObject({ awaits: {}, spec: { after } });

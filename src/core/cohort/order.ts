@@ -40,16 +40,16 @@ export function waitingFor(
 ): CohortState["unplaced"] {
   const entries = Object.entries(awaits);
   if (entries.length === 0) return { key: "", reasons: [] };
-  const told = entries.map(([name]) => standings.get(name));
-  const known = told.map((standing) => (hindranceOf(standing) === undefined ? "" : standing));
+  const statuses = entries.map(([name]) => standings.get(name));
+  const known = statuses.map((standing) => (hindranceOf(standing) === undefined ? "" : standing));
   return {
     key: `after:${known.join()}`,
-    reasons: entries.map(([name, milestone], at) => waitingWords(name, milestone, told[at])),
+    reasons: entries.map(([name, milestone], at) => waitingWords(name, milestone, statuses[at])),
   };
 }
 
 /** Returns whether a dependency has ended without meeting its condition, so that a user must intervene. */
-export function waitsInVain(state: Pick<CohortState, "awaits" | "unplaced">): boolean {
+export function hasFailedDependency(state: Pick<CohortState, "awaits" | "unplaced">): boolean {
   return isWaiting(state) && /\b(?:ended|failed|taken-back)\b/.test(state.unplaced.key);
 }
 
@@ -57,7 +57,7 @@ export function waitsInVain(state: Pick<CohortState, "awaits" | "unplaced">): bo
  * Updates the dependencies of a waiting deployment from a new spec, skipping conditions that were already
  * met. A deployment that has started is not affected.
  */
-export function applyOrder(draft: Draft, { after = {} }: DeploymentSpec): void {
+export function applyDependencies(draft: Draft, { after = {} }: DeploymentSpec): void {
   const { spec, awaits } = draft;
   if (!isWaiting(draft) || areSamePrerequisites(after, spec.after)) return;
   const isSeen = (name: DeploymentName, milestone: string): boolean =>
@@ -132,13 +132,13 @@ export class DependencyTracker {
    */
   advance(step: StewardStep): Instant | undefined {
     const { awaits, awaitedVersions, unplaced } = step.state;
-    const told = new Map(this.#standings);
+    const statuses = new Map(this.#standings);
     for (const [name, awaited] of Object.entries(awaitedVersions)) {
       const heard = this.versions.get(name);
-      told.set(name, heard === undefined ? "idle" : standingSince(awaited, heard));
+      statuses.set(name, heard === undefined ? "idle" : standingSince(awaited, heard));
     }
     const reached = Object.entries(awaits).filter(([name, milestone]) => {
-      const standing = told.get(name);
+      const standing = statuses.get(name);
       return standing !== undefined && isReached(milestone, standing);
     });
     if (reached.length > 0) {
@@ -150,10 +150,10 @@ export class DependencyTracker {
     let againAt: Instant | undefined;
     for (const [name, since] of this.#missingSince) {
       if (awaits[name] === undefined || step.now >= since + missingMs) continue;
-      told.delete(name);
+      statuses.delete(name);
       againAt = earlier(againAt, since + missingMs);
     }
-    const { key, reasons } = waitingFor(awaits, told);
+    const { key, reasons } = waitingFor(awaits, statuses);
     if (key !== unplaced.key && !step.isInFlight("unplaceable"))
       step.propose({ kind: "unplaceable", key, reasons });
     return againAt;

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { InstancePhase } from "../../model/promise.ts";
-import { foundingState } from "./founding.ts";
+import { initialCohortState } from "./founding.ts";
 import { reconcile } from "./reconcile.ts";
 import type { CohortState, PromiseRecord, PromiseStage } from "./state.ts";
 import { singleContainer } from "../../model/template.ts";
@@ -14,7 +14,7 @@ function stateOf(
   shapes: readonly Shape[],
   status: CohortState["status"] = "active",
 ): CohortState {
-  const base = foundingState({
+  const base = initialCohortState({
     group: "g",
     deployment: "d".repeat(32),
     epoch: 1,

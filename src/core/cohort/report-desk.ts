@@ -23,7 +23,7 @@ export class ReportBatcher {
    * The highest sequence number received for each promise. It filters out delayed reports that are still
    * newer than the logged one.
    */
-  readonly #heard = new Map<PromiseId, number>();
+  readonly #highestSeq = new Map<PromiseId, number>();
 
   receive(step: StewardStep, node: NodeId, reports: readonly InstanceReport[]): void {
     const acked: { promise: PromiseId; seq: number }[] = [];
@@ -35,8 +35,8 @@ export class ReportBatcher {
       else if (
         promise !== undefined &&
         this.#isNewest(report) &&
-        (this.#isUnderWay(node, promise.id) || isForTheLog(promise, report)) &&
-        !isLastWordOfSpent(step, promise, report)
+        (this.#isUnderWay(node, promise.id) || mustBeLogged(promise, report)) &&
+        !isStopOfRunOnce(step, promise, report)
       )
         this.#merge(node, report);
       else acked.push({ promise: report.promise, seq: report.seq });
@@ -61,7 +61,7 @@ export class ReportBatcher {
     for (const { id, seq, restarts, sinceMs, containers } of promises)
       this.#merge(node, {
         promise: id,
-        seq: Math.max(this.#heard.get(id) ?? 0, seq) + 1,
+        seq: Math.max(this.#highestSeq.get(id) ?? 0, seq) + 1,
         phase: "completed",
         ready: false,
         restarts,
@@ -114,14 +114,14 @@ export class ReportBatcher {
   }
 
   #isNewest({ promise, seq }: InstanceReport): boolean {
-    const heard = this.#heard.get(promise) ?? 0;
-    this.#heard.set(promise, Math.max(heard, seq));
-    return seq >= heard;
+    const highestSeq = this.#highestSeq.get(promise) ?? 0;
+    this.#highestSeq.set(promise, Math.max(highestSeq, seq));
+    return seq >= highestSeq;
   }
 
   #forgetGone(state: CohortState): void {
-    if (this.#heard.size < 2 * state.promises.size + 100) return;
-    for (const id of this.#heard.keys()) if (!state.promises.has(id)) this.#heard.delete(id);
+    if (this.#highestSeq.size < 2 * state.promises.size + 100) return;
+    for (const id of this.#highestSeq.keys()) if (!state.promises.has(id)) this.#highestSeq.delete(id);
   }
 
   #merge(node: NodeId, report: InstanceReport): void {
@@ -136,7 +136,7 @@ export class ReportBatcher {
  * Returns whether this report shows a leaving node stopping a run-once replica. Such a report is not logged,
  * so that the slot is not rescheduled.
  */
-function isLastWordOfSpent(
+function isStopOfRunOnce(
   { state, fleet }: StewardStep,
   promise: PromiseRecord,
   { phase }: InstanceReport,
@@ -155,7 +155,7 @@ function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord |
  * history and not telemetry. The log does record which containers of a running replica are unready, and the
  * first reason.
  */
-function isForTheLog(promise: PromiseRecord, report: InstanceReport): boolean {
+function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.seq <= promise.seq) return false;
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
@@ -163,7 +163,7 @@ function isForTheLog(promise: PromiseRecord, report: InstanceReport): boolean {
   const isSame =
     report.phase === promise.phase &&
     report.ready === promise.ready &&
-    (report.phase !== "running" || wellnessOf(report) === wellnessOf(promise));
+    (report.phase !== "running" || readinessKey(report) === readinessKey(promise));
   const isExplained = !report.ready && report.message !== undefined && promise.message === undefined;
   const isMoved = networkWords(report) !== networkWords(promise);
   const isPinned = pinCount(report) > pinCount(promise);
@@ -181,6 +181,6 @@ function pinCount({ containers }: Pick<InstanceReport, "containers">): number {
   return containers.filter(({ pin }) => pin !== undefined).length;
 }
 
-function wellnessOf({ containers }: Pick<InstanceReport, "containers">): string {
+function readinessKey({ containers }: Pick<InstanceReport, "containers">): string {
   return containers.map(({ ready, message }) => `${ready} ${message !== undefined}`).join();
 }

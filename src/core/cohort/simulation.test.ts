@@ -10,7 +10,7 @@ import { seeds } from "../../../test/rounds.ts";
 import { World } from "./testing/played-fleet.ts";
 import { badVersion, specOf } from "./testing/played-node.ts";
 
-function expectWhole(world: World, replicas: number, image: string, seed: number): void {
+function expectAllRunning(world: World, replicas: number, image: string, seed: number): void {
   const slots = Array.from(world.running().values(), (kept) =>
     kept.map(({ phase, terms }) => `${phase} ${mainContainer(terms.template).image}`),
   );
@@ -22,7 +22,7 @@ function expectWhole(world: World, replicas: number, image: string, seed: number
  * Runs 30 seconds of faults and spec changes, then heals everything except perhaps one node. With a published
  * port each node runs at most one replica, so some replicas may not fit.
  */
-function troubled(seed: number, hasPort = false) {
+function runWithFaults(seed: number, hasPort = false) {
   const rng = createRng(seed * 7919);
   const nodeCount = 3 + rng.int(4);
   let replicas = 1 + rng.int(6);
@@ -84,8 +84,8 @@ const all = seeds(30, 400);
 describe("a cohort under faults", () => {
   test("every desired replica eventually runs exactly once, and the cohort then stays quiet", () => {
     for (const seed of all) {
-      const { world, replicas, image } = troubled(seed);
-      expectWhole(world, replicas, image, seed);
+      const { world, replicas, image } = runWithFaults(seed);
+      expectAllRunning(world, replicas, image, seed);
       const { effects } = world;
       world.run(world.now + 120_000);
       expect({ seed, effects: world.effects }).toEqual({ seed, effects });
@@ -97,7 +97,7 @@ describe("a cohort under faults", () => {
 
   test("with fewer nodes than replicas, every node runs the desired template and the shortage is reported", () => {
     for (const seed of all) {
-      const { world, replicas, image } = troubled(seed, true);
+      const { world, replicas, image } = runWithFaults(seed, true);
       const places = world.nodes.filter((node) => node.isUp).length;
       const running = [...world.running().values()];
       const wanted = `running ${image}`;
@@ -118,12 +118,12 @@ describe("a cohort under faults", () => {
   });
 
   test("the same seed gives the same trace", () => {
-    expect(troubled(17).world.trace).toEqual(troubled(17).world.trace);
+    expect(runWithFaults(17).world.trace).toEqual(runWithFaults(17).world.trace);
   });
 });
 
 /** Updates a running deployment to a version that never runs, then injects faults while keeping a quorum. */
-function misled(seed: number) {
+function runBadUpdate(seed: number) {
   const rng = createRng(seed * 104_729);
   const nodeCount = 4 + rng.int(3);
   const replicas = 1 + rng.int(6);
@@ -155,8 +155,8 @@ function misled(seed: number) {
 
 test("a failing version is rolled back despite leader changes and node failures", () => {
   for (const seed of all) {
-    const { world, replicas } = misled(seed);
-    expectWhole(world, replicas, "web:1", seed);
+    const { world, replicas } = runBadUpdate(seed);
+    expectAllRunning(world, replicas, "web:1", seed);
     const { effects } = world;
     world.run(world.now + 120_000);
     expect({ seed, effects: world.effects }).toEqual({ seed, effects });
@@ -173,14 +173,14 @@ describe("a cohort without faults", () => {
 
   test("a dead node's replicas run elsewhere half a second after it is declared dead", () => {
     const world = calm(3, 3);
-    expectWhole(world, 3, "web:1", 5);
+    expectAllRunning(world, 3, "web:1", 5);
     const victim = defined(
       world.nodes.find((node) => node !== world.leader),
       "a node",
     );
     world.powerOff(victim);
     world.run(world.now + 1500);
-    expectWhole(world, 3, "web:1", 5);
+    expectAllRunning(world, 3, "web:1", 5);
   });
 
   test("neither a drain nor an update reduces the number of running replicas", () => {
@@ -202,11 +202,11 @@ describe("a cohort without faults", () => {
       .flatMap(({ book: promiseTable }) => [...promiseTable.values()])
       .filter(({ phase }) => phase !== "stopped");
     expect(held).toEqual([]);
-    expectWhole(world, 6, "web:1", 5);
+    expectAllRunning(world, 6, "web:1", 5);
     const spec = specOf(6, 2);
     world.request("next", { kind: "declare", spec, templateHash: "web:2", createOnly: false });
     expect(least(60_000)).toBe(6);
-    expectWhole(world, 6, "web:2", 5);
+    expectAllRunning(world, 6, "web:2", 5);
   });
 
   test("delete leaves nothing and retires every member", () => {

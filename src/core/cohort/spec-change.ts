@@ -2,7 +2,7 @@
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { keepsData } from "../../model/template.ts";
 import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
-import { applyOrder } from "./order.ts";
+import { applyDependencies } from "./order.ts";
 import { slotsThatRan } from "./versions/past-runs.ts";
 import { closedFor } from "./slots.ts";
 import { isOccupying, isServing, type PromiseRecord } from "./state.ts";
@@ -45,7 +45,7 @@ export function changeSpec(
   }
   const isKept = change.keepsVersion === true || change.failure !== undefined || draft.rollout !== undefined;
   if (!isSameTemplate && isKept) draft.rollout = rolloutOf(draft, templateHash, change);
-  applyOrder(draft, spec);
+  applyDependencies(draft, spec);
   draft.spec = spec;
   draft.templateHash = templateHash;
   draft.specVersion += 1;
@@ -101,11 +101,16 @@ function isRestartedSince({ phase, restarts, sinceMs }: PromiseRecord, atMs: num
  */
 export function firstRollout(draft: Draft): Rollout {
   const ran = slotsThatRan(draft.base.history, draft.atMs);
-  return { version: 1, declaredMs: draft.base.declaredMs, isUnderWay: !isWhole(draft, ran), former: [] };
+  return {
+    version: 1,
+    declaredMs: draft.base.declaredMs,
+    isUnderWay: !isFullyRolledOut(draft, ran),
+    former: [],
+  };
 }
 
 /** Returns whether only the desired template serves, and it runs or has run in most slots. */
-function isWhole(draft: Draft, ran: ReadonlySet<number> = new Set()): boolean {
+function isFullyRolledOut(draft: Draft, ran: ReadonlySet<number> = new Set()): boolean {
   const serving = [...draft.promises.values()].filter(isServing);
   const running = serving.filter((one) => isAvailableIn(draft, one)).map(({ replica }) => replica);
   const isAlone = serving.every(({ templateHash }) => templateHash === draft.templateHash);
@@ -118,7 +123,7 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const failed = failure ?? before.failure;
   const hasFailed = failed?.templateHash === draft.templateHash;
   // A user who sees a version running in all replicas may apply the next one before it has settled.
-  const hasRun = !isUnderWay || before.hasRun === true || isWhole(draft);
+  const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
   const about = {
     ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },
   };

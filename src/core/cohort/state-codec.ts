@@ -7,7 +7,7 @@ import type { ReplicaTemplate } from "../../model/spec.ts";
 import { homesOf } from "./places/homes.ts";
 import type { Relations } from "../../model/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
-import type { CohortState, PromiseRecord, RequestAnswer } from "./state.ts";
+import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
 import type { AwaitedVersions } from "../../model/version-order.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 
@@ -34,7 +34,7 @@ export interface EncodedState extends Omit<
   readonly steward: NodeId | null;
   readonly promises: readonly PromiseRecord[];
   readonly templates: readonly (readonly [string, ReplicaTemplate])[];
-  readonly requests: readonly (readonly [string, RequestAnswer])[];
+  readonly requests: readonly (readonly [string, RequestOutcome])[];
   /** Absent in snapshots from releases that did not store data nodes. */
   readonly homes?: readonly (readonly [number, NodeId])[];
   /** Absent in snapshots from releases that did not store this time. */

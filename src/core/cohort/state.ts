@@ -81,7 +81,7 @@ export interface WriteReceipt {
   readonly helps?: readonly Advice[];
 }
 
-export type RequestAnswer = Outcome<WriteReceipt, Problem>;
+export type RequestOutcome = Outcome<WriteReceipt, Problem>;
 
 export interface CohortState {
   readonly group: GroupId;
@@ -120,7 +120,7 @@ export interface CohortState {
   /** Image pins by template hash, for `templates` and for earlier versions. See `pins.ts`. */
   readonly pins: ReadonlyMap<string, readonly Pin[]>;
   /** Responses to the latest `requestsMax` user requests, oldest first. */
-  readonly requests: ReadonlyMap<string, RequestAnswer>;
+  readonly requests: ReadonlyMap<string, RequestOutcome>;
   /**
    * By slot, the node that has the slot's volume data. An entry outlives the promise and survives scaling
    * down.

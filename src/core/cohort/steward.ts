@@ -16,17 +16,17 @@ import { Balance } from "./places/balance.ts";
 import { Scheduler } from "./places/call-desk.ts";
 import { charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
 import type { CohortCommand } from "./commands.ts";
-import { PendingCalls, holdersToReload } from "./errands.ts";
+import { PendingCalls, nodesToReload } from "./errands.ts";
 import { slotsEverywhere } from "./places/everywhere.ts";
 import { lossOf, nodeName, type KnownFleet } from "./fleet.ts";
 import { JobController } from "./jobs/job-desk.ts";
 import { Leases } from "./leases.ts";
 import { nextFilling } from "./places/filling.ts";
 import { ForgottenHomes } from "./places/forgotten-homes.ts";
-import { GoingOn } from "./places/going-on.ts";
-import { foundingTerm } from "./founding.ts";
+import { Reinstatement } from "./places/going-on.ts";
+import { bootstrapTerm } from "./founding.ts";
 import type { CohortInput, VoterChange } from "./messages.ts";
-import { Departures, isFull } from "./places/misplaced.ts";
+import { Evictions, isFull } from "./places/misplaced.ts";
 import type { CohortOptions } from "./options.ts";
 import { isWaiting, DependencyTracker } from "./order.ts";
 import type { PlacementPolicy } from "./places/placement-policy.ts";
@@ -34,11 +34,11 @@ import { Preparation } from "./places/preparation.ts";
 import type { Proposals } from "./proposals.ts";
 import { isSpent } from "./once.ts";
 import { reconcile } from "./reconcile.ts";
-import { sightingsOf, type Sightings } from "./versions/sightings.ts";
-import { Succession } from "./versions/succession.ts";
+import { observationsOf, type Observations } from "./versions/sightings.ts";
+import { ReplacementController } from "./versions/succession.ts";
 import { successorSlot } from "./versions/replacements.ts";
 import { ReportBatcher } from "./report-desk.ts";
-import { Returns } from "./returns.ts";
+import { ReturningNodes } from "./returns.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { Trial } from "./versions/trial.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
@@ -59,27 +59,27 @@ export class Steward {
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
   readonly #proposeChange: (change: VoterChange) => number;
-  readonly #calls: Scheduler;
-  readonly #order = new DependencyTracker();
+  readonly #scheduler: Scheduler;
+  readonly #dependencies = new DependencyTracker();
   readonly #hold = new HeldUpdateController();
   readonly #pendingCalls = new PendingCalls();
   readonly #reports = new ReportBatcher();
   readonly #group: VoterController;
   readonly #trial: Trial;
   readonly #preparation = new Preparation();
-  readonly #succession = new Succession();
+  readonly #succession = new ReplacementController();
   readonly balance = new Balance();
-  readonly #departures = new Departures();
-  #sightings: Sightings = new Map();
+  readonly #evictions = new Evictions();
+  #observations: Observations = new Map();
   readonly #leases = new Leases();
   readonly #locks = new LockManager();
-  readonly #returns = new Returns();
-  readonly #goingOn = new GoingOn();
+  readonly #returns = new ReturningNodes();
+  readonly #reinstatement = new Reinstatement();
   readonly #forgottenHomes = new ForgottenHomes();
   readonly #expiry = new OneOffExpiry();
   readonly #unknown = new UnknownNodes();
   #isSettled = false;
-  #briefingEndsAt: Instant | undefined;
+  #inquiriesEndAt: Instant | undefined;
   #publishedVersion = 0;
   #pausedUntil: Instant | undefined;
   #deadline: Instant | undefined;
@@ -100,7 +100,7 @@ export class Steward {
     this.#proposals = ports.proposals;
     this.#proposeChange = ports.proposeChange;
     this.#group = new VoterController(who.self);
-    this.#calls = new Scheduler(ports.policy, options);
+    this.#scheduler = new Scheduler(ports.policy, options);
     this.jobs = new JobController(ports.calendar);
     this.#trial = new Trial(options.trialMs);
   }
@@ -116,8 +116,8 @@ export class Steward {
    * Returns whether a new leader still waits for the nodes' reports. Until then the logged replica status may
    * be stale, for example from before a power cut.
    */
-  isBeingBriefed(now: Instant): boolean {
-    return this.#briefingEndsAt !== undefined && now < this.#briefingEndsAt;
+  isAwaitingInquiries(now: Instant): boolean {
+    return this.#inquiriesEndAt !== undefined && now < this.#inquiriesEndAt;
   }
 
   isLost(fleet: KnownFleet, node: NodeId, now: Instant): boolean {
@@ -129,8 +129,8 @@ export class Steward {
     return this.#deadline;
   }
 
-  heard(input: Input<"other">, now: Instant): void {
-    this.#order.heard(input, now);
+  dependencyChanged(input: Input<"other">, now: Instant): void {
+    this.#dependencies.heard(input, now);
   }
 
   prepareAnswer({ node, replaces, answer }: Input<"prepare-answer">): void {
@@ -138,7 +138,7 @@ export class Steward {
   }
 
   callAnswer(input: Input<"call-answer">, now: Instant): void {
-    this.#calls.answer(input.callId, input.node, input.answer, now);
+    this.#scheduler.answer(input.callId, input.node, input.answer, now);
   }
 
   awardAnswer(step: StewardStep, input: Input<"award-answer">): void {
@@ -149,14 +149,14 @@ export class Steward {
       const promise = step.state.promises.get(id);
       if (promise?.node !== input.node || settling.has(id)) continue;
       if (refusal?.isMakingRoom === true) {
-        this.#pendingCalls.roomIsMade(id, step.now);
+        this.#pendingCalls.preemptionStarted(id, step.now);
         continue;
       }
       if (refusal === undefined) {
-        this.#calls.awardKept(input.node);
+        this.#scheduler.awardAccepted(input.node);
         if (promise.stage === "awarded") promised.push(id);
       } else if (promise.stage !== "promised" && !step.isLeased(id)) {
-        if (refused.length === 0) this.#calls.awardRefused(input.node, refusal, step.now);
+        if (refused.length === 0) this.#scheduler.awardRefused(input.node, refusal, step.now);
         refused.push({ promise: id, refusal });
       }
     }
@@ -177,7 +177,7 @@ export class Steward {
     if (input.inquiry === undefined) return;
     const expected = this.#pendingCalls.inquiryAnswered(input.node, input.inquiry);
     if (expected === undefined) return;
-    this.#goingOn.heard(step.state, input.node, input.reports);
+    this.#reinstatement.reported(step.state, input.node, input.reports);
     const named = new Set(input.reports.map((report) => report.promise));
     const missing = [...expected].filter((id) => !named.has(id));
     this.#proposeReleased(step, input.node, missing);
@@ -220,12 +220,12 @@ export class Steward {
   }
 
   get isSearching(): boolean {
-    return this.#calls.isSearching || this.balance.isWatching || this.#group.isWatching;
+    return this.#scheduler.isSearching || this.balance.isWatching || this.#group.isWatching;
   }
 
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
-    this.#calls.fleetChanged(before, step);
-    for (const node of this.#returns.look(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
+    this.#scheduler.fleetChanged(before, step);
+    for (const node of this.#returns.check(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 
   configChanged(config: GroupConfig): void {
@@ -253,9 +253,9 @@ export class Steward {
     const isFreed =
       (command.kind === "report" || command.kind === "released") &&
       step.state.promises.size < before.promises.size;
-    if (isFreed || step.state.specVersion !== before.specVersion) this.#calls.retryNow(step.now);
+    if (isFreed || step.state.specVersion !== before.specVersion) this.#scheduler.retryNow(step.now);
     if ("requestId" in command) {
-      this.#calls.reconsider(step.now);
+      this.#scheduler.reconsider(step.now);
       this.#preparation.reconsider(step.now);
     }
     // Query the node, so that each of its replicas is adopted by this cohort or released.
@@ -263,7 +263,7 @@ export class Steward {
       this.#pendingCalls.inquire(command.node);
       this.#returns.met(command.node, step.fleet);
     }
-    for (const node of holdersToReload(step.state, command)) this.#pendingCalls.inquire(node);
+    for (const node of nodesToReload(step.state, command)) this.#pendingCalls.inquire(node);
     // Query the node, because its reports were not logged while the promise was broken.
     if (command.kind === "gone-on") this.#pendingCalls.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);
@@ -300,20 +300,20 @@ export class Steward {
     }
     this.#leases.begin(step, this.term);
     // No node can hold a promise before the first leader's term.
-    const isFirst = this.term === foundingTerm && step.state.relations === undefined;
+    const isFirst = this.term === bootstrapTerm && step.state.relations === undefined;
     if (!this.#isSettled && !isFirst) {
       this.#inquireAll(step);
-      this.#briefingEndsAt = step.now + this.#options.briefingMs;
+      this.#inquiriesEndAt = step.now + this.#options.briefingMs;
     }
     this.#isSettled = true;
-    this.#unknown.look(step, this.self, config?.voters ?? []);
+    this.#unknown.check(step, this.self, config?.voters ?? []);
     this.#waitFor(this.#unknown);
     this.#reports.advance(step);
-    const back = this.#goingOn.look(step);
-    for (const node of this.#goingOn.unheard(back))
+    const back = this.#reinstatement.candidates(step);
+    for (const node of this.#reinstatement.unreported(back))
       if (!this.#pendingCalls.isInquiring(node)) this.#pendingCalls.inquire(node);
-    this.#deadline = earlier(this.#deadline, this.#hold.advance(step, this.#order.versions));
-    this.#restore(step, back);
+    this.#deadline = earlier(this.#deadline, this.#hold.advance(step, this.#dependencies.versions));
+    this.#reconcile(step, back);
     this.#forgottenHomes.advance(step);
     this.load.advance(step);
     this.#waitFor(this.load);
@@ -324,9 +324,9 @@ export class Steward {
     const settling = this.#proposals.settling();
     this.#pendingCalls.advance(step, {
       isSettling: (promise) => settling.has(promise) || back.some(({ id }) => id === promise),
-      makesRoom: (promise) => this.#calls.makesRoom(step.state, promise),
+      makesRoom: (promise) => this.#scheduler.makesRoom(step.state, promise),
     });
-    if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#briefingEndsAt = undefined;
+    if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#inquiriesEndAt = undefined;
     this.#group.advance(step, config, this.#proposeChange);
     this.#publish(step);
     this.#waitFor(this.#pendingCalls, this.#group, this.#expiry, this.#forgottenHomes);
@@ -341,27 +341,27 @@ export class Steward {
   }
 
   /** Proposes the changes that move the deployment toward its desired state. */
-  #restore(step: StewardStep, back: readonly PromiseRecord[]): void {
+  #reconcile(step: StewardStep, back: readonly PromiseRecord[]): void {
     if (isWaiting(step.state)) {
-      this.#deadline = earlier(this.#deadline, this.#order.advance(step));
+      this.#deadline = earlier(this.#deadline, this.#dependencies.advance(step));
       return;
     }
     if (step.state.job !== undefined) {
-      this.jobs.advance(step, step.state.job, { calls: this.#calls, leases: this.#leases });
+      this.jobs.advance(step, step.state.job, { scheduler: this.#scheduler, leases: this.#leases });
       return this.#waitFor(this.jobs);
     }
-    const toGo = this.#departures.look(step);
-    this.#waitFor(this.#departures);
+    const toGo = this.#evictions.check(step);
+    this.#waitFor(this.#evictions);
     const slots = slotsEverywhere(step, toGo, back);
     if (slots !== undefined) {
       if (!step.isInFlight("fitted")) step.propose({ kind: "fitted", slots });
       return;
     }
-    const kept = this.#goingOn.advance(step, back);
-    this.#sightings = sightingsOf(step.state, this.#sightings, step.now);
-    const trial = this.#trial.look(step.state, this.#sightings, step.now);
+    const kept = this.#reinstatement.advance(step, back);
+    this.#observations = observationsOf(step.state, this.#observations, step.now);
+    const trial = this.#trial.check(step.state, this.#observations, step.now);
     this.#deadline = earlier(this.#deadline, trial.dueAt);
-    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#sightings));
+    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#observations));
     const { spec, rollout } = step.state;
     const about = { replicas: spec.replicas, keepsData: keepsData(spec.template) };
     const pace = {
@@ -378,11 +378,11 @@ export class Steward {
     this.#waitFor(this.#leases);
     if (forgotten.length > 0 && !step.isInFlight("break"))
       step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
-    const isInVain = this.#calls.isInVain;
-    const move = this.balance.look(step);
+    const isInVain = this.#scheduler.hasFailed;
+    const move = this.balance.check(step);
     this.#waitFor(this.balance);
     if (move !== undefined && step.state.replacements.size === 0)
-      this.#calls.expect(successorSlot(step.state), move.to);
+      this.#scheduler.expect(successorSlot(step.state), move.to);
     const leaving = move === undefined ? toGo : new Map([...toGo, [move.promise, move.reason] as const]);
     this.#succession.advance(step, pace, { isInVain, toGo: leaving });
     if (!step.isInFlight("release")) {
@@ -390,28 +390,28 @@ export class Steward {
       this.#update(step, rollout?.isPaused === true ? undefined : wanted.outdated);
       this.#waitFor(this.#preparation);
     }
-    const isDecided = trial.isProven || this.#calls.isInVain;
+    const isDecided = trial.isProven || this.#scheduler.hasFailed;
     const empty = wanted.missing.filter((slot) => !kept.has(slot));
     const filling = nextFilling(step.state, empty, {
       isDecided,
-      isEmptied: (slot) => this.#calls.isExpected(slot),
+      isEmptied: (slot) => this.#scheduler.isExpected(slot),
     });
     const { template, templateHash } = filling.version;
     const filled = { ...step, state: { ...step.state, templateHash, spec: { ...spec, template } } };
-    this.#calls.advance(filled, filling.slots, this.#preparation.reasons(step));
-    this.#waitFor(this.#calls);
+    this.#scheduler.advance(filled, filling.slots, this.#preparation.reasons(step));
+    this.#waitFor(this.#scheduler);
   }
 
   /**
    * Advances a rolling update. A serving replica keeps running until a node is prepared for its replacement.
    */
   #update(step: StewardStep, outdated: PromiseRecord | undefined): void {
-    if (outdated === undefined || step.isInFlight("replace")) return this.#preparation.rest();
+    if (outdated === undefined || step.isInFlight("replace")) return this.#preparation.cancel();
     // A replica that is still starting is also kept until the new image has been pulled.
     const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
-    const node = isWorthKeeping ? this.#preparation.look(step, outdated) : outdated.node;
+    const node = isWorthKeeping ? this.#preparation.check(step, outdated) : outdated.node;
     if (node === undefined) return;
-    this.#preparation.rest();
+    this.#preparation.cancel();
     const reason = `replaced by version ${step.state.specVersion} of the spec`;
     const { update, place } = step.state.spec;
     const hasPlace =
@@ -419,10 +419,10 @@ export class Steward {
       !isFull(step.state, node) ||
       (update?.order === "start-first" && !isEverywhere(place));
     if (isAvailable(outdated) && hasPlace && this.#succession.canBegin(step, outdated)) {
-      this.#calls.expect(successorSlot(step.state), node);
+      this.#scheduler.expect(successorSlot(step.state), node);
       return step.propose({ kind: "replace", replicas: [outdated.replica], reason });
     }
-    this.#calls.expect(outdated.replica, node);
+    this.#scheduler.expect(outdated.replica, node);
     step.propose({ kind: "release", promises: [outdated.id], reason });
   }
 

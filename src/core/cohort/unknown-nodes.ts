@@ -20,7 +20,7 @@ export class UnknownNodes {
     return this.#deadline;
   }
 
-  look({ state, fleet, options, now }: StewardStep, self: NodeId, voters: readonly NodeId[]): void {
+  check({ state, fleet, options, now }: StewardStep, self: NodeId, voters: readonly NodeId[]): void {
     const relevant = new Set(voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
     for (const node of this.#lostAt.keys())

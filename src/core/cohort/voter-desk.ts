@@ -18,7 +18,7 @@ export interface GroupConfig {
 export class VoterController {
   readonly #caughtUp = new Set<NodeId>();
   /** Voters that have lost log entries that they had acknowledged. */
-  readonly #forgetful = new Set<NodeId>();
+  readonly #votersWithLostLog = new Set<NodeId>();
   readonly #self: NodeId;
   #inFlight: { readonly proposal: number; readonly until: Instant } | undefined;
   #transfer: { readonly to: NodeId; readonly until: Instant } | undefined;
@@ -42,14 +42,15 @@ export class VoterController {
   }
 
   forgot(node: NodeId): void {
-    this.#forgetful.add(node);
+    this.#votersWithLostLog.add(node);
   }
 
   configChanged(config: GroupConfig): void {
     if (!config.joint) this.#inFlight = undefined;
     const members = [...config.voters, ...config.learners];
     for (const node of this.#caughtUp) if (!members.includes(node)) this.#caughtUp.delete(node);
-    for (const node of this.#forgetful) if (!config.voters.includes(node)) this.#forgetful.delete(node);
+    for (const node of this.#votersWithLostLog)
+      if (!config.voters.includes(node)) this.#votersWithLostLog.delete(node);
   }
 
   dropped(proposal: number): boolean {
@@ -97,9 +98,9 @@ export class VoterController {
       fleet: step.fleet,
       isLost: step.isLost,
       caughtUp: this.#caughtUp,
-      forgetful: this.#forgetful,
+      forgetful: this.#votersWithLostLog,
     });
-    if (change === undefined) return this.#giveUpLead(step, config.voters);
+    if (change === undefined) return this.#rebalanceLeadership(step, config.voters);
     this.#inFlight = {
       proposal: proposeChange(change),
       until: now + step.options.confChangeTimeoutMs,
@@ -107,11 +108,11 @@ export class VoterController {
     this.#deadline = this.#inFlight.until;
   }
 
-  #giveUpLead(step: StewardStep, voters: readonly NodeId[]): void {
+  #rebalanceLeadership(step: StewardStep, voters: readonly NodeId[]): void {
     if (step.isInFlight("hand-over")) return;
     if (this.#successor !== undefined) step.emit({ kind: "transfer-leadership", voter: this.#successor });
     this.#successor = undefined;
-    const next = this.#leadership.look(step, this.#self, voters);
+    const next = this.#leadership.check(step, this.#self, voters);
     this.#deadline = this.#leadership.deadline();
     if (next === undefined) return;
     this.#successor = next.voter;

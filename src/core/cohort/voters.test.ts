@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import type { NodeId } from "../../model/ids.ts";
 import { fleetOf } from "./fleet.ts";
-import { foundingState } from "./founding.ts";
+import { initialCohortState } from "./founding.ts";
 import type { CohortState } from "./state.ts";
 import { planVoters, toleranceNotes, votersTarget } from "./voters.ts";
 import { singleContainer } from "../../model/template.ts";
@@ -39,7 +39,7 @@ function fleetIn({ alive, suspect, dead, left, leaving }: Situation) {
 }
 
 function stateIn({ voters, replicas, holders }: Situation): CohortState {
-  const state = foundingState({
+  const state = initialCohortState({
     group: "g",
     deployment: "d".repeat(32),
     epoch: 1,

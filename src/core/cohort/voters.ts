@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
-import { knows, nodeName, type KnownFleet } from "./fleet.ts";
+import { supportsProtocol, nodeName, type KnownFleet } from "./fleet.ts";
 import type { VoterChange } from "./messages.ts";
 import { isOccupying, protocolOfState, type CohortState } from "./state.ts";
 
@@ -123,7 +123,7 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
   const inGroup = new Set([...voters, ...learners]);
   const protocol = protocolOfState(state);
   return [...fleet.alive.values()]
-    .filter((node) => !inGroup.has(node.id) && node.isLeaving !== true && knows(node, protocol))
+    .filter((node) => !inGroup.has(node.id) && node.isLeaving !== true && supportsProtocol(node, protocol))
     .sort(
       (a, b) =>
         Number(holders.has(b.id)) - Number(holders.has(a.id)) ||

@@ -421,7 +421,7 @@ test("an idle group quiesces without a timer, and wakes on a proposal", () => {
   a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
   deliver(members, heartbeatTicks * tickMs);
   for (const member of members) {
-    expect(member.machine.isResting).toBe(true);
+    expect(member.machine.isQuiesced).toBe(true);
     expect(member.machine.deadline()).toBeUndefined();
   }
 
@@ -432,7 +432,7 @@ test("an idle group quiesces without a timer, and wakes on a proposal", () => {
   expect(a.machine.deadline()).toBe(muchLater + tickMs);
   a.step({ kind: "timeout" }, muchLater + tickMs);
   deliver(members, muchLater + tickMs);
-  expect(members.map(({ machine }) => machine.isResting)).toEqual([true, true, true]);
+  expect(members.map(({ machine }) => machine.isQuiesced)).toEqual([true, true, true]);
 
   // The leader's node is not watched any more, so the election timer starts.
   c.step({ kind: "watched", members: new Set(["b", "c"]) }, 2 * muchLater);
@@ -449,6 +449,6 @@ test("a member that shuts down wakes its quiesced peers", () => {
   deliver(members, heartbeatTicks * tickMs);
   a.outgoing.push(...a.machine.shutdownMessages());
   deliver(members, 1_000, []);
-  expect([b, c].map(({ machine }) => machine.isResting)).toEqual([false, false]);
+  expect([b, c].map(({ machine }) => machine.isQuiesced)).toEqual([false, false]);
   expect(b.machine.deadline()).toBeDefined();
 });

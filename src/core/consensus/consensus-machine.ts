@@ -10,7 +10,7 @@ import { type RaftStatus, RawNode, type Ready } from "./raw-node.ts";
 import { TickClock } from "./tick-clock.ts";
 
 /** A member's whole log, including uncommitted entries. `term` and `index` identify the last entry. */
-export interface Newest {
+export interface LogDump {
   readonly term: number;
   readonly index: number;
   /** The member's commit index. */
@@ -81,7 +81,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   #effects: ConsensusEffect[] = [];
   #sequence = 0;
   /** Ready batches to acknowledge once the writes up to their sequence number are durable. */
-  #owed: { sequence: number; ready: Ready }[] = [];
+  #pendingAcks: { sequence: number; ready: Ready }[] = [];
   /** The configuration at the last few applied indexes, for snapshots taken there. */
   #confs: { index: number; conf: ConfState }[];
   #isSnapshotRequested = false;
@@ -102,8 +102,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   step(input: ConsensusInput, now: Instant): readonly ConsensusEffect[] {
-    this.#passTime(now, input.kind === "timeout");
-    this.#take(input);
+    this.#advanceClock(now, input.kind === "timeout");
+    this.#handleInput(input);
     this.#drain();
     this.#dropBacklog(now);
     const effects = this.#effects;
@@ -117,8 +117,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /** Whether the group is quiesced: it is idle, sends no messages, and keeps its current leader. */
-  get isResting(): boolean {
-    return this.#raw.isResting;
+  get isQuiesced(): boolean {
+    return this.#raw.isQuiesced;
   }
 
   /**
@@ -137,7 +137,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
    * Returns this member's whole log, committed or not, because after quorum loss the true commit index is
    * unknown. Members compare last term and index to find the most up-to-date log, as in an election.
    */
-  newest(): Newest {
+  dumpLog(): LogDump {
     const { log } = this.#raw;
     return {
       term: log.lastTerm,
@@ -152,7 +152,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
    * the driver are processed before this member concludes that a peer is gone. However long the pause was,
    * only one timer fires, once.
    */
-  #passTime(now: Instant, isTimeout: boolean): void {
+  #advanceClock(now: Instant, isTimeout: boolean): void {
     const pending = this.#clock.pending(now);
     const due = this.#raw.ticksUntilDue;
     const idleTicks = 2 * this.#options.electionTicks;
@@ -167,7 +167,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     if (this.#raw.ticksUntilDue !== 1) this.#clock.take(this.#clock.pending(now));
   }
 
-  #take(input: ConsensusInput): void {
+  #handleInput(input: ConsensusInput): void {
     const raw = this.#raw;
     switch (input.kind) {
       case "timeout":
@@ -190,7 +190,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
         raw.campaign(input.leaderDead === true ? "leader-dead" : "timeout");
         return;
       case "founded":
-        raw.leadAsFounded();
+        raw.leadBootstrapTerm();
         return;
       case "leader-suspected":
         raw.suspectLeader();
@@ -207,7 +207,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
         return;
       }
       case "snapshot-taken":
-        this.#keepSnapshot(input.index, input.data);
+        this.#saveSnapshot(input.index, input.data);
         return;
       case "unreachable":
         raw.reportUnreachable(input.peer);
@@ -219,7 +219,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   #drain(): void {
-    while (this.#raw.hasReady) this.#carryOut(this.#raw.ready());
+    while (this.#raw.hasReady) this.#processReady(this.#raw.ready());
     for (const event of this.#raw.takeEvents()) this.#effects.push({ kind: "event", event });
     if (this.#raw.snapshotWanted.length > 0 && !this.#isSnapshotRequested) {
       this.#isSnapshotRequested = true;
@@ -227,14 +227,14 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     }
   }
 
-  #carryOut(ready: Ready): void {
+  #processReady(ready: Ready): void {
     const isLeader = this.#raw.role === "leader";
     // Raft dissertation 10.2.1: a leader may send entries while it writes them to its own disk, and counts
     // itself only when the write is done. The role is reported before the write, so that proposals made in
     // the meantime can join the next write.
     if (isLeader) {
       this.#send(ready.messages);
-      this.#tellRole(ready);
+      this.#emitSoftState(ready);
     }
     const isStored = this.#persist(ready);
     if (ready.snapshot !== undefined) {
@@ -242,15 +242,15 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
       this.#effects.push({ kind: "restore", snapshot: ready.snapshot });
     }
     this.#send(isLeader ? ready.messagesAfterPersist : [...ready.messages, ...ready.messagesAfterPersist]);
-    if (!isLeader) this.#tellRole(ready);
+    if (!isLeader) this.#emitSoftState(ready);
     this.#apply(ready);
     for (const context of ready.droppedReads) this.#dropRead(context, "not-leader");
     for (const read of ready.reads) this.#effects.push({ kind: "read-ready", ...read });
-    if (isStored || this.#owed.length > 0) this.#owed.push({ sequence: this.#sequence, ready });
+    if (isStored || this.#pendingAcks.length > 0) this.#pendingAcks.push({ sequence: this.#sequence, ready });
     else this.#raw.persisted(ready);
   }
 
-  #tellRole({ softState }: Ready): void {
+  #emitSoftState({ softState }: Ready): void {
     if (softState === undefined) return;
     this.#isSnapshotRequested = false;
     this.#effects.push({ kind: "soft-state", ...softState, term: this.#raw.status().term });
@@ -267,7 +267,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
    */
   #persist(ready: Ready): boolean {
     const { entries, snapshot } = ready;
-    if (!ready.isHardStateVital && entries.length === 0 && snapshot === undefined) return false;
+    if (!ready.mustSync && entries.length === 0 && snapshot === undefined) return false;
     this.#effects.push({
       kind: "persist",
       sequence: ++this.#sequence,
@@ -292,13 +292,13 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   #acknowledge(upTo: number): void {
-    const durable = this.#owed.filter((owed) => owed.sequence <= upTo);
-    this.#owed = this.#owed.filter((owed) => owed.sequence > upTo);
+    const durable = this.#pendingAcks.filter((pendingAcks) => pendingAcks.sequence <= upTo);
+    this.#pendingAcks = this.#pendingAcks.filter((pendingAcks) => pendingAcks.sequence > upTo);
     for (const { ready } of durable) this.#raw.persisted(ready);
   }
 
   /** Stores a snapshot and compacts the log. Ignores a snapshot that is not newer than the current one. */
-  #keepSnapshot(index: number, data: Uint8Array): void {
+  #saveSnapshot(index: number, data: Uint8Array): void {
     const { log } = this.#raw;
     if (index <= log.snapshot.index) return;
     this.#isSnapshotRequested = false;
@@ -306,7 +306,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     const conf = this.#confs.findLast((known) => known.index <= index)?.conf;
     assert(conf !== undefined, "the configuration at a snapshot's index is known");
     const compactTo = Math.max(index - this.#options.tailEntries, log.firstIndex - 1);
-    const snapshot = this.#raw.keepSnapshot(data, index, conf, compactTo);
+    const snapshot = this.#raw.saveSnapshot(data, index, conf, compactTo);
     this.#confs = this.#confs.filter((known) => known.index >= index || known.conf === conf);
     this.#effects.push({
       kind: "persist",

@@ -1,6 +1,6 @@
 import { assert } from "../../model/assert.ts";
 import { emptyProposal, type MemberId } from "./entry.ts";
-import { beFollower, takeAppend, takeHeartbeat, takeSnapshot } from "./follower.ts";
+import { followSender, handleAppend, handleHeartbeat, handleSnapshot } from "./follower.ts";
 import type { CampaignReason, Message, VoteRequest, VoteResponse } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import { broadcastAppend } from "./replication.ts";
@@ -32,7 +32,7 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
  * Becomes leader of the first term, using the votes in the initial voters' stored state. Campaigns instead if
  * the group has moved past that state.
  */
-export function leadAsFounded(raft: RaftState): void {
+export function leadBootstrapTerm(raft: RaftState): void {
   const { snapshot, lastIndex } = raft.log;
   const isAsFounded = raft.term === snapshot.term && lastIndex === snapshot.index;
   if (raft.role !== "follower" || raft.leader !== undefined || !isAsFounded || raft.vote !== raft.id) {
@@ -40,7 +40,7 @@ export function leadAsFounded(raft: RaftState): void {
     return;
   }
   raft.role = "candidate";
-  takeOffice(raft);
+  assumeLeadership(raft);
 }
 
 function requestVotes(raft: RaftState, kind: VoteRequest["kind"]): void {
@@ -65,9 +65,9 @@ function sendVoteRequest(raft: RaftState, kind: VoteRequest["kind"], to: MemberI
 }
 
 /** Handles a vote or pre-vote request, in any role (Raft paper 5.2, 5.4.1). */
-export function answerVoteRequest(raft: RaftState, request: VoteRequest): void {
+export function handleVoteRequest(raft: RaftState, request: VoteRequest): void {
   const isPreVote = request.kind === "pre-vote";
-  if (isPreVote && settleRivalry(raft, request)) return;
+  if (isPreVote && breakPreVoteTie(raft, request)) return;
   const isFree = raft.vote === undefined && raft.leader === undefined;
   const canVote = raft.vote === request.from || isFree || (isPreVote && request.term > raft.term);
   const isGranted =
@@ -99,7 +99,7 @@ export function answerVoteRequest(raft: RaftState, request: VoteRequest): void {
  * and grants. The winner repeats its request, because the first may have reached a voter that still trusted
  * the old leader.
  */
-function settleRivalry(raft: RaftState, request: VoteRequest): boolean {
+function breakPreVoteTie(raft: RaftState, request: VoteRequest): boolean {
   if (raft.role !== "pre-candidate" || request.reason !== raft.campaignReason) return false;
   if (request.reason === "timeout" && !raft.options.yieldsToBetter) return false;
   if (request.term !== raft.term + 1) return false;
@@ -121,20 +121,20 @@ function isBetterCandidate(request: VoteRequest, raft: RaftState): boolean {
 export function stepCandidate(raft: RaftState, message: Message): void {
   switch (message.kind) {
     case "append":
-      beFollower(raft, message);
-      takeAppend(raft, message);
+      followSender(raft, message);
+      handleAppend(raft, message);
       return;
     case "heartbeat":
-      beFollower(raft, message);
-      takeHeartbeat(raft, message);
+      followSender(raft, message);
+      handleHeartbeat(raft, message);
       return;
     case "snapshot":
-      beFollower(raft, message);
-      takeSnapshot(raft, message);
+      followSender(raft, message);
+      handleSnapshot(raft, message);
       return;
     case "vote-response":
     case "pre-vote-response":
-      takeVote(raft, message);
+      handleVoteResponse(raft, message);
       return;
     default:
       return;
@@ -160,7 +160,7 @@ export function learnCommit(raft: RaftState, response: VoteResponse): void {
   if (isCandidate && isConfChanged) raft.becomeFollower(raft.term, undefined);
 }
 
-function takeVote(raft: RaftState, response: VoteResponse): void {
+function handleVoteResponse(raft: RaftState, response: VoteResponse): void {
   const awaited = raft.role === "pre-candidate" ? "pre-vote-response" : "vote-response";
   if (response.kind !== awaited) return;
   // A grant from an earlier pre-vote may carry the current term. It belongs to another campaign.
@@ -169,10 +169,10 @@ function takeVote(raft: RaftState, response: VoteResponse): void {
   if (verdict === "pending") return;
   if (verdict === "lost") raft.becomeFollower(raft.term, undefined);
   else if (raft.role === "pre-candidate") requestVotes(raft, "vote");
-  else takeOffice(raft);
+  else assumeLeadership(raft);
 }
 
-function takeOffice(raft: RaftState): void {
+function assumeLeadership(raft: RaftState): void {
   raft.becomeLeader();
   const isAppended = raft.appendProposals([emptyProposal]);
   assert(isAppended, "an empty entry never exceeds the uncommitted size limit");

@@ -227,7 +227,7 @@ export class EntryLog {
   }
 
   /** Stores a local snapshot to send to followers. The snapshot must not be older than the current one. */
-  keepSnapshot(snapshot: Snapshot): void {
+  saveSnapshot(snapshot: Snapshot): void {
     assert(snapshot.index <= this.#applied, "a snapshot holds applied entries only");
     assert(snapshot.index >= this.#snapshot.index, "the snapshot index never decreases");
     this.#snapshot = snapshot;

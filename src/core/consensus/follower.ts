@@ -1,10 +1,10 @@
 import type { MemberId } from "./entry.ts";
 import type { Append, AppendResponse, Heartbeat, InstallSnapshot } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
-import { restIfTold } from "./rest.ts";
+import { maybeQuiesceFollower } from "./rest.ts";
 
 /** Accepts the sender as the leader of this term, and renews the leader lease. */
-export function beFollower(raft: RaftState, message: Append | Heartbeat | InstallSnapshot): void {
+export function followSender(raft: RaftState, message: Append | Heartbeat | InstallSnapshot): void {
   if (raft.role !== "follower") raft.becomeFollower(message.term, message.from);
   raft.electionElapsed = 0;
   raft.leader = message.from;
@@ -14,9 +14,9 @@ export function beFollower(raft: RaftState, message: Append | Heartbeat | Instal
 }
 
 /** Appends the leader's entries, or rejects them with a hint of where the logs may match (Raft paper 5.3). */
-export function takeAppend(raft: RaftState, message: Append): void {
+export function handleAppend(raft: RaftState, message: Append): void {
   if (message.prevIndex < raft.log.committed) {
-    const overruled = firstOverruled(raft, message);
+    const overruled = firstCommittedConflict(raft, message);
     if (overruled !== undefined) {
       raft.events.push({ kind: "self-overruled", from: overruled, committed: raft.log.committed });
       return;
@@ -38,22 +38,25 @@ export function takeAppend(raft: RaftState, message: Append): void {
  * committed entries, unless the disks of a majority were rolled back. In that case the group has lost the
  * entries that only the minority has.
  */
-function firstOverruled({ log }: RaftState, { entries, prevIndex, prevTerm }: Append): number | undefined {
-  if (isOfAnotherLog(log, { index: prevIndex, term: prevTerm })) return prevIndex;
+function firstCommittedConflict(
+  { log }: RaftState,
+  { entries, prevIndex, prevTerm }: Append,
+): number | undefined {
+  if (conflictsWithLog(log, { index: prevIndex, term: prevTerm })) return prevIndex;
   const isOverruled = ({ index, term }: Append["entries"][number]): boolean =>
     index <= log.committed && (log.term(index) ?? term) !== term;
   return entries.find(isOverruled)?.index;
 }
 
-export function takeHeartbeat(raft: RaftState, message: Heartbeat): void {
+export function handleHeartbeat(raft: RaftState, message: Heartbeat): void {
   if (message.commit > raft.log.lastIndex) {
-    forget(raft, message);
+    handleLostEntries(raft, message);
     return;
   }
   raft.log.commitTo(message.commit);
-  restIfTold(raft, message);
+  maybeQuiesceFollower(raft, message);
   const { from, readSequence } = message;
-  const rests = raft.isResting ? ({ rests: true } as const) : {};
+  const rests = raft.isQuiesced ? ({ rests: true } as const) : {};
   raft.send({ kind: "heartbeat-response", from: raft.id, to: from, term: raft.term, readSequence, ...rests });
 }
 
@@ -62,7 +65,7 @@ export function takeHeartbeat(raft: RaftState, message: Heartbeat): void {
  * member acknowledged, and entries are durable before they are acknowledged. The disk must therefore have
  * been rolled back, and votes may be lost too. A member with an empty log has already been reset.
  */
-function forget(raft: RaftState, { from, commit }: Heartbeat): void {
+function handleLostEntries(raft: RaftState, { from, commit }: Heartbeat): void {
   const { lastIndex } = raft.log;
   if (lastIndex > 0 && !raft.hasForgotten) {
     raft.hasForgotten = true;
@@ -90,7 +93,7 @@ function rejectAppend(
  * C12: returns whether the given position conflicts with the committed log. Terms never decrease along a log,
  * so a later term at an earlier index cannot be from this log.
  */
-function isOfAnotherLog(
+function conflictsWithLog(
   log: RaftState["log"],
   { index, term }: { readonly index: number; readonly term: number },
 ): boolean {
@@ -98,10 +101,10 @@ function isOfAnotherLog(
 }
 
 /** Installs a snapshot (Raft paper 7), unless the log already covers it. */
-export function takeSnapshot(raft: RaftState, message: InstallSnapshot): void {
+export function handleSnapshot(raft: RaftState, message: InstallSnapshot): void {
   const { snapshot, from } = message;
   if (snapshot.index <= raft.log.committed) {
-    if (isOfAnotherLog(raft.log, snapshot)) {
+    if (conflictsWithLog(raft.log, snapshot)) {
       raft.events.push({ kind: "self-overruled", from: snapshot.index, committed: raft.log.committed });
       return;
     }

@@ -6,13 +6,13 @@ import type { RaftState } from "./raft-state.ts";
 import {
   broadcastAppend,
   broadcastHeartbeat,
-  countOut,
+  markDataLoss,
   denialsMax,
   finishReads,
   maybeCommit,
   maybeSendAppend,
 } from "./replication.ts";
-import { restAfterAll } from "./rest.ts";
+import { maybeQuiesceLeader } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { finishTransferIfReady, endTransfer } from "./transfer.ts";
 
@@ -54,14 +54,14 @@ export function leaveJointIfDue(raft: RaftState): void {
 export function stepLeader(raft: RaftState, message: Message): void {
   const progress = raft.tracker.progress.get(message.from);
   if (progress === undefined) return;
-  if (message.kind === "append-response") takeAppendResponse(raft, progress, message);
-  else if (message.kind === "heartbeat-response") takeHeartbeatResponse(raft, progress, message);
+  if (message.kind === "append-response") handleAppendResponse(raft, progress, message);
+  else if (message.kind === "heartbeat-response") handleHeartbeatResponse(raft, progress, message);
 }
 
-function takeAppendResponse(raft: RaftState, progress: Progress, response: AppendResponse): void {
+function handleAppendResponse(raft: RaftState, progress: Progress, response: AppendResponse): void {
   progress.isRecentlyActive = true;
   if (response.rejected) {
-    takeRejection(raft, progress, response);
+    handleRejection(raft, progress, response);
     return;
   }
   progress.denials = 0;
@@ -88,10 +88,10 @@ function takeAppendResponse(raft: RaftState, progress: Progress, response: Appen
  * Picks the next index to probe after a rejection. The follower's hint rules out all higher indexes. If the
  * follower's term at the hint is lower than the leader's, the leader's log rules out more, as in etcd/raft.
  */
-function takeRejection(raft: RaftState, progress: Progress, response: AppendResponse): void {
+function handleRejection(raft: RaftState, progress: Progress, response: AppendResponse): void {
   const { from, index, hintIndex, hintTerm } = response;
-  if (isDenial(raft, progress, response)) {
-    takeDenial(raft, progress, from);
+  if (showsLostEntries(raft, progress, response)) {
+    handleLostEntries(raft, progress, from);
     if (!progress.isLearner) return;
   }
   const matchHint = hintTerm > 0 ? raft.log.findConflict(hintIndex, hintTerm).index : hintIndex;
@@ -103,7 +103,11 @@ function takeRejection(raft: RaftState, progress: Progress, response: AppendResp
 /**
  * Returns whether the rejection shows that the follower lost entries that it had acknowledged (a "denial").
  */
-function isDenial(raft: RaftState, progress: Progress, { index, hintIndex }: AppendResponse): boolean {
+function showsLostEntries(
+  raft: RaftState,
+  progress: Progress,
+  { index, hintIndex }: AppendResponse,
+): boolean {
   if (raft.options.votersLearnFirst && !progress.isLearner && hintIndex === 0) return true;
   return index <= progress.match && hintIndex < progress.match;
 }
@@ -113,24 +117,24 @@ function isDenial(raft: RaftState, progress: Progress, { index, hintIndex }: App
  * may have lost votes too, so it receives no entries until it is a learner. The leader probes again with each
  * heartbeat, because the rejection may be a delayed message.
  */
-function takeDenial(raft: RaftState, progress: Progress, from: MemberId): void {
+function handleLostEntries(raft: RaftState, progress: Progress, from: MemberId): void {
   if (progress.isLearner) {
-    progress.forget();
+    progress.resetMatch();
     return;
   }
   progress.denials++;
   if (progress.mode !== "probe") progress.becomeProbe();
   progress.isFlowPaused = true;
-  if (progress.denials >= denialsMax) countOut(raft, from, progress);
+  if (progress.denials >= denialsMax) markDataLoss(raft, from, progress);
 }
 
-function takeHeartbeatResponse(raft: RaftState, progress: Progress, response: HeartbeatResponse): void {
+function handleHeartbeatResponse(raft: RaftState, progress: Progress, response: HeartbeatResponse): void {
   progress.isRecentlyActive = true;
   progress.isFlowPaused = false;
   if (progress.match < raft.log.lastIndex || progress.mode === "probe")
     maybeSendAppend(raft, response.from, true);
-  progress.isResting = response.rests === true;
-  if (progress.isResting) restAfterAll(raft);
+  progress.isQuiesced = response.rests === true;
+  if (progress.isQuiesced) maybeQuiesceLeader(raft);
   if (response.readSequence === 0) return;
   raft.reads.acknowledge(response.from, response.readSequence);
   finishReads(raft);

@@ -2,7 +2,7 @@ import type { Append, Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
 /** Validates a message. Returns the reason why no correct peer would send it, or undefined if it is valid. */
-export function findFault(raft: RaftState, message: Message): string | undefined {
+export function validateMessage(raft: RaftState, message: Message): string | undefined {
   if (message.to !== raft.id) return "the message is addressed to another member";
   switch (message.kind) {
     case "append":
@@ -14,7 +14,7 @@ export function findFault(raft: RaftState, message: Message): string | undefined
       if (message.snapshot.term > message.term) return "the snapshot's term is later than the message's";
       return findRivalLeader(raft, message);
     case "append-response":
-      return knowsMore(raft, message) ? "the response acknowledges entries that do not exist" : undefined;
+      return acksBeyondLog(raft, message) ? "the response acknowledges entries that do not exist" : undefined;
     default:
       return undefined;
   }
@@ -24,7 +24,7 @@ export function findFault(raft: RaftState, message: Message): string | undefined
  * C13: returns whether a follower acknowledges entries that this leader, and the majority that elected it,
  * must have lost.
  */
-export function knowsMore(raft: RaftState, message: Message): boolean {
+export function acksBeyondLog(raft: RaftState, message: Message): boolean {
   if (message.kind !== "append-response" || message.rejected || raft.role !== "leader") return false;
   return message.term === raft.term && message.index > raft.log.lastIndex;
 }
@@ -33,7 +33,7 @@ export function knowsMore(raft: RaftState, message: Message): boolean {
  * C14: returns whether the message is from a second leader of this term while the first is unresponsive. Two
  * leaders are possible only after voters lost their votes.
  */
-function isOfRemainingLeader(raft: RaftState, { kind, term, from }: Message): boolean {
+function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boolean {
   const isOfLeader = kind === "append" || kind === "heartbeat" || kind === "snapshot";
   const isRival = raft.leader !== undefined && raft.leader !== from && term === raft.term;
   const isSilent = raft.role === "follower" && raft.electionElapsed >= raft.options.electionTicks;
@@ -44,14 +44,14 @@ function isOfRemainingLeader(raft: RaftState, { kind, term, from }: Message): bo
  * C14: returns whether this member has entries from the first leader that conflict with the second leader's
  * at the same index and term.
  */
-export function followedAnother(raft: RaftState, message: Message): boolean {
-  return raft.log.lastTerm === raft.term && isOfRemainingLeader(raft, message);
+export function conflictsWithSecondLeader(raft: RaftState, message: Message): boolean {
+  return raft.log.lastTerm === raft.term && isFromSecondLeader(raft, message);
 }
 
 function findRivalLeader(raft: RaftState, message: Message): string | undefined {
   if (message.term !== raft.term || raft.leader === undefined || raft.leader === message.from)
     return undefined;
-  if (isOfRemainingLeader(raft, message) && !followedAnother(raft, message)) return undefined;
+  if (isFromSecondLeader(raft, message) && !conflictsWithSecondLeader(raft, message)) return undefined;
   return "another member leads this term";
 }
 

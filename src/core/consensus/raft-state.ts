@@ -88,8 +88,8 @@ export class RaftState {
    * rolled back, and a leader needs time to detect that.
    */
   awakeningTicks: number;
-  /** The member is quiesced: its clock is stopped until an input wakes it (see `hasNothingToDo`). */
-  isResting = false;
+  /** The member is quiesced: its clock is stopped until an input wakes it (see `canQuiesce`). */
+  isQuiesced = false;
   /** Members whose nodes the driver monitors. The driver reports when one of them becomes suspect. */
   watched: ReadonlySet<MemberId> = new Set();
   /** The reason for the current campaign. */
@@ -252,7 +252,7 @@ export class RaftState {
     }
     this.leader = undefined;
     this.awakeningTicks = 0;
-    this.isResting = false;
+    this.isQuiesced = false;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
     this.resetElectionTimeout();

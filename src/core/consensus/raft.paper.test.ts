@@ -229,7 +229,7 @@ test("5.2: a vote is sent only after it is persisted", () => {
   node.step(vote("b", 2, 1, 1));
   const ready = node.ready();
   expect(ready.messages).toEqual([]);
-  expect(ready.isHardStateVital).toBe(true);
+  expect(ready.mustSync).toBe(true);
   expect(ready.messagesAfterPersist).toMatchObject([{ kind: "vote-response", to: "b" }]);
 });
 
@@ -350,7 +350,7 @@ test("7: a leader sends a snapshot when it has discarded the next entry to send"
   const { node, term } = elect("a", stored([1, 1, 1]));
   node.step(accepted("b", term, 5));
   settle(node);
-  node.keepSnapshot(new Uint8Array(0), 5, node.confState, 5);
+  node.saveSnapshot(new Uint8Array(0), 5, node.confState, 5);
   node.step(refused("c", term, 4, 1));
   expect(settle(node)).toMatchObject([{ kind: "snapshot", to: "c", snapshot: { index: 5 } }]);
   expect(node.status().progress.get("c")?.mode).toBe("snapshot");

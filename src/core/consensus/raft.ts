@@ -7,17 +7,17 @@
  * it. An entry stored on a majority is committed and is never lost. The numbered invariants are in
  * docs/internals/protocols/consensus.md.
  */
-import { findFault, followedAnother, knowsMore } from "./message-check.ts";
-import { answerVoteRequest, campaign, learnCommit, stepCandidate } from "./election.ts";
-import { beFollower, takeAppend, takeHeartbeat, takeSnapshot } from "./follower.ts";
+import { validateMessage, conflictsWithSecondLeader, acksBeyondLog } from "./message-check.ts";
+import { handleVoteRequest, campaign, learnCommit, stepCandidate } from "./election.ts";
+import { followSender, handleAppend, handleHeartbeat, handleSnapshot } from "./follower.ts";
 import { stepLeader, tickLeader } from "./leader.ts";
 import type { Message, VoteRequest } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
-import { callLeader, callsSilentLeader, rouseBy } from "./rest.ts";
+import { wakeLeader, needsLeaderWakeTimer, wakeOnMessage } from "./rest.ts";
 
 /** Advances a member's clock by one tick. */
 export function tick(raft: RaftState): void {
-  if (raft.isResting) return;
+  if (raft.isQuiesced) return;
   if (raft.role === "leader") {
     tickLeader(raft);
     return;
@@ -25,44 +25,44 @@ export function tick(raft: RaftState): void {
   raft.electionElapsed++;
   if (raft.awakeningTicks > 0) raft.awakeningTicks--;
   const isPromotable = raft.isPromotable;
-  if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !callsSilentLeader(raft))) return;
+  if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !needsLeaderWakeTimer(raft))) return;
   if (!isPromotable) {
     // A learner's leader lease expires like a voter's, because a candidate may need its vote before it learns
     // of its own promotion.
     raft.electionElapsed = raft.options.electionTicks;
     raft.electionTimeout = 2 * raft.options.electionTicks;
-    return callLeader(raft);
+    return wakeLeader(raft);
   }
   raft.electionElapsed = 0;
   campaign(raft, raft.isLeaderSuspected ? "leader-dead" : "timeout");
 }
 
 /** C13: campaigns for a later term, so that followers can distinguish this log from the one that was lost. */
-function leadAnew(raft: RaftState): void {
+function campaignInNextTerm(raft: RaftState): void {
   raft.becomeFollower(raft.term, undefined);
   campaign(raft, "transfer");
 }
 
 /** Processes one message, from a peer or from this member to itself. */
 export function receive(raft: RaftState, message: Message): void {
-  const fault = findFault(raft, message);
+  const fault = validateMessage(raft, message);
   if (fault !== undefined) {
     raft.events.push({ kind: "bad-message", from: message.from, message: message.kind, why: fault });
-    if (knowsMore(raft, message)) leadAnew(raft);
+    if (acksBeyondLog(raft, message)) campaignInNextTerm(raft);
     const { committed } = raft.log;
-    if (followedAnother(raft, message))
+    if (conflictsWithSecondLeader(raft, message))
       raft.events.push({ kind: "self-overruled", from: committed, committed });
     return;
   }
-  rouseBy(raft, message);
+  wakeOnMessage(raft, message);
   if (message.kind === "vote-response" || message.kind === "pre-vote-response") learnCommit(raft, message);
-  if (message.term > raft.term && !meetHigherTerm(raft, message)) return;
+  if (message.term > raft.term && !handleHigherTerm(raft, message)) return;
   if (message.term < raft.term) {
-    answerLowerTerm(raft, message);
+    handleLowerTerm(raft, message);
     return;
   }
   if (message.kind === "vote" || message.kind === "pre-vote") {
-    answerVoteRequest(raft, message);
+    handleVoteRequest(raft, message);
     return;
   }
   switch (raft.role) {
@@ -80,7 +80,7 @@ export function receive(raft: RaftState, message: Message): void {
 }
 
 /** Adopts a higher term (Raft paper 5.1). Returns false if the message must be ignored. */
-function meetHigherTerm(raft: RaftState, message: Message): boolean {
+function handleHigherTerm(raft: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "vote":
     case "pre-vote":
@@ -121,7 +121,7 @@ function overridesLease(raft: RaftState, request: VoteRequest): boolean {
  * applies to a leader, whose heartbeats this member would ignore forever, and to a pre-candidate, which never
  * raises its own term.
  */
-function answerLowerTerm(raft: RaftState, message: Message): void {
+function handleLowerTerm(raft: RaftState, message: Message): void {
   const isFromLeader = message.kind === "heartbeat" || message.kind === "append";
   if (isFromLeader && (raft.options.checkQuorum || raft.options.preVote)) {
     raft.respondToAppend(message.from, 0);
@@ -133,16 +133,16 @@ function answerLowerTerm(raft: RaftState, message: Message): void {
 function stepFollower(raft: RaftState, message: Message): void {
   switch (message.kind) {
     case "append":
-      beFollower(raft, message);
-      takeAppend(raft, message);
+      followSender(raft, message);
+      handleAppend(raft, message);
       return;
     case "heartbeat":
-      beFollower(raft, message);
-      takeHeartbeat(raft, message);
+      followSender(raft, message);
+      handleHeartbeat(raft, message);
       return;
     case "snapshot":
-      beFollower(raft, message);
-      takeSnapshot(raft, message);
+      followSender(raft, message);
+      handleSnapshot(raft, message);
       return;
     case "timeout-now":
       campaign(raft, "transfer");

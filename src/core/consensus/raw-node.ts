@@ -1,6 +1,6 @@
 import { assert } from "../../model/assert.ts";
 import type { ConfChange } from "./confchange/conf-change.ts";
-import { campaign, leadAsFounded } from "./election.ts";
+import { campaign, leadBootstrapTerm } from "./election.ts";
 import type { EntryLog, StoredState } from "./entry-log.ts";
 import {
   type ConfState,
@@ -25,7 +25,7 @@ import { receive, tick } from "./raft.ts";
 import { type RaftOptions, RaftState } from "./raft-state.ts";
 import type { ReadyRead } from "./read-queue.ts";
 import { startRead } from "./replication.ts";
-import { callsSilentLeader, shutdownMessages, rouse, watch } from "./rest.ts";
+import { needsLeaderWakeTimer, shutdownMessages, wake, watch } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { startTransfer } from "./transfer.ts";
 
@@ -38,7 +38,7 @@ export interface Ready {
    * The term or vote changed, so the hard state must be persisted. A change to the commit index alone may be
    * lost.
    */
-  readonly isHardStateVital: boolean;
+  readonly mustSync: boolean;
   /** Replaces the whole stored log, and the state machine. */
   readonly snapshot: Snapshot | undefined;
   /** Entries to store. They overwrite the stored log from the first entry's index on. */
@@ -110,9 +110,9 @@ export class RawNode {
    */
   get ticksUntilDue(): number | undefined {
     const raft = this.#raft;
-    if (raft.isResting) return undefined;
+    if (raft.isQuiesced) return undefined;
     if (raft.role !== "leader") {
-      const hasClock = raft.isPromotable || callsSilentLeader(raft);
+      const hasClock = raft.isPromotable || needsLeaderWakeTimer(raft);
       return hasClock ? Math.max(1, raft.electionTimeout - raft.electionElapsed) : undefined;
     }
     if (raft.tracker.progress.size <= 1) return undefined;
@@ -127,8 +127,8 @@ export class RawNode {
   }
 
   /** Whether the member is quiesced: the group is idle and its timers are stopped. */
-  get isResting(): boolean {
-    return this.#raft.isResting;
+  get isQuiesced(): boolean {
+    return this.#raft.isQuiesced;
   }
 
   shutdownMessages(): readonly Message[] {
@@ -144,20 +144,20 @@ export class RawNode {
   }
 
   campaign(reason: CampaignReason): void {
-    rouse(this.#raft);
+    wake(this.#raft);
     campaign(this.#raft, reason);
   }
 
   /** See the machine's input "founded". */
-  leadAsFounded(): void {
-    leadAsFounded(this.#raft);
+  leadBootstrapTerm(): void {
+    leadBootstrapTerm(this.#raft);
   }
 
   /** Treats the last leader as dead until a message from a leader arrives. */
   suspectLeader(): void {
     const raft = this.#raft;
     if (raft.role === "leader" || raft.isLeaderSuspected) return;
-    rouse(raft);
+    wake(raft);
     raft.isLeaderSuspected = true;
     raft.electionElapsed = 0;
     raft.resetElectionTimeout();
@@ -166,7 +166,7 @@ export class RawNode {
   propose(proposal: Proposal): Refusal | undefined {
     const { role, leader } = this.#raft;
     if (role === "leader") {
-      rouse(this.#raft);
+      wake(this.#raft);
       return proposeAsLeader(this.#raft, proposal);
     }
     return leader === undefined ? "no-leader" : "not-leader";
@@ -181,7 +181,7 @@ export class RawNode {
   }
 
   transferLeader(target: MemberId): void {
-    rouse(this.#raft);
+    wake(this.#raft);
     startTransfer(this.#raft, target);
   }
 
@@ -189,13 +189,13 @@ export class RawNode {
   readIndex(context: string): Refusal | undefined {
     const { role, leader } = this.#raft;
     if (role !== "leader") return leader === undefined ? "no-leader" : "not-leader";
-    rouse(this.#raft);
+    wake(this.#raft);
     startRead(this.#raft, context);
     return undefined;
   }
 
   reportUnreachable(peer: MemberId): void {
-    rouse(this.#raft);
+    wake(this.#raft);
     reportUnreachable(this.#raft, peer);
   }
 
@@ -204,11 +204,11 @@ export class RawNode {
   }
 
   /** Stores the state machine's snapshot for followers, and compacts the log up to `compactTo`. */
-  keepSnapshot(data: Uint8Array, index: number, conf: ConfState, compactTo: number): Snapshot {
+  saveSnapshot(data: Uint8Array, index: number, conf: ConfState, compactTo: number): Snapshot {
     const term = this.#raft.log.term(index);
     assert(term !== undefined, "a snapshot is taken inside the log");
     const snapshot: Snapshot = { index, term, conf, data };
-    this.#raft.log.keepSnapshot(snapshot);
+    this.#raft.log.saveSnapshot(snapshot);
     this.#raft.log.compact(compactTo);
     serveSnapshotWaiters(this.#raft);
     return snapshot;
@@ -253,7 +253,7 @@ export class RawNode {
     const ready: Ready = {
       softState: isSameSoftState(softState, this.#lastSoftState) ? undefined : softState,
       hardState: isSameHardState(hardState, this.#lastHardState) ? undefined : hardState,
-      isHardStateVital: isVital,
+      mustSync: isVital,
       snapshot: raft.log.takeReceivedSnapshot(),
       entries: raft.log.takeUnpersisted(),
       committed: raft.log.unapplied(),

@@ -2,7 +2,7 @@ import { defined } from "../../model/assert.ts";
 import { type MemberId, payloadBytes } from "./entry.ts";
 import type { RaftState } from "./raft-state.ts";
 import { jointCommitted } from "./quorum/joint.ts";
-import { hasNothingToDo } from "./rest.ts";
+import { canQuiesce } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 
 /**
@@ -39,7 +39,7 @@ export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: bool
  * C10: marks a voter that lost acknowledged entries as inactive. Such a voter can neither vote nor count
  * toward a commit, so the leader steps down if a majority is in this state.
  */
-export function countOut(raft: RaftState, member: MemberId, progress: Progress): void {
+export function markDataLoss(raft: RaftState, member: MemberId, progress: Progress): void {
   progress.isRecentlyActive = false;
   if (progress.denials > denialsMax) return;
   progress.denials = denialsMax + 1;
@@ -50,7 +50,7 @@ function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): b
   if (progress.denials > 0 && !progress.isLearner) {
     // The log is compacted too far to probe this voter again, and a snapshot would let it vote as if it had
     // lost nothing.
-    countOut(raft, to, progress);
+    markDataLoss(raft, to, progress);
     return false;
   }
   // A snapshot for an unresponsive member would only take up space in a send queue.
@@ -76,7 +76,7 @@ export function broadcastAppend(raft: RaftState): void {
 }
 
 export function broadcastHeartbeat(raft: RaftState): void {
-  const rests = hasNothingToDo(raft) ? ({ rests: true } as const) : {};
+  const rests = canQuiesce(raft) ? ({ rests: true } as const) : {};
   for (const to of raft.tracker.members) {
     if (to === raft.id) continue;
     const progress = defined(raft.tracker.progress.get(to), "a member's progress");
@@ -92,7 +92,7 @@ export function broadcastHeartbeat(raft: RaftState): void {
       ...rests,
     });
     progress.sentCommit = commit;
-    progress.isResting = false;
+    progress.isQuiesced = false;
     if (progress.denials === 0) continue;
     progress.isFlowPaused = false;
     maybeSendAppend(raft, to, true);

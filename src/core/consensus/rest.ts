@@ -14,7 +14,7 @@ import type { RaftState } from "./raft-state.ts";
  * Q1: returns whether the leader may quiesce the group. Every member must have the whole log and be
  * monitored, and the whole log must be committed.
  */
-export function hasNothingToDo(raft: RaftState): boolean {
+export function canQuiesce(raft: RaftState): boolean {
   const { log, tracker, reads, watched } = raft;
   const last = log.lastIndex;
   if (raft.role !== "leader" || tracker.isJoint || raft.transferTarget !== undefined) return false;
@@ -30,36 +30,35 @@ export function hasNothingToDo(raft: RaftState): boolean {
  * Q2: a follower quiesces only if the leader requests it, it has the whole log, and its own driver monitors
  * the leader.
  */
-export function restIfTold(raft: RaftState, { rests, commit, from }: Heartbeat): void {
+export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: Heartbeat): void {
   const { lastIndex, committed } = raft.log;
-  raft.isResting =
+  raft.isQuiesced =
     rests === true && commit === lastIndex && committed === lastIndex && raft.watched.has(from);
   // C11: this member has the leader's whole log, so it has lost nothing and may vote.
-  if (raft.isResting) raft.awakeningTicks = 0;
+  if (raft.isQuiesced) raft.awakeningTicks = 0;
 }
 
 /** Q3: the leader quiesces once all other members have confirmed that they did. */
-export function restAfterAll(raft: RaftState): void {
+export function maybeQuiesceLeader(raft: RaftState): void {
   const others = [...raft.tracker.progress].filter(([member]) => member !== raft.id);
-  raft.isResting = others.every(([, progress]) => progress.isResting) && hasNothingToDo(raft);
+  raft.isQuiesced = others.every(([, progress]) => progress.isQuiesced) && canQuiesce(raft);
 }
 
 /** Replaces the set of monitored members, and wakes this member if a peer that it depends on is missing. */
 export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
   raft.watched = members;
-  if (!raft.isResting) return;
+  if (!raft.isQuiesced) return;
   const needed = raft.role === "leader" ? raft.tracker.members : [raft.leader];
-  if (needed.some((member) => member !== undefined && member !== raft.id && !members.has(member)))
-    rouse(raft);
+  if (needed.some((member) => member !== undefined && member !== raft.id && !members.has(member))) wake(raft);
 }
 
 /** Q4: wakes this member on any message from a member, except a quiescing heartbeat or its response. */
-export function rouseBy(raft: RaftState, message: Message): void {
+export function wakeOnMessage(raft: RaftState, message: Message): void {
   const isOfRest = message.kind === "heartbeat" || message.kind === "heartbeat-response";
-  if (!raft.isResting || !raft.tracker.progress.has(message.from)) return;
+  if (!raft.isQuiesced || !raft.tracker.progress.has(message.from)) return;
   if (isOfRest && message.rests === true && message.term === raft.term) return;
   const isLeaders = message.from === raft.leader;
-  rouse(raft, isLeaders);
+  wake(raft, isLeaders);
   // A leader that requests votes has restarted, so its lease is void.
   if (isLeaders && (message.kind === "vote" || message.kind === "pre-vote"))
     raft.electionElapsed = raft.options.electionTicks;
@@ -70,37 +69,39 @@ export function rouseBy(raft: RaftState, message: Message): void {
  * earlier contact does not count. A follower wakes its leader, which may still be quiesced, and times out
  * after one election timeout.
  */
-export function rouse(raft: RaftState, isByLeader = false): void {
-  if (!raft.isResting) return;
-  raft.isResting = false;
+export function wake(raft: RaftState, isByLeader = false): void {
+  if (!raft.isQuiesced) return;
+  raft.isQuiesced = false;
   raft.electionElapsed = 0;
   raft.heartbeatElapsed = raft.options.heartbeatTicks - 1;
   for (const progress of raft.tracker.progress.values()) {
     progress.isRecentlyActive = false;
-    progress.isResting = false;
+    progress.isQuiesced = false;
   }
-  if (raft.role !== "leader" && !isByLeader) callLeader(raft);
+  if (raft.role !== "leader" && !isByLeader) wakeLeader(raft);
 }
 
 /**
  * Q6: returns whether this is a learner that needs a timer only to wake its leader. The leader may have
  * quiesced because it mistook a delayed response for the learner's latest.
  */
-export function callsSilentLeader({ tracker, id, leader, watched }: RaftState): boolean {
+export function needsLeaderWakeTimer({ tracker, id, leader, watched }: RaftState): boolean {
   return tracker.progress.get(id)?.isLearner === true && leader !== undefined && watched.has(leader);
 }
 
-export function callLeader(raft: RaftState): void {
-  if (raft.leader !== undefined) raft.send(callTo(raft, raft.leader));
+export function wakeLeader(raft: RaftState): void {
+  if (raft.leader !== undefined) raft.send(wakeMessage(raft, raft.leader));
 }
 
 /** Q5: returns the messages that wake all other members when this member shuts down while quiesced. */
 export function shutdownMessages(raft: RaftState): readonly Message[] {
-  if (!raft.isResting) return [];
-  return raft.tracker.members.filter((member) => member !== raft.id).map((member) => callTo(raft, member));
+  if (!raft.isQuiesced) return [];
+  return raft.tracker.members
+    .filter((member) => member !== raft.id)
+    .map((member) => wakeMessage(raft, member));
 }
 
 /** Builds an unsolicited heartbeat response, which only signals that the sender is awake. */
-function callTo({ id, term }: RaftState, to: MemberId): Message {
+function wakeMessage({ id, term }: RaftState, to: MemberId): Message {
   return { kind: "heartbeat-response", from: id, to, term, readSequence: 0 };
 }

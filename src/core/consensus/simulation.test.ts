@@ -10,7 +10,7 @@ function runSeed(seed: number): SimulatedGroup {
     const group = new SimulatedGroup(createRng(seed));
     group.runFaulty(1500);
     group.heal();
-    group.rest();
+    group.checkQuiescence();
     group.heal();
     return group;
   } catch (cause) {

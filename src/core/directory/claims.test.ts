@@ -15,22 +15,24 @@ const nothing = () => undefined;
 
 function asked(): Claims {
   const claims = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
-  claims.ask(1, { requestId: 7, record: own.record, waitingFor: new Set(["b", "c"]) }, own, 0);
+  claims.start(1, { requestId: 7, record: own.record, waitingFor: new Set(["b", "c"]) }, own, 0);
   return claims;
 }
 
 test("a claim succeeds after the timeout when directory nodes do not respond", () => {
   const claims = asked();
-  expect(claims.take(299, nothing)).toEqual([]);
-  expect(claims.take(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
+  expect(claims.takeFinished(299, nothing)).toEqual([]);
+  expect(claims.takeFinished(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
 });
 
 test("after a pause, the claiming node reads the queued responses before it decides", () => {
   const claims = asked();
-  expect(claims.take(1_500, nothing)).toEqual([]);
+  expect(claims.takeFinished(1_500, nothing)).toEqual([]);
   expect(claims.deadline()).toBe(1_800);
-  for (const directoryNode of ["b", "c"]) claims.answered(1, directoryNode, other);
-  expect(claims.take(1_501, nothing)).toEqual([{ requestId: 7, record: other.record, isCertain: false }]);
+  for (const directoryNode of ["b", "c"]) claims.recordResponse(1, directoryNode, other);
+  expect(claims.takeFinished(1_501, nothing)).toEqual([
+    { requestId: 7, record: other.record, isCertain: false },
+  ]);
 });
 
 test("the merge winner of two published records is chosen, even if it arrived during the claim", () => {
@@ -42,9 +44,9 @@ test("the merge winner of two published records is chosen, even if it arrived du
     ["b", other.record],
     ["c", own.record],
   ] as const)
-    early.answered(1, from, published(record));
-  expect(early.take(1, nothing)).toMatchObject([{ record: own.record, isCertain: false }]);
+    early.recordResponse(1, from, published(record));
+  expect(early.takeFinished(1, nothing)).toMatchObject([{ record: own.record, isCertain: false }]);
   const late = asked();
-  for (const from of ["b", "c"]) late.answered(1, from, published(other.record));
-  expect(late.take(1, () => own.record)).toMatchObject([{ record: own.record, isCertain: false }]);
+  for (const from of ["b", "c"]) late.recordResponse(1, from, published(other.record));
+  expect(late.takeFinished(1, () => own.record)).toMatchObject([{ record: own.record, isCertain: false }]);
 });

@@ -10,9 +10,9 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { DirectoryOptions } from "./protocol.ts";
-import { foundingOf, isNews, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
+import { creationOf, isNews, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
 
-export interface ClaimAnswer {
+export interface ClaimResponse {
   readonly record: DirectoryRecord;
   readonly isPublished: boolean;
 }
@@ -25,13 +25,13 @@ export interface ClaimOutcome {
   readonly isCertain: boolean;
 }
 
-interface Asked {
+interface PendingClaim {
   readonly requestId: number;
   readonly record: DirectoryRecord;
   readonly waitingFor: Set<NodeId>;
   /** Number of directory nodes queried, including this node if it is one. */
   readonly askedOf: number;
-  readonly answers: ClaimAnswer[];
+  readonly answers: ClaimResponse[];
   endsAt: Instant;
 }
 
@@ -45,13 +45,13 @@ export const lateMs = 100;
  * Maximum number of claims kept. Further claims are granted without being recorded, which is no worse than a
  * directory node that does not respond.
  */
-const keptMax = 4_096;
+const grantedMax = 4_096;
 
 export class Claims {
   readonly #claimMs: number;
   readonly #waitMs: number;
-  readonly #kept = new Map<string, { readonly record: DirectoryRecord; readonly endsAt: Instant }>();
-  readonly #asked = new Map<number, Asked>();
+  readonly #granted = new Map<string, { readonly record: DirectoryRecord; readonly endsAt: Instant }>();
+  readonly #pending = new Map<number, PendingClaim>();
   leewayMs = 0;
 
   constructor({ claimMs, getTimeoutMs }: Pick<DirectoryOptions, "claimMs" | "getTimeoutMs">) {
@@ -60,80 +60,85 @@ export class Claims {
   }
 
   /** Handles a claim on a directory node. `held` is the local record with the same ref. */
-  admit(record: DirectoryRecord, held: DirectoryRecord | undefined, now: Instant): ClaimAnswer {
+  admit(record: DirectoryRecord, held: DirectoryRecord | undefined, now: Instant): ClaimResponse {
     if (held !== undefined && isTaken(record, held)) return { record: held, isPublished: true };
-    const first = this.#kept.get(refText(record));
+    const first = this.#granted.get(refText(record));
     if (first !== undefined && first.endsAt > now && isRival(first.record, record))
       return { record: first.record, isPublished: false };
-    if (this.#kept.size >= keptMax)
-      for (const [id, { endsAt }] of this.#kept) if (endsAt <= now) this.#kept.delete(id);
-    if (this.#kept.size < keptMax) this.#kept.set(refText(record), { record, endsAt: now + this.#claimMs });
+    if (this.#granted.size >= grantedMax)
+      for (const [id, { endsAt }] of this.#granted) if (endsAt <= now) this.#granted.delete(id);
+    if (this.#granted.size < grantedMax)
+      this.#granted.set(refText(record), { record, endsAt: now + this.#claimMs });
     return { record, isPublished: false };
   }
 
   /** Releases a claim whose creation was abandoned. */
   release(record: DirectoryRecord): void {
-    if (isSameFounding(this.#kept.get(refText(record))?.record, record)) this.#kept.delete(refText(record));
+    if (isSameCreation(this.#granted.get(refText(record))?.record, record))
+      this.#granted.delete(refText(record));
   }
 
   /**
    * Starts a claim on the bootstrap node. `own` is this node's response as a directory node, if it is one.
    */
-  ask(
+  start(
     sequence: number,
-    asked: Pick<Asked, "requestId" | "record" | "waitingFor">,
-    own: ClaimAnswer | undefined,
+    pending: Pick<PendingClaim, "requestId" | "record" | "waitingFor">,
+    own: ClaimResponse | undefined,
     now: Instant,
   ): void {
     const answers = own === undefined ? [] : [own];
-    const askedOf = asked.waitingFor.size + answers.length;
-    this.#asked.set(sequence, { ...asked, askedOf, answers, endsAt: now + this.#waitMs + this.leewayMs });
+    const askedOf = pending.waitingFor.size + answers.length;
+    this.#pending.set(sequence, { ...pending, askedOf, answers, endsAt: now + this.#waitMs + this.leewayMs });
   }
 
-  answered(sequence: number, from: NodeId, answer: ClaimAnswer): void {
-    const asked = this.#asked.get(sequence);
-    if (asked === undefined || refText(answer.record) !== refText(asked.record)) return;
-    if (asked.waitingFor.delete(from)) asked.answers.push(answer);
+  recordResponse(sequence: number, from: NodeId, answer: ClaimResponse): void {
+    const pending = this.#pending.get(sequence);
+    if (pending === undefined || refText(answer.record) !== refText(pending.record)) return;
+    if (pending.waitingFor.delete(from)) pending.answers.push(answer);
   }
 
-  forget(isPresent: (id: NodeId) => boolean): void {
-    for (const { waitingFor } of this.#asked.values())
+  dropAbsentNodes(isPresent: (id: NodeId) => boolean): void {
+    for (const { waitingFor } of this.#pending.values())
       for (const id of waitingFor) if (!isPresent(id)) waitingFor.delete(id);
   }
 
   deadline(): Instant {
-    return Math.min(Infinity, ...[...this.#asked.values()].map(({ endsAt }) => endsAt));
+    return Math.min(Infinity, ...[...this.#pending.values()].map(({ endsAt }) => endsAt));
   }
 
   /**
    * Removes and returns the outcomes of claims that have all responses or have timed out. `heldOf` looks up
    * the published record that this node has.
    */
-  take(now: Instant, heldOf: (ref: RecordRef) => DirectoryRecord | undefined): readonly ClaimOutcome[] {
+  takeFinished(
+    now: Instant,
+    heldOf: (ref: RecordRef) => DirectoryRecord | undefined,
+  ): readonly ClaimOutcome[] {
     const done: ClaimOutcome[] = [];
-    for (const [sequence, asked] of this.#asked) {
-      const { requestId, record: own, waitingFor, askedOf, answers } = asked;
-      if (waitingFor.size > 0 && now > asked.endsAt + lateMs)
-        asked.endsAt = now + this.#waitMs + this.leewayMs;
-      if (waitingFor.size > 0 && now < asked.endsAt) continue;
-      this.#asked.delete(sequence);
+    for (const [sequence, pending] of this.#pending) {
+      const { requestId, record: own, waitingFor, askedOf, answers } = pending;
+      if (waitingFor.size > 0 && now > pending.endsAt + lateMs)
+        pending.endsAt = now + this.#waitMs + this.leewayMs;
+      if (waitingFor.size > 0 && now < pending.endsAt) continue;
+      this.#pending.delete(sequence);
       const held = heldOf(own);
       const news = held !== undefined && isTaken(own, held) ? [{ record: held, isPublished: true }] : [];
-      const record = firstOf([...answers, ...news]) ?? own;
-      const agreed = answers.filter((answer) => isSameFounding(answer.record, record)).length;
+      const record = pickWinner([...answers, ...news]) ?? own;
+      const agreed = answers.filter((answer) => isSameCreation(answer.record, record)).length;
       done.push({ requestId, record, isCertain: agreed === askedOf });
     }
     return done;
   }
 }
 
-function isSameFounding(one: DirectoryRecord | undefined, record: DirectoryRecord): boolean {
-  return one !== undefined && foundingOf(one)?.lineage === foundingOf(record)?.lineage;
+function isSameCreation(one: DirectoryRecord | undefined, record: DirectoryRecord): boolean {
+  return one !== undefined && creationOf(one)?.lineage === creationOf(record)?.lineage;
 }
 
 function isRival(one: DirectoryRecord, record: DirectoryRecord): boolean {
-  const epochOf = (of: DirectoryRecord): number => foundingOf(of)?.epoch ?? 0;
-  return !isSameFounding(one, record) && (epochOf(one) >= epochOf(record) || isNews(record, one));
+  const epochOf = (of: DirectoryRecord): number => creationOf(of)?.epoch ?? 0;
+  return !isSameCreation(one, record) && (epochOf(one) >= epochOf(record) || isNews(record, one));
 }
 
 /**
@@ -141,7 +146,7 @@ function isRival(one: DirectoryRecord, record: DirectoryRecord): boolean {
  * published.
  */
 function isTaken(record: DirectoryRecord, held: DirectoryRecord): boolean {
-  return isSameFounding(held, record) || isRival(held, record);
+  return isSameCreation(held, record) || isRival(held, record);
 }
 
 /**
@@ -149,12 +154,12 @@ function isTaken(record: DirectoryRecord, held: DirectoryRecord): boolean {
  * the merge winner does. Otherwise the claim that arrived first at the most directory nodes wins, with ties
  * broken by merge order.
  */
-function firstOf(answers: readonly ClaimAnswer[]): DirectoryRecord | undefined {
+function pickWinner(answers: readonly ClaimResponse[]): DirectoryRecord | undefined {
   const published = answers.filter(({ isPublished }) => isPublished).map(({ record }) => record);
   if (published.length > 0) return published.toSorted(winnerFirst)[0];
   const candidates = answers.map(({ record }) => record);
   const votes = (one: DirectoryRecord): number =>
-    candidates.filter((other) => isSameFounding(other, one)).length;
+    candidates.filter((other) => isSameCreation(other, one)).length;
   return candidates.toSorted((a, b) => votes(b) - votes(a) || winnerFirst(a, b))[0];
 }
 

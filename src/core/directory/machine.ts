@@ -19,10 +19,10 @@ import type {
   DirectoryOptions,
 } from "./protocol.ts";
 import {
-  foundingOf,
+  creationOf,
   isNews,
   mergeRecords,
-  recordFault,
+  validateRecord,
   recordHash,
   refText,
   type DirectoryRecord,
@@ -44,7 +44,7 @@ interface Put {
  * Records with more entries than this are not hashed after each change, because hashing would cost more than
  * the change.
  */
-const hashedAtOnceMax = 100;
+const eagerHashEntriesMax = 100;
 
 interface Get {
   readonly requestId: number;
@@ -91,7 +91,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   step(input: DirectoryInput, now: Instant): readonly DirectoryEffect[] {
-    this.#take(input, now);
+    this.#handleInput(input, now);
     if (this.#isStarted) this.#tick(now);
     return this.#outbox.take();
   }
@@ -104,7 +104,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     return earliest === Infinity ? undefined : earliest;
   }
 
-  #take(input: DirectoryInput, now: Instant): void {
+  #handleInput(input: DirectoryInput, now: Instant): void {
     switch (input.kind) {
       case "timeout":
         return;
@@ -118,7 +118,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         for (const { waitingFor } of [...this.#puts.values(), ...this.#gets.values()]) {
           for (const id of waitingFor) if (!present.has(id)) waitingFor.delete(id);
         }
-        this.#claims.forget((id) => present.has(id));
+        this.#claims.dropAbsentNodes((id) => present.has(id));
         return;
       }
       case "leeway":
@@ -138,14 +138,14 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "get":
         return this.#get(input.requestId, input.ref, now);
       case "message":
-        return this.#takeMessage(input.from, input.message, now);
+        return this.#handleMessage(input.from, input.message, now);
       default:
         return unreachable(input);
     }
   }
 
   #put(requestId: number, record: DirectoryRecord, now: Instant): void {
-    const fault = recordFault(record);
+    const fault = validateRecord(record);
     if (fault !== undefined) {
       this.#outbox.push({ kind: "put-refused", requestId, reason: fault });
       return;
@@ -159,16 +159,16 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     // Send only the entries that were put. Anti-entropy supplies any others that a directory node lacks.
     const copies = [this.#replicator.copyOf(held, now, record)];
     for (const to of waitingFor) this.#outbox.send(to, { kind: "store", sequence, copies });
-    this.#replicator.expectAnswersBy(endsAt);
+    this.#replicator.postponeRetryUntil(endsAt);
   }
 
   #claim(requestId: number, record: DirectoryRecord, now: Instant): void {
-    assert(foundingOf(record) !== undefined, "the record's kind supports claims");
+    assert(creationOf(record) !== undefined, "the record's kind supports claims");
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherDirectoryNodes(record.key);
     const isDirectoryNode = this.directoryNodesOf(record.key).includes(this.#id);
     const own = isDirectoryNode ? this.#claims.admit(record, this.held(record), now) : undefined;
-    this.#claims.ask(sequence, { requestId, record, waitingFor }, own, now);
+    this.#claims.start(sequence, { requestId, record, waitingFor }, own, now);
     for (const to of waitingFor) this.#outbox.send(to, { kind: "claim", sequence, record });
   }
 
@@ -180,7 +180,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     for (const to of waitingFor) this.#outbox.send(to, { kind: "fetch", sequence, ref });
   }
 
-  #takeMessage(from: NodeId, message: DirectoryMessage, now: Instant): void {
+  #handleMessage(from: NodeId, message: DirectoryMessage, now: Instant): void {
     switch (message.kind) {
       case "store":
         return this.#store(from, message, now);
@@ -192,7 +192,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         return this.#outbox.send(from, { kind: "claimed", sequence, ...answer });
       }
       case "claimed":
-        return this.#claims.answered(message.sequence, from, message);
+        return this.#claims.recordResponse(message.sequence, from, message);
       case "unclaim":
         return this.#claims.release(message.record);
       case "fetch": {
@@ -203,7 +203,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "found":
         return this.#found(from, message);
       case "compare":
-        return this.#replicator.answerCompare(from, message, now);
+        return this.#replicator.onCompare(from, message, now);
       case "compared":
         return this.#replicator.onCompared(from, message, now);
       default:
@@ -218,7 +218,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       const held = this.#replicator.mergeFrom(from, copy, now);
       if (held === undefined) continue;
       // Large records get no digest here. The sender compares them once, after a series of changes has ended.
-      if (sizeOf(held.record) <= hashedAtOnceMax) digests.push(digestOf(held));
+      if (sizeOf(held.record) <= eagerHashEntriesMax) digests.push(digestOf(held));
       const here = this.#replicator.copyOf(held, now, copy.record);
       if (isNews(copy.record, here.record)) newer.push(here);
     }
@@ -247,7 +247,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         ? undefined
         : isOther
           ? "the response has a different record than requested"
-          : recordFault(copy.record);
+          : validateRecord(copy.record);
     if (fault === undefined) get.answers.set(from, copy);
     else this.#outbox.event({ kind: "message-rejected", from, reason: fault });
   }
@@ -261,7 +261,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       const record = this.#replicator.get(put.record)?.record ?? put.record;
       this.#outbox.push({ kind: "put-done", requestId, acks: ackedBy.size + 1, record });
     }
-    for (const claim of this.#claims.take(now, (ref) => this.held(ref)))
+    for (const claim of this.#claims.takeFinished(now, (ref) => this.held(ref)))
       this.#outbox.push({ kind: "claim-done", ...claim });
     for (const [sequence, get] of this.#gets) {
       if (get.waitingFor.size > 0 && now > get.endsAt + lateMs)

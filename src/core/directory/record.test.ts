@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { nearestIds } from "./guardians.ts";
 import { recordSchema } from "./kinds/record-schema.ts";
 import { recordKinds } from "./kinds/table.ts";
-import { isNews, mergeRecords, recordFault, recordHash, type DirectoryRecord } from "./record.ts";
+import { isNews, mergeRecords, validateRecord, recordHash, type DirectoryRecord } from "./record.ts";
 import { anyRecord } from "./testing/any-records.ts";
 
 const key = "0123456789abcdef0123456789abcdef";
@@ -16,7 +16,7 @@ for (const kind of recordKinds) {
     fc.assert(
       fc.property(record, record, (a, b) => {
         expect(v.parse(recordSchema, a)).toEqual(a);
-        expect(recordFault(a)).toBeUndefined();
+        expect(validateRecord(a)).toBeUndefined();
         expect(recordHash(a) === recordHash(b)).toBe(Bun.deepEquals(a, b));
         expect(isNews(a, b)).toBe(recordHash(mergeRecords(a, b)) !== recordHash(a));
       }),
@@ -102,7 +102,7 @@ test.each([
   [{ kind: "index", key: "short", entries: [] } as const, "the key is not 32 hex digits"],
   [{ kind: "index", key, entries: [] } as const, "a record has at least one entry"],
 ])("an invalid record is rejected with a reason", (record, reason) => {
-  expect(recordFault(record)).toBe(reason);
+  expect(validateRecord(record)).toBe(reason);
 });
 
 test("the nearest ids by the trie are the nearest by XOR", () => {

@@ -4,7 +4,7 @@
  * and repetition (D1).
  */
 import { idPattern } from "../../model/ids.ts";
-import type { Founding } from "./kinds/kind.ts";
+import type { Creation } from "./kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
 
 /** Identifies a record. */
@@ -45,7 +45,7 @@ export function refText(ref: RecordRef): string {
 }
 
 /** Validates a record from an external source. Returns the error, or undefined if the record is valid. */
-export function recordFault<K extends RecordKind>(record: DirectoryRecord<K>): string | undefined {
+export function validateRecord<K extends RecordKind>(record: DirectoryRecord<K>): string | undefined {
   const { kind, key, entries } = record;
   if (!idPattern.test(key)) return "the key is not 32 hex digits";
   if (entries.length === 0) return "a record has at least one entry";
@@ -65,7 +65,7 @@ export function mergeRecords<K extends RecordKind>(
   const merged: Entries[K][] = [];
   let from = 0;
   for (const entry of b.entries) {
-    const at = placeOf(a, name(entry), from);
+    const at = searchEntry(a, name(entry), from);
     for (const before of a.entries.slice(from, at)) merged.push(before);
     const known = a.entries[at];
     const isKnown = known !== undefined && name(known) === name(entry);
@@ -79,7 +79,7 @@ export function mergeRecords<K extends RecordKind>(
  * Returns the index or insertion point of `name`. Uses binary search, because most lookups are for one entry
  * among many.
  */
-function placeOf<K extends RecordKind>(
+function searchEntry<K extends RecordKind>(
   { kind, entries }: DirectoryRecord<K>,
   name: string,
   from = 0,
@@ -98,7 +98,7 @@ export function entryOf<K extends RecordKind>(
   record: DirectoryRecord<K>,
   name: string,
 ): Entries[K] | undefined {
-  const entry = record.entries[placeOf(record, name)];
+  const entry = record.entries[searchEntry(record, name)];
   return entry !== undefined && kinds[record.kind].name(entry) === name ? entry : undefined;
 }
 
@@ -145,10 +145,10 @@ export function isNews<K extends RecordKind>(record: DirectoryRecord<K>, more: D
 }
 
 /** Returns the creation that a record comes from, or undefined if its kind has no claims. */
-export function foundingOf<K extends RecordKind>({
+export function creationOf<K extends RecordKind>({
   kind,
   entries,
-}: DirectoryRecord<K>): Founding | undefined {
+}: DirectoryRecord<K>): Creation | undefined {
   const [entry] = entries;
   return entry && kinds[kind].founding?.(entry);
 }

@@ -14,18 +14,18 @@ import {
   difference,
   entriesIn,
   overlap,
-  recordFault,
+  validateRecord,
   recordHash,
   refText,
   type DirectoryRecord,
   type RecordRef,
 } from "./record.ts";
-import { hashOf, RecordStore, sizeOf, type Held } from "./shelf.ts";
+import { hashOf, RecordStore, sizeOf, type StoredRecord } from "./shelf.ts";
 
 /** Delay between the response to a full page and sending the next page. */
 const NEXT_PAGE_MS = 50;
 /** Maximum backoff factor of the anti-entropy interval while no differences are found. */
-const CALM_MAX = 6;
+const BACKOFF_MAX = 6;
 /** Sorts after the text of every ref: kinds are lower-case words. */
 const LAST_TEXT = "~";
 
@@ -52,7 +52,7 @@ export class Replicator {
    * Current backoff factor of the anti-entropy interval. Increases by one after each full pass without
    * differences.
    */
-  #calm = 1;
+  #backoff = 1;
   #sequence: number;
 
   constructor(parts: ReplicatorParts, options: DirectoryOptions) {
@@ -68,15 +68,15 @@ export class Replicator {
     return nearestIds(key, this.#live, this.#options.guardians);
   }
 
-  get(ref: RecordRef): Held | undefined {
+  get(ref: RecordRef): StoredRecord | undefined {
     return this.#store.get(ref);
   }
 
-  all(): IterableIterator<Held> {
+  all(): IterableIterator<StoredRecord> {
     return this.#store.all();
   }
 
-  copyOf(held: Held, now: Instant, about?: DirectoryRecord): Copy {
+  copyOf(held: StoredRecord, now: Instant, about?: DirectoryRecord): Copy {
     return this.#store.copyOf(held, now, about);
   }
 
@@ -96,7 +96,7 @@ export class Replicator {
   setLive(live: readonly NodeId[], now: Instant): void {
     const before = this.#live;
     this.#live = [...new Set([...live, this.#parts.id])].sort();
-    if (this.#live.join() !== before.join()) this.#stir(now);
+    if (this.#live.join() !== before.join()) this.#resetBackoff(now);
     const present = new Set(this.#live);
     for (const held of this.#store.all()) {
       held.guardians = this.directoryNodesOf(held.record.key);
@@ -109,12 +109,12 @@ export class Replicator {
   }
 
   /** Postpones retries until `at`, because responses from the directory nodes are already expected. */
-  expectAnswersBy(at: Instant): void {
+  postponeRetryUntil(at: Instant): void {
     this.#retryAt = Math.max(this.#retryAt, at);
   }
 
   /** Merges a copy. Returns undefined if the result has only expired tombstones. */
-  merge(copy: Copy, now: Instant): Held | undefined {
+  merge(copy: Copy, now: Instant): StoredRecord | undefined {
     const merged = this.#store.merge(copy, now);
     if (merged === undefined) return undefined;
     const { held, before } = merged;
@@ -136,8 +136,8 @@ export class Replicator {
   }
 
   /** Validates and merges a copy from a peer. */
-  mergeFrom(from: NodeId, copy: Copy, now: Instant): Held | undefined {
-    const fault = recordFault(copy.record);
+  mergeFrom(from: NodeId, copy: Copy, now: Instant): StoredRecord | undefined {
+    const fault = validateRecord(copy.record);
     if (fault !== undefined) {
       this.#parts.outbox.event({ kind: "message-rejected", from, reason: fault });
       return undefined;
@@ -156,7 +156,7 @@ export class Replicator {
     this.#review(held);
   }
 
-  answerCompare(from: NodeId, message: CompareMessage, now: Instant): void {
+  onCompare(from: NodeId, message: CompareMessage, now: Instant): void {
     const same: Digest[] = [];
     const wanted: RecordRef[] = [];
     const copies: Copy[] = [];
@@ -172,7 +172,7 @@ export class Replicator {
       wanted.push(refOf(digest));
       if (held !== undefined) copies.push(this.copyOf(held, now));
     }
-    if (wanted.length > 0) this.#stir(now);
+    if (wanted.length > 0) this.#resetBackoff(now);
     if (message.range !== undefined) {
       const { after, through } = message.range;
       for (const held of this.#store.all()) {
@@ -192,7 +192,7 @@ export class Replicator {
   ): void {
     for (const digest of message.same) this.confirm(from, digest);
     for (const copy of message.copies) this.mergeFrom(from, copy, now);
-    if (message.wanted.length > 0 || message.copies.length > 0) this.#stir(now);
+    if (message.wanted.length > 0 || message.copies.length > 0) this.#resetBackoff(now);
     const copies: Copy[] = [];
     for (const ref of message.wanted.slice(0, this.#options.batch)) {
       const held = this.#store.get(ref);
@@ -210,7 +210,7 @@ export class Replicator {
   }
 
   tick(now: Instant): void {
-    if (this.#unsettled.size > 0 && now >= this.#retryAt) this.#askLacking(now);
+    if (this.#unsettled.size > 0 && now >= this.#retryAt) this.#retryUnconfirmed(now);
     if (now < this.#compareAt) return;
     this.#scheduleCompare(now);
     this.#sweep(now);
@@ -220,7 +220,7 @@ export class Replicator {
   /**
    * Updates whether a record is settled, and drops a settled record that this node is not responsible for.
    */
-  #review(held: Held): void {
+  #review(held: StoredRecord): void {
     const ref = refOf(held.record);
     if (held.guardians.some((id) => id !== this.#parts.id && !held.confirmed.has(id))) {
       this.#unsettled.set(refText(ref), ref);
@@ -230,7 +230,7 @@ export class Replicator {
     if (!held.guardians.includes(this.#parts.id)) this.#drop(held.record, "handed-over");
   }
 
-  #askLacking(now: Instant): void {
+  #retryUnconfirmed(now: Instant): void {
     this.#retryAt = now + this.#options.retryMs * (0.75 + this.#parts.rng.next() / 2);
     const pages = new Map<NodeId, Digest[]>();
     for (const ref of this.#unsettled.values()) {
@@ -267,7 +267,7 @@ export class Replicator {
     const isLastPage = last === undefined || page.length === rest.length;
     const through = isLastPage ? LAST_TEXT : refText(last.record);
     this.#compareAfter = isLastPage ? "" : through;
-    if (isLastPage) this.#calm = Math.min(this.#calm + 1, CALM_MAX);
+    if (isLastPage) this.#backoff = Math.min(this.#backoff + 1, BACKOFF_MAX);
     outbox.send(peer, { kind: "compare", digests: page.map(digestOf), range: { after, through } });
   }
 
@@ -289,9 +289,9 @@ export class Replicator {
   }
 
   /** Resets the anti-entropy backoff, because copies differ or may differ. */
-  #stir(now: Instant): void {
-    const wasCalm = this.#calm > 1;
-    this.#calm = 1;
+  #resetBackoff(now: Instant): void {
+    const wasCalm = this.#backoff > 1;
+    this.#backoff = 1;
     if (wasCalm) this.#compareAt = Math.min(this.#compareAt, now + this.#nextPauseMs());
   }
 
@@ -300,7 +300,7 @@ export class Replicator {
   }
 
   #nextPauseMs(): number {
-    return this.#calm * this.#options.compareIntervalMs * (0.75 + this.#parts.rng.next() / 2);
+    return this.#backoff * this.#options.compareIntervalMs * (0.75 + this.#parts.rng.next() / 2);
   }
 }
 
@@ -308,6 +308,6 @@ function refOf({ kind, key }: RecordRef): RecordRef {
   return { kind, key };
 }
 
-export function digestOf(held: Held): Digest {
+export function digestOf(held: StoredRecord): Digest {
   return { ...refOf(held.record), hash: hashOf(held) };
 }

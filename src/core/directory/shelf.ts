@@ -19,7 +19,7 @@ import {
   type RecordRef,
 } from "./record.ts";
 
-export interface Held {
+export interface StoredRecord {
   record: DirectoryRecord;
   /** Cached hash of the record, computed on demand by `hashOf`. */
   hash: string | undefined;
@@ -34,28 +34,28 @@ export interface Held {
 
 /** The result of a merge. `before` is undefined if the record is new. */
 export interface Merged {
-  readonly held: Held;
+  readonly held: StoredRecord;
   readonly hasChanged: boolean;
   readonly before: DirectoryRecord | undefined;
 }
 
 /** The result of a sweep: records that became empty, and records that lost some entries. */
 export interface Swept {
-  readonly gone: readonly Held[];
-  readonly changed: readonly { readonly held: Held; readonly dropped: DirectoryRecord }[];
+  readonly gone: readonly StoredRecord[];
+  readonly changed: readonly { readonly held: StoredRecord; readonly dropped: DirectoryRecord }[];
 }
 
 /**
  * Returns the record's hash. Hashing a large index is slow, so it is done lazily, once per series of changes.
  */
-export function hashOf(held: Held): string {
+export function hashOf(held: StoredRecord): string {
   return (held.hash ??= recordHash(held.record));
 }
 
 export class RecordStore {
   readonly #tombstoneMs: number;
   readonly #directoryNodesOf: (key: string) => readonly NodeId[];
-  readonly #held = new Map<string, Held>();
+  readonly #held = new Map<string, StoredRecord>();
   readonly #withTombstones = new Set<string>();
 
   constructor(tombstoneMs: number, directoryNodesOf: (key: string) => readonly NodeId[]) {
@@ -67,11 +67,11 @@ export class RecordStore {
     return this.#withTombstones.size > 0;
   }
 
-  get(ref: RecordRef): Held | undefined {
+  get(ref: RecordRef): StoredRecord | undefined {
     return this.#held.get(refText(ref));
   }
 
-  all(): IterableIterator<Held> {
+  all(): IterableIterator<StoredRecord> {
     return this.#held.values();
   }
 
@@ -90,7 +90,7 @@ export class RecordStore {
     const incoming = this.#withoutExpired(copy, known, now);
     if (known === undefined) {
       if (incoming === undefined) return undefined;
-      const fresh: Held = {
+      const fresh: StoredRecord = {
         record: incoming,
         hash: undefined,
         goneSince: new Map(),
@@ -98,24 +98,24 @@ export class RecordStore {
         guardians: this.#directoryNodesOf(incoming.key),
         confirmed: new Set(),
       };
-      noteAges(fresh, undefined, copy, now);
+      updateTombstoneAges(fresh, undefined, copy, now);
       this.#held.set(text, fresh);
-      this.#note(fresh);
+      this.#trackTombstones(fresh);
       return { held: fresh, hasChanged: true, before: undefined };
     }
     const before = known.record;
     const hasChanged = incoming !== undefined && isNews(before, incoming);
     if (hasChanged) known.record = mergeRecords(before, incoming);
-    noteAges(known, before, copy, now);
+    updateTombstoneAges(known, before, copy, now);
     if (!hasChanged) return { held: known, hasChanged, before };
     known.hash = undefined;
     known.confirmed.clear();
-    this.#note(known);
+    this.#trackTombstones(known);
     return { held: known, hasChanged, before };
   }
 
   /** Returns a copy to send, limited to the entries whose names occur in `about`. */
-  copyOf({ record: held, goneSince }: Held, now: Instant, about = held): Copy {
+  copyOf({ record: held, goneSince }: StoredRecord, now: Instant, about = held): Copy {
     const record = about === held ? held : overlap(held, about);
     const gone = Array.from(tombstoneTexts(record).keys(), (name) => ({
       name,
@@ -126,12 +126,12 @@ export class RecordStore {
 
   /** Drops expired tombstones. */
   sweep(now: Instant): Swept {
-    const gone: Held[] = [];
-    const changed: { held: Held; dropped: DirectoryRecord }[] = [];
+    const gone: StoredRecord[] = [];
+    const changed: { held: StoredRecord; dropped: DirectoryRecord }[] = [];
     for (const text of this.#withTombstones) {
       const held = this.#held.get(text);
       if (held === undefined) continue;
-      const expired = new Set(crowdOut(held));
+      const expired = new Set(evictOldestTombstones(held));
       for (const [name, since] of held.goneSince) if (since + this.#tombstoneMs <= now) expired.add(name);
       if (expired.size === 0) continue;
       const rest = withoutTombstones(held.record, expired);
@@ -145,7 +145,7 @@ export class RecordStore {
       held.hash = undefined;
       for (const name of expired) held.goneSince.delete(name);
       held.confirmed.clear();
-      this.#note(held);
+      this.#trackTombstones(held);
       changed.push({ held, dropped });
     }
     return { gone, changed };
@@ -155,24 +155,24 @@ export class RecordStore {
    * Removes the tombstones that must not be added: expired ones, and evicted ones while the record is nearly
    * full. An expired tombstone is kept if it deletes a local entry, and the next sweep drops it.
    */
-  #withoutExpired(copy: Copy, known: Held | undefined, now: Instant): DirectoryRecord | undefined {
+  #withoutExpired(copy: Copy, known: StoredRecord | undefined, now: Instant): DirectoryRecord | undefined {
     const added = copy.gone.filter(({ name }) => known === undefined || !hasName(known.record, name));
-    const isCrowded = known !== undefined && sizeOf(known.record) + added.length >= crowdedSize;
+    const isCrowded = known !== undefined && sizeOf(known.record) + added.length >= evictionStartSize;
     const endMs = isCrowded ? Math.min(this.#tombstoneMs, now - known.forgottenUntil) : this.#tombstoneMs;
     const expired = new Set(added.filter(({ forMs }) => forMs >= endMs).map(({ name }) => name));
     return withoutTombstones(copy.record, expired);
   }
 
-  #note(held: Held): void {
+  #trackTombstones(held: StoredRecord): void {
     const text = refText(held.record);
     if (hasTombstones(held.record)) this.#withTombstones.add(text);
     else this.#withTombstones.delete(text);
   }
 }
 
-/** A record that reaches `crowdedSize` entries evicts tombstones early, until it is down to `roomySize`. */
-const crowdedSize = entriesMax * 0.9;
-const roomySize = entriesMax * 0.7;
+/** A record that reaches `evictionStartSize` entries evicts tombstones early, until it is down to `evictionTargetSize`. */
+const evictionStartSize = entriesMax * 0.9;
+const evictionTargetSize = entriesMax * 0.7;
 /** Allowed error in a tombstone's age, which differs between nodes by the network delay. */
 const ageErrorMs = 1_000;
 
@@ -181,10 +181,10 @@ const ageErrorMs = 1_000;
  * the record. Tombstones about as old as the last evicted one may be accepted again, so nodes that disagree
  * about them converge on keeping them.
  */
-function crowdOut(held: Held): readonly string[] {
+function evictOldestTombstones(held: StoredRecord): readonly string[] {
   const size = sizeOf(held.record);
-  if (size < crowdedSize) return [];
-  const oldest = [...held.goneSince].toSorted(([, a], [, b]) => a - b).slice(0, size - roomySize);
+  if (size < evictionStartSize) return [];
+  const oldest = [...held.goneSince].toSorted(([, a], [, b]) => a - b).slice(0, size - evictionTargetSize);
   const last = oldest.at(-1);
   if (last !== undefined) held.forgottenUntil = last[1] - ageErrorMs;
   return oldest.map(([name]) => name);
@@ -202,8 +202,8 @@ function hasName(record: DirectoryRecord, name: string): boolean {
  * Updates the creation time of each tombstone named in `copy`, to the earliest time that either side knows
  * for that same tombstone.
  */
-function noteAges(
-  { record, goneSince }: Held,
+function updateTombstoneAges(
+  { record, goneSince }: StoredRecord,
   before: DirectoryRecord | undefined,
   copy: Copy,
   now: Instant,

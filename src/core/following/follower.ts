@@ -6,50 +6,50 @@ import { isDeposedBy, type Charter } from "../../model/charter.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
-import type { FollowingOptions } from "./options.ts";
+import type { EndpointsOptions } from "./options.ts";
 import {
-  isForAll,
-  type Debt,
-  type FollowingEffect,
-  type FollowingMessage,
+  isFollowedByAllNodes,
+  type PendingAck,
+  type EndpointsEffect,
+  type EndpointsMessage,
   type Listing,
   type LiveNode,
-  type Piece,
+  type ListingUpdate,
   type Version,
 } from "./protocol.ts";
-import { Searches } from "./searches.ts";
-import { Stewards } from "./stewards.ts";
-import { indexOf, isOfInterest, rankOfListing, read, type Watch } from "./watch.ts";
+import { LeaderSearches } from "./searches.ts";
+import { StewardLeases } from "./stewards.ts";
+import { indexOf, isNeeded, rankOfListing, mergeUpdate, type Watch } from "./watch.ts";
 
-type Message<Kind extends FollowingMessage["kind"]> = Extract<FollowingMessage, { readonly kind: Kind }>;
+type Message<Kind extends EndpointsMessage["kind"]> = Extract<EndpointsMessage, { readonly kind: Kind }>;
 
 /** The replies collected while handling one message. */
-interface Answer {
+interface Replies {
   readonly took: Version[];
   readonly ask: Version[];
   readonly leave: GroupId[];
 }
 
-export class Follower {
+export class Subscriber {
   readonly #self: NodeId;
-  readonly #options: FollowingOptions;
+  readonly #options: EndpointsOptions;
   readonly #rng: Rng;
   readonly #watches = new Map<DeploymentId, Watch>();
-  readonly #searches: Searches;
-  readonly #stewards: Stewards;
+  readonly #searches: LeaderSearches;
+  readonly #stewards: StewardLeases;
   /** Acks that are deferred until this node routes connections by the listing. */
-  readonly #debts = new Map<GroupId, Debt>();
+  readonly #pendingAcks = new Map<GroupId, PendingAck>();
   #nodes: ReadonlySet<NodeId> = new Set();
   /** Nodes that have been sent `hello`, and so know that this agent run started with an empty cache. */
   readonly #greeted = new Set<NodeId>();
-  #effects: FollowingEffect[] = [];
+  #effects: EndpointsEffect[] = [];
 
-  constructor(self: NodeId, rng: Rng, options: FollowingOptions) {
+  constructor(self: NodeId, rng: Rng, options: EndpointsOptions) {
     this.#self = self;
     this.#rng = rng;
     this.#options = options;
-    this.#searches = new Searches(rng, options);
-    this.#stewards = new Stewards(self, options);
+    this.#searches = new LeaderSearches(rng, options);
+    this.#stewards = new StewardLeases(self, options);
   }
 
   get watches(): ReadonlyMap<DeploymentId, Readonly<Watch>> {
@@ -70,7 +70,7 @@ export class Follower {
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
     watch.isWanted = false;
-    if (isOfInterest(watch)) return;
+    if (isNeeded(watch)) return;
     const { publisher, listing } = watch;
     if (publisher !== undefined && listing !== undefined)
       this.#send(publisher, { kind: "leave", groups: [listing.endpoints.group] });
@@ -79,49 +79,50 @@ export class Follower {
 
   membersChanged(nodes: readonly LiveNode[], now: Instant): void {
     this.#nodes = new Set(nodes.map(({ id }) => id));
-    const strangers = [...this.#nodes].filter((node) => node !== this.#self && !this.#greeted.has(node));
-    for (const node of strangers) this.#greeted.add(node);
-    if (strangers.length > 0) this.#effects.push({ kind: "send", to: strangers, message: { kind: "hello" } });
+    const newNodes = [...this.#nodes].filter((node) => node !== this.#self && !this.#greeted.has(node));
+    for (const node of newNodes) this.#greeted.add(node);
+    if (newNodes.length > 0) this.#effects.push({ kind: "send", to: newNodes, message: { kind: "hello" } });
     for (const node of this.#stewards.membersChanged(nodes, now)) this.#loseAll(node, now);
   }
 
-  told(from: NodeId, pieces: readonly Piece[], now: Instant): void {
-    const answer: Answer = { took: [], ask: [], leave: [] };
-    for (const piece of pieces) this.#takePiece(from, piece, answer, now);
+  receiveUpdate(from: NodeId, pieces: readonly ListingUpdate[], now: Instant): void {
+    const answer: Replies = { took: [], ask: [], leave: [] };
+    for (const piece of pieces) this.#applyUpdate(from, piece, answer, now);
     this.#reply(from, answer);
   }
 
-  #takePiece(from: NodeId, piece: Piece, answer: Answer, now: Instant): void {
+  #applyUpdate(from: NodeId, piece: ListingUpdate, answer: Replies, now: Instant): void {
     const { deployment, group, index } = piece.about;
     const watch = this.#watches.get(deployment) ?? this.#open(deployment);
     const before = watch.listing;
-    const reading = read(before, piece);
+    const reading = mergeUpdate(before, piece);
     if (reading.kind === "loser") answer.leave.push(group);
-    else if (reading.kind === "gap") answer.ask.push(this.#inForce({ group, index: reading.index }));
+    else if (reading.kind === "gap") answer.ask.push(this.#appliedVersion({ group, index: reading.index }));
     else if (reading.kind === "same") {
       watch.listing = reading.listing;
-      const debt = this.#debts.get(group);
+      const debt = this.#pendingAcks.get(group);
       if (debt === undefined) answer.took.push({ group, index });
-      else this.#debts.set(group, { ...debt, to: from });
+      else this.#pendingAcks.set(group, { ...debt, to: from });
       if (!piece.isOver) this.#confirm(watch, from, now);
     } else if (reading.kind === "newer") {
       watch.listing = reading.listing;
-      this.#rely(watch, from, now);
+      this.#setPublisher(watch, from, now);
       if (piece.isOver) this.#end(watch, now);
-      if (isOfInterest(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
+      if (isNeeded(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
       else answer.took.push({ group, index });
-      const wasForAll = before !== undefined && isForAll(before.endpoints);
+      const wasForAll = before !== undefined && isFollowedByAllNodes(before.endpoints);
       // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
-      if (watch.isWanted && wasForAll && !isForAll(piece.about)) answer.ask.push({ group, index: 0 });
+      if (watch.isWanted && wasForAll && !isFollowedByAllNodes(piece.about))
+        answer.ask.push({ group, index: 0 });
       // If this node had a listing before, the leader drops the subscription when the ack arrives, after the
       // routes are gone.
-      if (!isOfInterest(watch) && before === undefined) answer.leave.push(group);
+      if (!isNeeded(watch) && before === undefined) answer.leave.push(group);
     }
-    if (!isOfInterest(watch)) this.#close(watch);
+    if (!isNeeded(watch)) this.#close(watch);
   }
 
   leads(from: NodeId, { versions, isAll }: Message<"leads">, now: Instant): void {
-    const answer: Answer = { took: [], ask: [], leave: [] };
+    const answer: Replies = { took: [], ask: [], leave: [] };
     const named = new Set<DeploymentId>();
     for (const { group, index } of versions) {
       const deployment = deploymentOf(group);
@@ -143,7 +144,7 @@ export class Follower {
       }
     }
     if (isAll) {
-      this.#stewards.heard(from, now);
+      this.#stewards.renew(from, now);
       for (const deployment of this.#stewards.deploymentsOf(from))
         if (!named.has(deployment)) this.#lose(deployment, now);
     }
@@ -154,7 +155,7 @@ export class Follower {
     const deployment = deploymentOf(group);
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
-    const reading = piece === undefined ? undefined : read(watch.listing, piece);
+    const reading = piece === undefined ? undefined : mergeUpdate(watch.listing, piece);
     if (reading?.kind === "newer") {
       watch.listing = reading.listing;
       watch.isFresh = false;
@@ -162,7 +163,7 @@ export class Follower {
     }
     if (watch.publisher === from && watch.listing?.endpoints.group === group) this.#lose(deployment, now);
     if (watch.publisher !== undefined) return;
-    if (steward === undefined || steward === from) this.#searches.inVain(deployment, from, now);
+    if (steward === undefined || steward === from) this.#searches.tryNext(deployment, from, now);
     else this.#searches.hint(deployment, { group, node: steward, isItsOwn: false }, now);
   }
 
@@ -178,34 +179,34 @@ export class Follower {
       listing === undefined ||
       listing.isOver ||
       (charter?.deleted === true && isDeposedBy(charter, rankOfListing(listing)));
-    if (living !== undefined && isEnded && watch.isFresh) this.#outdated(watch);
+    if (living !== undefined && isEnded && watch.isFresh) this.#markStale(watch);
     // Keep the cached listing if no record was found, because the directory nodes may be unreachable.
     if (living !== undefined || !isEnded) return;
     const isNews = !watch.isFresh;
-    this.#unrely(watch);
+    this.#clearPublisher(watch);
     watch.listing = undefined;
     watch.isFresh = true;
     if (isNews) this.#changed(watch);
     if (!watch.isWanted) this.#close(watch);
   }
 
-  taken(debt: Debt): void {
+  taken(debt: PendingAck): void {
     const { group, index } = debt;
-    const open = this.#debts.get(group);
-    if (open?.index === index) this.#debts.delete(group);
+    const open = this.#pendingAcks.get(group);
+    if (open?.index === index) this.#pendingAcks.delete(group);
     this.#send(open?.to ?? debt.to, { kind: "took", versions: [{ group, index }] });
   }
 
   /** Runs the timers that are due, and returns all pending effects. */
-  advance(now: Instant): readonly FollowingEffect[] {
-    for (const node of this.#stewards.silent(now)) this.#loseAll(node, now);
+  advance(now: Instant): readonly EndpointsEffect[] {
+    for (const node of this.#stewards.expired(now)) this.#loseAll(node, now);
     for (const step of this.#searches.advance(now, (node) => this.#nodes.has(node))) {
       const watch = this.#watches.get(step.deployment);
       if (watch === undefined) continue;
       if (step.kind === "find") this.#effects.push(step);
       else if (step.kind === "ask")
         this.#send(step.node, { kind: "ask", versions: [this.#versionOf(watch, step.group)] });
-      else if (watch.isFresh) this.#outdated(watch);
+      else if (watch.isFresh) this.#markStale(watch);
     }
     const effects = this.#effects;
     this.#effects = [];
@@ -220,33 +221,33 @@ export class Follower {
   }
 
   #close(watch: Watch): void {
-    this.#unrely(watch);
+    this.#clearPublisher(watch);
     this.#searches.end(watch.deployment);
     this.#watches.delete(watch.deployment);
   }
 
   #versionOf(watch: Watch, group: GroupId): Version {
-    return this.#inForce({ group, index: indexOf(watch, group) });
+    return this.#appliedVersion({ group, index: indexOf(watch, group) });
   }
 
   /**
    * Returns the version to report to the leader. The index is 0 while an ack is pending, because the listing
    * may not be applied yet.
    */
-  #inForce({ group, index }: Version): Version {
-    return { group, index: this.#debts.has(group) ? 0 : index };
+  #appliedVersion({ group, index }: Version): Version {
+    return { group, index: this.#pendingAcks.has(group) ? 0 : index };
   }
 
   /** Marks the listing as fresh, because the leader has the same version. */
   #confirm(watch: Watch, steward: NodeId, now: Instant): void {
     const wasFresh = watch.isFresh;
-    this.#rely(watch, steward, now);
+    this.#setPublisher(watch, steward, now);
     if (!wasFresh) this.#changed(watch);
   }
 
-  #rely(watch: Watch, steward: NodeId, now: Instant): void {
+  #setPublisher(watch: Watch, steward: NodeId, now: Instant): void {
     if (watch.publisher !== steward) {
-      this.#unrely(watch);
+      this.#clearPublisher(watch);
       this.#stewards.add(steward, watch.deployment, now);
     }
     watch.publisher = steward;
@@ -254,7 +255,7 @@ export class Follower {
     this.#searches.end(watch.deployment);
   }
 
-  #unrely(watch: Watch): void {
+  #clearPublisher(watch: Watch): void {
     if (watch.publisher !== undefined) this.#stewards.remove(watch.publisher, watch.deployment);
     watch.publisher = undefined;
   }
@@ -268,7 +269,7 @@ export class Follower {
    * a lost announcement.
    */
   #end(watch: Watch, now: Instant): void {
-    this.#unrely(watch);
+    this.#clearPublisher(watch);
     this.#searches.begin(watch.deployment, now + this.#options.searchMaxMs);
   }
 
@@ -279,28 +280,28 @@ export class Follower {
   #lose(deployment: DeploymentId, now: Instant): void {
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
-    this.#unrely(watch);
+    this.#clearPublisher(watch);
     this.#searches.begin(deployment, now + this.#options.patienceMs * (1 + this.#rng.next()));
-    this.#outdated(watch);
+    this.#markStale(watch);
   }
 
-  #outdated(watch: Watch): void {
+  #markStale(watch: Watch): void {
     watch.isFresh = false;
     this.#changed(watch);
   }
 
-  #changed({ deployment }: Watch, debt?: Debt): void {
-    if (debt !== undefined) this.#debts.set(debt.group, debt);
+  #changed({ deployment }: Watch, debt?: PendingAck): void {
+    if (debt !== undefined) this.#pendingAcks.set(debt.group, debt);
     this.#effects.push({ kind: "changed", deployment, ...(debt === undefined ? {} : { debt }) });
   }
 
-  #reply(to: NodeId, { took, ask, leave }: Answer): void {
+  #reply(to: NodeId, { took, ask, leave }: Replies): void {
     if (took.length > 0) this.#send(to, { kind: "took", versions: took });
     if (ask.length > 0) this.#send(to, { kind: "ask", versions: ask });
     if (leave.length > 0) this.#send(to, { kind: "leave", groups: leave });
   }
 
-  #send(to: NodeId, message: FollowingMessage): void {
+  #send(to: NodeId, message: EndpointsMessage): void {
     this.#effects.push({ kind: "send", to: [to], message });
   }
 }

@@ -3,7 +3,7 @@
  * slot changed, so that only deltas are sent.
  */
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
-import { wholeOf, type Listing, type Piece } from "./protocol.ts";
+import { fullUpdateOf, type Listing, type ListingUpdate } from "./protocol.ts";
 
 interface Slot {
   /** The slot's endpoint, or undefined if it was removed at `changedAt`. */
@@ -11,7 +11,7 @@ interface Slot {
   readonly changedAt: number;
 }
 
-export class Ledger {
+export class EndpointChangeLog {
   #listing: Listing;
   /** Log index of the first listing. Earlier changes are unknown. */
   readonly #base: number;
@@ -44,10 +44,10 @@ export class Ledger {
   update(next: Listing): boolean {
     const { index, replicas } = next.endpoints;
     this.#seen = index;
-    let isNews = headOf(next) !== headOf(this.#listing);
+    let hasChanged = metadataOf(next) !== metadataOf(this.#listing);
     const changed = (slot: number, replica: ReplicaEndpoint | undefined): void => {
       this.#slots.set(slot, { replica, changedAt: index });
-      isNews = true;
+      hasChanged = true;
     };
     // Both lists are sorted by slot.
     const before = this.#listing.endpoints.replicas;
@@ -61,16 +61,16 @@ export class Ledger {
       if (!isSame(old, replica)) changed(replica.replica, replica);
     }
     for (const { replica: slot } of before.slice(at)) changed(slot, undefined);
-    if (isNews) this.#listing = next;
-    return isNews;
+    if (hasChanged) this.#listing = next;
+    return hasChanged;
   }
 
   /**
    * Returns the delta for a subscriber that has the listing at `index`, or the full listing if that index is
    * too old.
    */
-  since(index: number): Piece {
-    if (index < this.#base) return wholeOf(this.#listing);
+  since(index: number): ListingUpdate {
+    if (index < this.#base) return fullUpdateOf(this.#listing);
     const replicas: ReplicaEndpoint[] = [];
     const gone: number[] = [];
     for (const [slot, { replica, changedAt }] of this.#slots) {
@@ -78,7 +78,7 @@ export class Ledger {
       if (replica === undefined) gone.push(slot);
       else replicas.push(replica);
     }
-    return { ...wholeOf(this.#listing), since: index, replicas, gone };
+    return { ...fullUpdateOf(this.#listing), since: index, replicas, gone };
   }
 }
 
@@ -86,7 +86,10 @@ export class Ledger {
  * Serializes all fields except the replicas and the index. A new epoch counts as a change, because
  * subscribers may believe that this cohort lost to another lineage.
  */
-function headOf({ endpoints: { replicas: _replicas, index: _index, ...about }, isOver }: Listing): string {
+function metadataOf({
+  endpoints: { replicas: _replicas, index: _index, ...about },
+  isOver,
+}: Listing): string {
   return JSON.stringify([about, isOver]);
 }
 

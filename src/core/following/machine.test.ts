@@ -2,10 +2,16 @@ import { expect, test } from "bun:test";
 import type { Charter } from "../../model/charter.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
-import { Ledger } from "./ledger.ts";
-import { FollowingMachine } from "./machine.ts";
-import { followingDefaults } from "./options.ts";
-import { wholeOf, type FollowingEffect, type FollowingInput, type Listing, type Piece } from "./protocol.ts";
+import { EndpointChangeLog } from "./ledger.ts";
+import { EndpointsMachine } from "./machine.ts";
+import { endpointsDefaults } from "./options.ts";
+import {
+  fullUpdateOf,
+  type EndpointsEffect,
+  type EndpointsInput,
+  type Listing,
+  type ListingUpdate,
+} from "./protocol.ts";
 
 const self = "a".repeat(32);
 const deployment = "d".repeat(32);
@@ -21,9 +27,9 @@ function listingAt(index: number, replicas: readonly ReplicaEndpoint[]): Listing
 }
 
 test("a node that got the first listing from a voter receives later changes from the leader", () => {
-  const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
   let now = 0;
-  const feed = (input: FollowingInput): void => {
+  const feed = (input: EndpointsInput): void => {
     for (const effect of machine.step(input, now)) {
       if (effect.kind === "send" && effect.to.includes(self))
         feed({ kind: "message", from: self, message: effect.message });
@@ -34,7 +40,7 @@ test("a node that got the first listing from a voter receives later changes from
         feed({
           kind: "message",
           from: self,
-          message: { kind: "hearsay", group, piece: wholeOf(listingAt(1, [])) },
+          message: { kind: "hearsay", group, piece: fullUpdateOf(listingAt(1, [])) },
         });
     }
   };
@@ -57,17 +63,17 @@ test("a node that got the first listing from a voter receives later changes from
 });
 
 test("a recovered cohort's endpoints are removed when the directory reports a deletion that the recovery missed", () => {
-  const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
   const other = "b".repeat(32);
   const anew = `${deployment}.2.00000000`;
   const listing = listingAt(9, [{ replica: 0, node: other }]);
-  const piece = wholeOf({
+  const piece = fullUpdateOf({
     ...{ founder: other, first: { group, epoch: 1, founder: self }, isOver: false },
     endpoints: { ...listing.endpoints, group: anew, epoch: 2 },
   });
   let known: Charter = { ...charter, group: anew, epoch: 2, founder: other, voters: [other] };
   let now = 0;
-  const feed = (input: FollowingInput): void => {
+  const feed = (input: EndpointsInput): void => {
     for (const effect of machine.step(input, now)) {
       if (effect.kind === "find") feed({ kind: "found", deployment, charter: known });
       else if (effect.kind === "send" && effect.message.kind === "ask" && !known.deleted)
@@ -89,14 +95,14 @@ test("a recovered cohort's endpoints are removed when the directory reports a de
 });
 
 test("a subscriber with a listing of an earlier epoch requests the full listing, not a delta", () => {
-  const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
   const steward = "b".repeat(32);
-  const tell = (piece: Piece): readonly FollowingEffect[] =>
+  const tell = (piece: ListingUpdate): readonly EndpointsEffect[] =>
     machine.step({ kind: "message", from: steward, message: { kind: "tell", pieces: [piece] } }, 0);
   const nodes = [self, steward].map((id) => ({ id, isSuspect: false }));
   machine.step({ kind: "members", nodes }, 0);
   machine.step({ kind: "follow", deployment }, 0);
-  const known = wholeOf(listingAt(22, [{ replica: 0, node: self }]));
+  const known = fullUpdateOf(listingAt(22, [{ replica: 0, node: self }]));
   tell(known);
   machine.step({ kind: "taken", debt: { to: steward, group, index: 22 } }, 0);
   const about = { ...known.about, epoch: 2, index: 24 };
@@ -111,7 +117,7 @@ test("a subscriber with a listing of an earlier epoch requests the full listing,
 });
 
 test("a subscriber follows the cohort that wins over a recovered one, by the directory's ranking", () => {
-  const machine = new FollowingMachine({ self, rng: createRng(1) }, followingDefaults);
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
   const [steward, other] = ["f", "b"].map((digit) => digit.repeat(32)) as [string, string];
   const first = { epoch: 1, group, founder: self };
   const listingOf = (founder: string, index: number): Listing => {
@@ -123,7 +129,7 @@ test("a subscriber follows the cohort that wins over a recovered one, by the dir
     };
   };
   const tell = (from: string, listing: Listing): unknown =>
-    machine.step({ kind: "message", from, message: { kind: "tell", pieces: [wholeOf(listing)] } }, 0);
+    machine.step({ kind: "message", from, message: { kind: "tell", pieces: [fullUpdateOf(listing)] } }, 0);
   machine.step({ kind: "members", nodes: [self, steward, other].map((id) => ({ id, isSuspect: false })) }, 0);
   machine.step({ kind: "follow", deployment }, 0);
   tell(other, { ...listingOf(other, 9), first });
@@ -133,7 +139,7 @@ test("a subscriber follows the cohort that wins over a recovered one, by the dir
 
 test("a new epoch is published even with unchanged replicas, because subscribers may follow the losing lineage", () => {
   const before = listingAt(5, [{ replica: 0, node: self }]);
-  const ledger = new Ledger(before);
+  const ledger = new EndpointChangeLog(before);
   expect(ledger.update({ ...before, endpoints: { ...before.endpoints, index: 6 } })).toBe(false);
   expect(ledger.update({ ...before, endpoints: { ...before.endpoints, index: 7, epoch: 3 } })).toBe(true);
   expect(ledger.since(5).about).toMatchObject({ epoch: 3, index: 7 });

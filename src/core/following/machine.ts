@@ -11,9 +11,9 @@ import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
-import { endpointsIn, Follower } from "./follower.ts";
-import type { FollowingOptions } from "./options.ts";
-import type { FollowingEffect, FollowingInput, FollowingMessage } from "./protocol.ts";
+import { endpointsIn, Subscriber } from "./follower.ts";
+import type { EndpointsOptions } from "./options.ts";
+import type { EndpointsEffect, EndpointsInput, EndpointsMessage } from "./protocol.ts";
 import { Publisher } from "./publisher.ts";
 
 /** What this node knows of one deployment. */
@@ -31,13 +31,13 @@ export interface Followed {
   readonly isFresh: boolean;
 }
 
-export class FollowingMachine implements Machine<FollowingInput, FollowingEffect> {
+export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect> {
   readonly #publisher: Publisher;
-  readonly #follower: Follower;
+  readonly #follower: Subscriber;
 
-  constructor({ self, rng }: { readonly self: NodeId; readonly rng: Rng }, options: FollowingOptions) {
+  constructor({ self, rng }: { readonly self: NodeId; readonly rng: Rng }, options: EndpointsOptions) {
     this.#publisher = new Publisher(self, options);
-    this.#follower = new Follower(self, rng, options);
+    this.#follower = new Subscriber(self, rng, options);
   }
 
   /** Returns the deployment's cached endpoints, or undefined if this node does not follow it. */
@@ -56,12 +56,12 @@ export class FollowingMachine implements Machine<FollowingInput, FollowingEffect
     return earliest === Infinity ? undefined : earliest;
   }
 
-  step(input: FollowingInput, now: Instant): readonly FollowingEffect[] {
-    const answers = this.#take(input, now);
+  step(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {
+    const answers = this.#handle(input, now);
     return [...answers, ...this.#publisher.advance(now), ...this.#follower.advance(now)];
   }
 
-  #take(input: FollowingInput, now: Instant): readonly FollowingEffect[] {
+  #handle(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {
     switch (input.kind) {
       case "members":
         this.#publisher.membersChanged(new Set(input.nodes.map(({ id }) => id)));
@@ -96,10 +96,10 @@ export class FollowingMachine implements Machine<FollowingInput, FollowingEffect
     }
   }
 
-  #receive(from: NodeId, message: FollowingMessage, now: Instant): readonly FollowingEffect[] {
+  #receive(from: NodeId, message: EndpointsMessage, now: Instant): readonly EndpointsEffect[] {
     switch (message.kind) {
       case "tell":
-        this.#follower.told(from, message.pieces, now);
+        this.#follower.receiveUpdate(from, message.pieces, now);
         return [];
       case "leads":
         this.#follower.leads(from, message, now);
@@ -108,15 +108,15 @@ export class FollowingMachine implements Machine<FollowingInput, FollowingEffect
         this.#follower.hearsay(from, message, now);
         return [];
       case "took":
-        this.#publisher.took(from, message.versions);
+        this.#publisher.receiveAck(from, message.versions);
         return [];
       case "ask":
         return this.#publisher.asked(from, message.versions);
       case "leave":
-        this.#publisher.left(from, message.groups);
+        this.#publisher.unsubscribe(from, message.groups);
         return [];
       case "hello":
-        this.#publisher.greeted(from);
+        this.#publisher.receiveHello(from);
         return [];
       default:
         return unreachable(message);

@@ -5,7 +5,7 @@
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import type { FollowingOptions } from "./options.ts";
+import type { EndpointsOptions } from "./options.ts";
 
 interface Unacknowledged {
   readonly groups: Set<GroupId>;
@@ -13,58 +13,58 @@ interface Unacknowledged {
   delayMs: number;
 }
 
-export class Mail {
-  readonly #options: FollowingOptions;
-  readonly #open = new Map<NodeId, Unacknowledged>();
+export class RetransmitQueue {
+  readonly #options: EndpointsOptions;
+  readonly #unacked = new Map<NodeId, Unacknowledged>();
   /** The cohorts whose updates are sent in this step, by receiving node. */
-  readonly #news = new Map<NodeId, Set<GroupId>>();
+  readonly #toSend = new Map<NodeId, Set<GroupId>>();
 
-  constructor(options: FollowingOptions) {
+  constructor(options: EndpointsOptions) {
     this.#options = options;
   }
 
   deadline(): Instant {
     let earliest = Infinity;
-    for (const { dueAt } of this.#open.values()) earliest = Math.min(earliest, dueAt);
+    for (const { dueAt } of this.#unacked.values()) earliest = Math.min(earliest, dueAt);
     return earliest;
   }
 
   add(node: NodeId, group: GroupId): void {
     const delayMs = this.#options.resendMinMs;
-    const open = this.#open.get(node) ?? { groups: new Set(), dueAt: Infinity, delayMs };
-    this.#open.set(node, open);
-    open.groups.add(group);
-    const news = this.#news.get(node);
-    if (news === undefined) this.#news.set(node, new Set([group]));
-    else news.add(group);
+    const unacked = this.#unacked.get(node) ?? { groups: new Set(), dueAt: Infinity, delayMs };
+    this.#unacked.set(node, unacked);
+    unacked.groups.add(group);
+    const toSend = this.#toSend.get(node);
+    if (toSend === undefined) this.#toSend.set(node, new Set([group]));
+    else toSend.add(group);
   }
 
   acknowledged(node: NodeId, group: GroupId): void {
-    const open = this.#open.get(node);
-    if (open?.groups.delete(group) !== true) return;
-    open.delayMs = this.#options.resendMinMs;
-    if (open.groups.size === 0) this.#open.delete(node);
+    const unacked = this.#unacked.get(node);
+    if (unacked?.groups.delete(group) !== true) return;
+    unacked.delayMs = this.#options.resendMinMs;
+    if (unacked.groups.size === 0) this.#unacked.delete(node);
   }
 
   forget(node: NodeId): void {
-    this.#open.delete(node);
-    this.#news.delete(node);
+    this.#unacked.delete(node);
+    this.#toSend.delete(node);
   }
 
   /** Returns the updates to send: new ones, and all unacked ones for nodes whose retry timer has expired. */
   take(now: Instant): readonly (readonly [NodeId, ReadonlySet<GroupId>])[] {
-    for (const [node, open] of this.#open) {
-      if (open.dueAt > now) continue;
-      open.delayMs = Math.min(this.#options.resendMaxMs, open.delayMs * 2);
-      this.#news.set(node, new Set(open.groups));
+    for (const [node, unacked] of this.#unacked) {
+      if (unacked.dueAt > now) continue;
+      unacked.delayMs = Math.min(this.#options.resendMaxMs, unacked.delayMs * 2);
+      this.#toSend.set(node, new Set(unacked.groups));
     }
-    const due = [...this.#news];
-    this.#news.clear();
+    const due = [...this.#toSend];
+    this.#toSend.clear();
     for (const [node] of due) {
-      const open = this.#open.get(node);
+      const unacked = this.#unacked.get(node);
       // Keep a running timer, so that an update of one cohort does not delay the retry of another.
-      if (open !== undefined && (open.dueAt <= now || open.dueAt === Infinity))
-        open.dueAt = now + open.delayMs;
+      if (unacked !== undefined && (unacked.dueAt <= now || unacked.dueAt === Infinity))
+        unacked.dueAt = now + unacked.delayMs;
     }
     return due;
   }

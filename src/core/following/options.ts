@@ -1,5 +1,5 @@
 /** Timing options of the endpoints machine, in milliseconds. */
-export interface FollowingOptions {
+export interface EndpointsOptions {
   /** Initial delay before an unacked update is resent. The delay doubles up to `resendMaxMs`. */
   readonly resendMinMs: number;
   readonly resendMaxMs: number;
@@ -26,7 +26,7 @@ export interface FollowingOptions {
   readonly searchMaxMs: number;
 }
 
-export const followingDefaults: FollowingOptions = {
+export const endpointsDefaults: EndpointsOptions = {
   resendMinMs: 250,
   resendMaxMs: 8_000,
   announceMs: 30,

@@ -24,7 +24,7 @@ export interface Listing {
 }
 
 /** The wire form of a listing: either complete, or a delta from a version that the receiver has. */
-export interface Piece {
+export interface ListingUpdate {
   readonly about: Omit<DeploymentEndpoints, "replicas">;
   readonly founder: NodeId;
   readonly first?: Lineage;
@@ -42,9 +42,9 @@ export interface Version {
   readonly index: number;
 }
 
-export type FollowingMessage =
+export type EndpointsMessage =
   /** An update from the leader, resent until `took` acks it. */
-  | { readonly kind: "tell"; readonly pieces: readonly Piece[] }
+  | { readonly kind: "tell"; readonly pieces: readonly ListingUpdate[] }
   /**
    * The ack: the sender routes new connections by these versions, or does not route to these cohorts at all.
    */
@@ -65,7 +65,7 @@ export type FollowingMessage =
   | {
       readonly kind: "hearsay";
       readonly group: GroupId;
-      readonly piece?: Piece;
+      readonly piece?: ListingUpdate;
       readonly steward?: NodeId;
     }
   /** The sender has just started and has no listings. */
@@ -76,10 +76,10 @@ export interface LiveNode {
   readonly isSuspect: boolean;
 }
 
-export type FollowingInput =
+export type EndpointsInput =
   /** All alive or suspect nodes that support this protocol, including this node. */
   | { readonly kind: "members"; readonly nodes: readonly LiveNode[] }
-  | { readonly kind: "message"; readonly from: NodeId; readonly message: FollowingMessage }
+  | { readonly kind: "message"; readonly from: NodeId; readonly message: EndpointsMessage }
   /**
    * Cohorts that this node leads, passed whenever their state changes. `isFounded` means that this node is
    * the cohort's first leader, so no node is subscribed to an earlier one.
@@ -102,7 +102,7 @@ export type FollowingInput =
       readonly charter: Charter | undefined | "unknown";
     }
   /** Confirms a `changed` effect with the same `debt`: this node routes connections by the new listing. */
-  | { readonly kind: "taken"; readonly debt: Debt }
+  | { readonly kind: "taken"; readonly debt: PendingAck }
   /**
    * Waits until all subscribers have acked. `settled` with the same `wait` number follows, at `until` at the
    * latest.
@@ -111,12 +111,12 @@ export type FollowingInput =
   | { readonly kind: "timeout" };
 
 /** An ack that this node still has to send to a leader. */
-export interface Debt extends Version {
+export interface PendingAck extends Version {
   readonly to: NodeId;
 }
 
-export type FollowingEffect =
-  | { readonly kind: "send"; readonly to: readonly NodeId[]; readonly message: FollowingMessage }
+export type EndpointsEffect =
+  | { readonly kind: "send"; readonly to: readonly NodeId[]; readonly message: EndpointsMessage }
   /** Look up the deployment's directory record. The driver responds with `found`. */
   | { readonly kind: "find"; readonly deployment: DeploymentId }
   /** Send a `hearsay` message to `to`, with the state of this group's local member if one exists. */
@@ -125,7 +125,7 @@ export type FollowingEffect =
    * The result of `current` for this deployment has changed. If `debt` is set, the driver responds with
    * `taken`.
    */
-  | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly debt?: Debt }
+  | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly debt?: PendingAck }
   /** All of the group's subscribers, except those in `late`, route by its latest listing. */
   | { readonly kind: "settled"; readonly wait: number; readonly late: readonly NodeId[] };
 
@@ -133,7 +133,12 @@ export type FollowingEffect =
  * Returns true if every node must follow the deployment. Each node serves published ports, resolves aliases
  * and blocks access to private replicas. A program that the deployment names may run on any node.
  */
-export function isForAll({ ports, aliases = [], private: isPrivate, programs }: Piece["about"]): boolean {
+export function isFollowedByAllNodes({
+  ports,
+  aliases = [],
+  private: isPrivate,
+  programs,
+}: ListingUpdate["about"]): boolean {
   return (
     programs !== undefined ||
     isPrivate === true ||
@@ -143,7 +148,7 @@ export function isForAll({ ports, aliases = [], private: isPrivate, programs }: 
 }
 
 /** Converts a complete listing to its wire form. */
-export function wholeOf({ endpoints, ...listing }: Listing): Piece {
+export function fullUpdateOf({ endpoints, ...listing }: Listing): ListingUpdate {
   const { replicas, ...about } = endpoints;
   return { ...listing, about, since: 0, replicas, gone: [] };
 }

@@ -4,15 +4,21 @@
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import { Ledger } from "./ledger.ts";
-import { Mail } from "./mail.ts";
-import type { FollowingOptions } from "./options.ts";
-import { isForAll, type FollowingEffect, type FollowingInput, type Piece, type Version } from "./protocol.ts";
-import { Settling } from "./settling.ts";
+import { EndpointChangeLog } from "./ledger.ts";
+import { RetransmitQueue } from "./mail.ts";
+import type { EndpointsOptions } from "./options.ts";
+import {
+  isFollowedByAllNodes,
+  type EndpointsEffect,
+  type EndpointsInput,
+  type ListingUpdate,
+  type Version,
+} from "./protocol.ts";
+import { AckWaits } from "./settling.ts";
 
 /** One cohort that this node leads. */
-interface Lead {
-  readonly ledger: Ledger;
+interface LedCohort {
+  readonly ledger: EndpointChangeLog;
   /** All subscribers, each with the last index that it acked (0 if none). */
   readonly followers: Map<NodeId, number>;
   /**
@@ -21,41 +27,41 @@ interface Lead {
   readonly asked: Set<NodeId>;
 }
 
-type Input<Kind extends FollowingInput["kind"]> = Extract<FollowingInput, { readonly kind: Kind }>;
+type Input<Kind extends EndpointsInput["kind"]> = Extract<EndpointsInput, { readonly kind: Kind }>;
 
 /** Maximum number of replicas in one message. A single listing is never split. */
 const replicasPerMessage = 5_000;
 
 export class Publisher {
   readonly #self: NodeId;
-  readonly #options: FollowingOptions;
-  readonly #leads = new Map<GroupId, Lead>();
-  readonly #mail: Mail;
-  readonly #settling: Settling;
+  readonly #options: EndpointsOptions;
+  readonly #leads = new Map<GroupId, LedCohort>();
+  readonly #retransmits: RetransmitQueue;
+  readonly #ackWaits: AckWaits;
   #nodes: ReadonlySet<NodeId> = new Set();
   /** Cohorts that this node has started to lead since the last announcement. */
-  readonly #new = new Set<GroupId>();
+  readonly #unannounced = new Set<GroupId>();
   #announceAt: Instant | undefined;
   #checkAt: Instant | undefined;
   /**
    * Nodes that have just become live. Each is sent the list of its subscriptions once, because it may hold
    * outdated ones.
    */
-  readonly #come = new Set<NodeId>();
+  readonly #newNodes = new Set<NodeId>();
 
-  constructor(self: NodeId, options: FollowingOptions) {
+  constructor(self: NodeId, options: EndpointsOptions) {
     this.#self = self;
     this.#options = options;
-    this.#mail = new Mail(options);
-    this.#settling = new Settling((group) => this.#leads.get(group));
+    this.#retransmits = new RetransmitQueue(options);
+    this.#ackWaits = new AckWaits((group) => this.#leads.get(group));
   }
 
   deadline(): Instant {
     return Math.min(
       this.#announceAt ?? Infinity,
       this.#checkAt ?? Infinity,
-      this.#settling.deadline(),
-      this.#mail.deadline(),
+      this.#ackWaits.deadline(),
+      this.#retransmits.deadline(),
     );
   }
 
@@ -63,59 +69,59 @@ export class Publisher {
     const before = this.#nodes;
     this.#nodes = nodes;
     for (const node of before) if (!nodes.has(node)) this.#forget(node);
-    for (const node of nodes) if (!before.has(node)) this.#come.add(node);
-    if (this.#come.size === 0) return;
+    for (const node of nodes) if (!before.has(node)) this.#newNodes.add(node);
+    if (this.#newNodes.size === 0) return;
     for (const [group, lead] of this.#leads)
-      if (isPublic(lead)) for (const node of this.#come) this.#enter(node, group, lead);
+      if (isPublic(lead)) for (const node of this.#newNodes) this.#subscribe(node, group, lead);
   }
 
   leading({ listings }: Input<"leading">, now: Instant): void {
     for (const { isFounded, ...listing } of listings) {
       const { group } = listing.endpoints;
       const lead = this.#leads.get(group);
-      if (lead === undefined) this.#begin(new Ledger(listing), isFounded, now);
+      if (lead === undefined) this.#begin(new EndpointChangeLog(listing), isFounded, now);
       else if (lead.ledger.update(listing)) {
-        for (const node of lead.followers.keys()) this.#mail.add(node, group);
-        this.#enterAll(group, lead);
+        for (const node of lead.followers.keys()) this.#retransmits.add(node, group);
+        this.#subscribeAll(group, lead);
       }
     }
   }
 
-  #begin(ledger: Ledger, isFounded: boolean, now: Instant): void {
+  #begin(ledger: EndpointChangeLog, isFounded: boolean, now: Instant): void {
     const { group } = ledger.listing.endpoints;
-    const lead: Lead = { ledger, followers: new Map(), asked: new Set() };
+    const lead: LedCohort = { ledger, followers: new Map(), asked: new Set() };
     this.#leads.set(group, lead);
     // The previous leader's subscribers need time to resubscribe.
-    if (!isFounded) this.#settling.begin(group, now + this.#options.succeedMs);
-    if (isPublic(lead)) this.#enterAll(group, lead);
+    if (!isFounded) this.#ackWaits.begin(group, now + this.#options.succeedMs);
+    if (isPublic(lead)) this.#subscribeAll(group, lead);
     else {
-      this.#new.add(group);
+      this.#unannounced.add(group);
       this.#announceAt ??= now + this.#options.announceMs;
     }
   }
 
-  led({ group, steward }: Input<"led">): readonly FollowingEffect[] {
+  led({ group, steward }: Input<"led">): readonly EndpointsEffect[] {
     const lead = this.#leads.get(group);
     if (lead === undefined) return [];
     this.#leads.delete(group);
-    this.#new.delete(group);
-    for (const node of lead.followers.keys()) this.#mail.acknowledged(node, group);
+    this.#unannounced.delete(group);
+    for (const node of lead.followers.keys()) this.#retransmits.acknowledged(node, group);
     const message = { kind: "hearsay", group, ...(steward === undefined ? {} : { steward }) } as const;
     return lead.followers.size === 0 ? [] : [{ kind: "send", to: [...lead.followers.keys()], message }];
   }
 
   /** Handles `hello`: the sender's agent has restarted and lost its listings. */
-  greeted(from: NodeId): void {
+  receiveHello(from: NodeId): void {
     for (const [group, { followers, asked }] of this.#leads) {
       asked.delete(from);
       if ((followers.get(from) ?? 0) === 0) continue;
       followers.set(from, 0);
-      this.#mail.add(from, group);
+      this.#retransmits.add(from, group);
     }
   }
 
-  asked(from: NodeId, versions: readonly Version[]): readonly FollowingEffect[] {
-    const effects: FollowingEffect[] = [];
+  asked(from: NodeId, versions: readonly Version[]): readonly EndpointsEffect[] {
+    const effects: EndpointsEffect[] = [];
     for (const { group, index } of versions) {
       const lead = this.#leads.get(group);
       // A node with a newer index got it from this leader's successor.
@@ -123,13 +129,13 @@ export class Publisher {
       else if (this.#nodes.has(from)) {
         lead.asked.add(from);
         lead.followers.set(from, index);
-        this.#mail.add(from, group);
+        this.#retransmits.add(from, group);
       }
     }
     return effects;
   }
 
-  left(from: NodeId, groups: readonly GroupId[]): void {
+  unsubscribe(from: NodeId, groups: readonly GroupId[]): void {
     for (const group of groups) {
       const lead = this.#leads.get(group);
       if (lead === undefined) continue;
@@ -137,44 +143,44 @@ export class Publisher {
       if (!isPublic(lead)) this.#drop(from, group, lead);
       // The node follows another lineage and does not route to this cohort's replicas, so this counts as an
       // ack.
-      else this.took(from, [{ group, index: lead.ledger.index }]);
+      else this.receiveAck(from, [{ group, index: lead.ledger.index }]);
     }
   }
 
-  took(from: NodeId, versions: readonly Version[]): void {
+  receiveAck(from: NodeId, versions: readonly Version[]): void {
     for (const { group, index } of versions) {
       const lead = this.#leads.get(group);
       const before = lead?.followers.get(from);
       if (lead === undefined || before === undefined) continue;
       if (index > before) lead.followers.set(from, index);
       if (index < lead.ledger.index) continue;
-      this.#settling.caughtUp(group, from);
+      this.#ackWaits.caughtUp(group, from);
       const isOver = lead.ledger.listing.isOver;
-      if (isPublic(lead) || (lead.asked.has(from) && !isOver)) this.#mail.acknowledged(from, group);
+      if (isPublic(lead) || (lead.asked.has(from) && !isOver)) this.#retransmits.acknowledged(from, group);
       // The node has acked the last update that it needs.
       else this.#drop(from, group, lead);
     }
   }
 
   settle({ wait, group, until }: Input<"settle">): void {
-    this.#settling.add({ wait, group, until, index: this.#leads.get(group)?.ledger.index ?? 0 });
+    this.#ackWaits.add({ wait, group, until, index: this.#leads.get(group)?.ledger.index ?? 0 });
   }
 
   /** Returns the effects of due timers and of this step's changes. */
-  advance(now: Instant): readonly FollowingEffect[] {
-    const effects: FollowingEffect[] = [];
+  advance(now: Instant): readonly EndpointsEffect[] {
+    const effects: EndpointsEffect[] = [];
     this.#announce(now, effects);
     this.#flush(now, effects);
-    this.#check(now, effects);
-    effects.push(...this.#settling.advance(now));
+    this.#sendHeartbeats(now, effects);
+    effects.push(...this.#ackWaits.advance(now));
     return effects;
   }
 
-  #announce(now: Instant, effects: FollowingEffect[]): void {
+  #announce(now: Instant, effects: EndpointsEffect[]): void {
     if (this.#announceAt === undefined || this.#announceAt > now) return;
     this.#announceAt = undefined;
-    const versions = [...this.#new].flatMap((group) => this.#versionOf(group));
-    this.#new.clear();
+    const versions = [...this.#unannounced].flatMap((group) => this.#versionOf(group));
+    this.#unannounced.clear();
     if (versions.length > 0 && this.#nodes.size > 0)
       effects.push({
         kind: "send",
@@ -187,16 +193,16 @@ export class Publisher {
    * Sends a heartbeat to every other node with a subscription here. Nodes with the same subscriptions share
    * one message.
    */
-  #check(now: Instant, effects: FollowingEffect[]): void {
+  #sendHeartbeats(now: Instant, effects: EndpointsEffect[]): void {
     this.#checkAt ??= this.#leads.size > 0 ? now + this.#options.checkMs : undefined;
     const isDue = this.#checkAt !== undefined && this.#checkAt <= now;
     if (isDue) this.#checkAt = this.#leads.size > 0 ? now + this.#options.checkMs : undefined;
-    const to = isDue ? this.#nodes : this.#come;
+    const to = isDue ? this.#nodes : this.#newNodes;
     if (this.#leads.size > 0 && to.size > 0) this.#sendVersions(to, effects);
-    this.#come.clear();
+    this.#newNodes.clear();
   }
 
-  #sendVersions(to: ReadonlySet<NodeId>, effects: FollowingEffect[]): void {
+  #sendVersions(to: ReadonlySet<NodeId>, effects: EndpointsEffect[]): void {
     const common: Version[] = [];
     const own = new Map<NodeId, GroupId[]>([...to].map((node) => [node, []]));
     for (const [group, lead] of this.#leads) {
@@ -208,7 +214,7 @@ export class Publisher {
       const groups = nodes[0]?.[1] ?? [];
       const versions = [...common, ...groups.flatMap((group) => this.#versionOf(group))];
       // A node that has just become live may hold outdated subscriptions, so it gets even an empty list.
-      if (versions.length > 0 || nodes.some(([node]) => this.#come.has(node)))
+      if (versions.length > 0 || nodes.some(([node]) => this.#newNodes.has(node)))
         effects.push({
           kind: "send",
           to: nodes.map(([node]) => node),
@@ -223,46 +229,46 @@ export class Publisher {
   }
 
   /** Sends pending updates. Nodes that need the same deltas share one message. */
-  #flush(now: Instant, effects: FollowingEffect[]): void {
-    const letters = new Map<string, { readonly to: NodeId[]; readonly lacking: readonly Version[] }>();
-    for (const [node, groups] of this.#mail.take(now)) {
+  #flush(now: Instant, effects: EndpointsEffect[]): void {
+    const messages = new Map<string, { readonly to: NodeId[]; readonly lacking: readonly Version[] }>();
+    for (const [node, groups] of this.#retransmits.take(now)) {
       const lacking = [...groups].flatMap((group) => {
         const index = this.#leads.get(group)?.followers.get(node);
         return index === undefined ? [] : [{ group, index }];
       });
       const key = lacking.map(({ group, index }) => `${group} ${index}`).join();
-      const letter = letters.get(key);
-      if (letter === undefined) letters.set(key, { to: [node], lacking });
-      else letter.to.push(node);
+      const batch = messages.get(key);
+      if (batch === undefined) messages.set(key, { to: [node], lacking });
+      else batch.to.push(node);
     }
-    for (const { to, lacking } of letters.values())
-      for (const pieces of inParts(lacking.flatMap((version) => this.#piecesOf(version))))
+    for (const { to, lacking } of messages.values())
+      for (const pieces of splitIntoMessages(lacking.flatMap((version) => this.#piecesOf(version))))
         effects.push({ kind: "send", to, message: { kind: "tell", pieces } });
   }
 
-  #piecesOf({ group, index }: Version): readonly Piece[] {
+  #piecesOf({ group, index }: Version): readonly ListingUpdate[] {
     const lead = this.#leads.get(group);
     return lead === undefined ? [] : [lead.ledger.since(index)];
   }
 
-  #enterAll(group: GroupId, lead: Lead): void {
-    if (isPublic(lead)) for (const node of this.#nodes) this.#enter(node, group, lead);
+  #subscribeAll(group: GroupId, lead: LedCohort): void {
+    if (isPublic(lead)) for (const node of this.#nodes) this.#subscribe(node, group, lead);
   }
 
   /** Subscribes a node implicitly, without a request from it. */
-  #enter(node: NodeId, group: GroupId, { followers }: Lead): void {
+  #subscribe(node: NodeId, group: GroupId, { followers }: LedCohort): void {
     if (followers.has(node)) return;
     followers.set(node, 0);
-    this.#mail.add(node, group);
+    this.#retransmits.add(node, group);
   }
 
-  #drop(node: NodeId, group: GroupId, { followers }: Lead): void {
+  #drop(node: NodeId, group: GroupId, { followers }: LedCohort): void {
     followers.delete(node);
-    this.#mail.acknowledged(node, group);
+    this.#retransmits.acknowledged(node, group);
   }
 
   #forget(node: NodeId): void {
-    this.#mail.forget(node);
+    this.#retransmits.forget(node);
     for (const { followers, asked } of this.#leads.values()) {
       followers.delete(node);
       asked.delete(node);
@@ -271,21 +277,21 @@ export class Publisher {
 }
 
 /** Returns true if every node follows the cohort. */
-function isPublic({ ledger: { listing } }: Lead): boolean {
-  return !listing.isOver && isForAll(listing.endpoints);
+function isPublic({ ledger: { listing } }: LedCohort): boolean {
+  return !listing.isOver && isFollowedByAllNodes(listing.endpoints);
 }
 
-function inParts(pieces: readonly Piece[]): readonly (readonly Piece[])[] {
-  const parts: Piece[][] = [];
-  let room = 0;
+function splitIntoMessages(pieces: readonly ListingUpdate[]): readonly (readonly ListingUpdate[])[] {
+  const parts: ListingUpdate[][] = [];
+  let capacity = 0;
   for (const piece of pieces) {
     const size = 1 + piece.replicas.length;
-    if (size > room || parts.length === 0) {
+    if (size > capacity || parts.length === 0) {
       parts.push([]);
-      room = replicasPerMessage;
+      capacity = replicasPerMessage;
     }
     parts.at(-1)?.push(piece);
-    room -= size;
+    capacity -= size;
   }
   return parts;
 }

@@ -6,7 +6,7 @@ import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
-import type { FollowingOptions } from "./options.ts";
+import type { EndpointsOptions } from "./options.ts";
 
 interface Search {
   group: GroupId | undefined;
@@ -21,11 +21,11 @@ interface Search {
   /** Backoff before the next round. */
   delayMs: number;
   /** True while the directory lookup is in flight. */
-  isLooking: boolean;
+  isLookupPending: boolean;
   /** Earliest time for the next directory lookup, however many hints fail. */
-  looksAt: Instant;
+  nextLookupAt: Instant;
   /** Time at which the subscriber's listing becomes stale. */
-  lagsAt: Instant;
+  staleAt: Instant;
 }
 
 export type SearchStep =
@@ -39,21 +39,21 @@ export type SearchStep =
   | { readonly kind: "lags"; readonly deployment: DeploymentId };
 
 /** Timeout of a directory lookup. */
-const lookMs = 5_000;
+const lookupTimeoutMs = 5_000;
 
-export class Searches {
+export class LeaderSearches {
   readonly #rng: Rng;
-  readonly #options: FollowingOptions;
+  readonly #options: EndpointsOptions;
   readonly #all = new Map<DeploymentId, Search>();
 
-  constructor(rng: Rng, options: FollowingOptions) {
+  constructor(rng: Rng, options: EndpointsOptions) {
     this.#rng = rng;
     this.#options = options;
   }
 
   deadline(): Instant {
     let earliest = Infinity;
-    for (const { dueAt, lagsAt } of this.#all.values()) earliest = Math.min(earliest, dueAt, lagsAt);
+    for (const { dueAt, staleAt } of this.#all.values()) earliest = Math.min(earliest, dueAt, staleAt);
     return earliest;
   }
 
@@ -65,7 +65,7 @@ export class Searches {
   begin(deployment: DeploymentId, dueAt: Instant): void {
     const search = this.#all.get(deployment);
     if (search === undefined) this.#all.set(deployment, this.#open(dueAt));
-    else if (!search.isLooking) search.dueAt = Math.min(search.dueAt, dueAt);
+    else if (!search.isLookupPending) search.dueAt = Math.min(search.dueAt, dueAt);
   }
 
   /**
@@ -86,7 +86,7 @@ export class Searches {
   }
 
   /** Moves on to the next node, because the queried node does not know the leader. */
-  inVain(deployment: DeploymentId, from: NodeId, now: Instant): void {
+  tryNext(deployment: DeploymentId, from: NodeId, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search?.asked.has(from) === true && search.queue.length > 0) search.dueAt = now;
   }
@@ -94,7 +94,7 @@ export class Searches {
   /** Starts the grace period for a listing that is known to be outdated. */
   lags(deployment: DeploymentId, now: Instant): void {
     const search = this.#all.get(deployment);
-    if (search?.lagsAt === Infinity) search.lagsAt = now + this.#options.lagMs;
+    if (search?.staleAt === Infinity) search.staleAt = now + this.#options.lagMs;
   }
 
   end(deployment: DeploymentId): void {
@@ -105,7 +105,7 @@ export class Searches {
   found(deployment: DeploymentId, charter: Charter | undefined, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search === undefined) return;
-    search.isLooking = false;
+    search.isLookupPending = false;
     search.asked.clear();
     search.group = charter?.group;
     const voters = charter?.voters ?? [];
@@ -117,8 +117,8 @@ export class Searches {
   advance(now: Instant, isLive: (node: NodeId) => boolean): readonly SearchStep[] {
     const steps: SearchStep[] = [];
     for (const [deployment, search] of this.#all) {
-      if (search.lagsAt <= now) {
-        search.lagsAt = Infinity;
+      if (search.staleAt <= now) {
+        search.staleAt = Infinity;
         steps.push({ kind: "lags", deployment });
       }
       if (search.dueAt > now) continue;
@@ -128,11 +128,11 @@ export class Searches {
         search.asked.add(node);
         search.dueAt = now + this.#options.askMs;
         steps.push({ kind: "ask", deployment, group: search.group, node });
-      } else if (search.looksAt > now) search.dueAt = search.looksAt;
+      } else if (search.nextLookupAt > now) search.dueAt = search.nextLookupAt;
       else {
-        search.isLooking = true;
-        search.looksAt = now + this.#pause(search);
-        search.dueAt = now + lookMs;
+        search.isLookupPending = true;
+        search.nextLookupAt = now + this.#nextBackoff(search);
+        search.dueAt = now + lookupTimeoutMs;
         steps.push({ kind: "find", deployment });
       }
     }
@@ -143,11 +143,11 @@ export class Searches {
     const delayMs = this.#options.askMs;
     return {
       ...{ group: undefined, queue: [], asked: new Set(), dueAt, delayMs },
-      ...{ isLooking: false, looksAt: -Infinity, lagsAt: Infinity },
+      ...{ isLookupPending: false, nextLookupAt: -Infinity, staleAt: Infinity },
     };
   }
 
-  #pause(search: Search): number {
+  #nextBackoff(search: Search): number {
     const { delayMs } = search;
     search.delayMs = Math.min(this.#options.searchMaxMs, delayMs * 2);
     return delayMs * (1 + this.#rng.next() / 2);

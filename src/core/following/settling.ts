@@ -4,7 +4,7 @@
  */
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import type { FollowingEffect } from "./protocol.ts";
+import type { EndpointsEffect } from "./protocol.ts";
 
 interface Wait {
   readonly wait: number;
@@ -17,7 +17,7 @@ interface Followed {
   readonly followers: ReadonlyMap<NodeId, number>;
 }
 
-export class Settling {
+export class AckWaits {
   readonly #lead: (group: GroupId) => Followed | undefined;
   readonly #waits = new Set<Wait>();
   /** Cohorts with a new leader, each with the earliest time at which a wait may succeed. */
@@ -50,10 +50,10 @@ export class Settling {
     return earliest;
   }
 
-  advance(now: Instant): readonly FollowingEffect[] {
+  advance(now: Instant): readonly EndpointsEffect[] {
     for (const [group, until] of this.#begun) if (until <= now) this.#begun.delete(group);
     for (const group of this.#late.keys()) if (this.#lead(group) === undefined) this.#late.delete(group);
-    const effects: FollowingEffect[] = [];
+    const effects: EndpointsEffect[] = [];
     for (const one of this.#waits) {
       const { wait, group, until } = one;
       const late = this.#behind(one);

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import { seeds } from "../../../test/rounds.ts";
-import { followingDefaults } from "./options.ts";
+import { endpointsDefaults } from "./options.ts";
 import { keyOf, listingOf, SimulatedFleet, type Cohort, type Node } from "./testing/simulated-fleet.ts";
 
 const all = seeds(8, 200);
 
 /** The lease, plus the time a deposed leader needs to notice, plus some message latency. */
-const boundMs = followingDefaults.leaseMs + 2_000;
+const boundMs = endpointsDefaults.leaseMs + 2_000;
 
 /** Checks N2: no node reports a listing as fresh if it contains a replica that was removed long ago. */
 function checkFreshness(fleet: SimulatedFleet): void {
@@ -108,7 +108,7 @@ describe("endpoint distribution in a simulated fleet", () => {
         expect(fleet.settled.get(wait) ?? []).toEqual([]);
         if (cohort.steward === undefined) continue;
         // A new leader waits for its predecessor's subscribers.
-        expect(fleet.now - before).toBeLessThan(followingDefaults.succeedMs + 50);
+        expect(fleet.now - before).toBeLessThan(endpointsDefaults.succeedMs + 50);
         for (const { routes } of fleet.nodes)
           for (const replica of routes.get(cohort.deployment) ?? [])
             expect(cohort.gone.has(keyOf(replica))).toBe(false);

@@ -4,7 +4,7 @@
  */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import type { FollowingOptions } from "./options.ts";
+import type { EndpointsOptions } from "./options.ts";
 import type { LiveNode } from "./protocol.ts";
 
 interface Steward {
@@ -14,25 +14,25 @@ interface Steward {
   suspectAt: Instant | undefined;
 }
 
-export class Stewards {
+export class StewardLeases {
   readonly #self: NodeId;
-  readonly #options: FollowingOptions;
+  readonly #options: EndpointsOptions;
   readonly #all = new Map<NodeId, Steward>();
   #live: ReadonlyMap<NodeId, LiveNode> = new Map();
 
-  constructor(self: NodeId, options: FollowingOptions) {
+  constructor(self: NodeId, options: EndpointsOptions) {
     this.#self = self;
     this.#options = options;
   }
 
   deadline(): Instant {
     let earliest = Infinity;
-    for (const [node, steward] of this.#all) earliest = Math.min(earliest, this.#endOf(node, steward));
+    for (const [node, steward] of this.#all) earliest = Math.min(earliest, this.#expiryOf(node, steward));
     return earliest;
   }
 
   /** Renews a leader's lease on its heartbeat. */
-  heard(node: NodeId, now: Instant): void {
+  renew(node: NodeId, now: Instant): void {
     const steward = this.#all.get(node);
     if (steward !== undefined) steward.heardAt = now;
   }
@@ -69,13 +69,13 @@ export class Stewards {
   }
 
   /** Returns the leaders whose lease has expired. */
-  silent(now: Instant): readonly NodeId[] {
+  expired(now: Instant): readonly NodeId[] {
     return [...this.#all]
-      .filter(([node, steward]) => this.#endOf(node, steward) <= now)
+      .filter(([node, steward]) => this.#expiryOf(node, steward) <= now)
       .map(([node]) => node);
   }
 
-  #endOf(node: NodeId, { heardAt, suspectAt }: Steward): Instant {
+  #expiryOf(node: NodeId, { heardAt, suspectAt }: Steward): Instant {
     if (node === this.#self) return Infinity;
     const { leaseMs, suspectMs } = this.#options;
     return Math.min(heardAt + leaseMs, suspectAt === undefined ? Infinity : suspectAt + suspectMs);

@@ -2,7 +2,7 @@
 import { compareRanks, type Rank } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
-import { isForAll, type Listing, type Piece } from "./protocol.ts";
+import { isFollowedByAllNodes, type Listing, type ListingUpdate } from "./protocol.ts";
 
 export interface Watch {
   readonly deployment: DeploymentId;
@@ -16,7 +16,7 @@ export interface Watch {
   isFresh: boolean;
 }
 
-export type Reading =
+export type MergeResult =
   | { readonly kind: "newer" | "same"; readonly listing: Listing }
   /** `older`: the update is outdated. `loser`: the update is from a lineage that has lost. */
   | { readonly kind: "older" | "loser" }
@@ -26,7 +26,7 @@ export type Reading =
    */
   | { readonly kind: "gap"; readonly index: number };
 
-export function read(known: Listing | undefined, piece: Piece): Reading {
+export function mergeUpdate(known: Listing | undefined, piece: ListingUpdate): MergeResult {
   const { about, founder, first, isOver, since, replicas, gone } = piece;
   const rank = known === undefined ? 1 : compareListed(piece, known);
   if (rank < 0) return { kind: "loser" };
@@ -50,7 +50,10 @@ export function read(known: Listing | undefined, piece: Piece): Reading {
  * Ranks an update's lineage against the cached one, as the directory does. Within one group, deletion is an
  * ordinary log entry and does not affect the rank.
  */
-function compareListed({ about: { group, epoch }, founder, first, isOver }: Piece, known: Listing): number {
+function compareListed(
+  { about: { group, epoch }, founder, first, isOver }: ListingUpdate,
+  known: Listing,
+): number {
   const other = rankOfListing(known);
   const deleted = group === other.group ? known.isOver : isOver;
   return compareRanks({ group, epoch, founder, first, deleted }, other);
@@ -61,8 +64,8 @@ export function rankOfListing({ endpoints: { epoch, group }, founder, first, isO
 }
 
 /** Returns true if this node needs the deployment's endpoints. */
-export function isOfInterest({ isWanted, listing }: Watch): boolean {
-  return isWanted || (listing !== undefined && !listing.isOver && isForAll(listing.endpoints));
+export function isNeeded({ isWanted, listing }: Watch): boolean {
+  return isWanted || (listing !== undefined && !listing.isOver && isFollowedByAllNodes(listing.endpoints));
 }
 
 /** Returns the index of the cached listing if it belongs to `group`, otherwise 0. */

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import type { Charter } from "../../model/charter.ts";
 import { compareCharters } from "../../model/charter.ts";
-import { FoundingMachine } from "./machine.ts";
-import { foundingDefaults, type FoundingEffect, type FoundingInput } from "./protocol.ts";
-import type { Testimony } from "./witnesses.ts";
+import { BootstrapMachine } from "./machine.ts";
+import { bootstrapDefaults, type BootstrapEffect, type BootstrapInput } from "./protocol.ts";
+import type { WitnessResponse } from "./witnesses.ts";
 
 const [a, b, c, d] = ["a", "b", "c", "d"].map((digit) => digit.repeat(32)) as [
   string,
@@ -23,16 +23,16 @@ const declared = {
 } as const;
 
 /** Drives a bootstrap machine and summarizes its effects as short strings. */
-class Played {
-  readonly machine: FoundingMachine;
+class Harness {
+  readonly machine: BootstrapMachine;
   now = 1_000;
   charter: Charter | undefined;
 
   constructor(self = a) {
-    this.machine = new FoundingMachine(self);
+    this.machine = new BootstrapMachine(self);
   }
 
-  feed(...inputs: readonly FoundingInput[]): readonly string[] {
+  feed(...inputs: readonly BootstrapInput[]): readonly string[] {
     return inputs.flatMap((input) => this.machine.step(input, this.now).map((effect) => this.#said(effect)));
   }
 
@@ -59,7 +59,7 @@ class Played {
     return this.charter;
   }
 
-  #said(effect: FoundingEffect): string {
+  #said(effect: BootstrapEffect): string {
     if (effect.kind === "claim") this.charter = effect.charter;
     if (effect.kind === "found") return `found ${effect.nodes.map((node) => node[0]).join("")}`;
     if (effect.kind === "lead") return `lead ${effect.node[0]}`;
@@ -67,11 +67,11 @@ class Played {
   }
 }
 
-const durable = (node: string): FoundingInput => ({ kind: "durable", node });
-const failed = (node: string): FoundingInput => ({ kind: "not-durable", node, reason: "its disk is full" });
+const durable = (node: string): BootstrapInput => ({ kind: "durable", node });
+const failed = (node: string): BootstrapInput => ({ kind: "not-durable", node, reason: "its disk is full" });
 
 test("the bootstrap node claims the name, then contacts the other voters, then writes to its own disk", () => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   expect(sponsor.feed(declared)).toEqual(["search"]);
   expect(sponsor.feed({ kind: "fleet-met" })).toEqual(["call"]);
   const volunteers = { kind: "volunteers", nodes: [c, a, b], votersMax: 3, isPlaceable: true } as const;
@@ -82,14 +82,14 @@ test("the bootstrap node claims the name, then contacts the other voters, then w
 });
 
 test("the bootstrap node needs no second step if it is the only voter or not a voter", () => {
-  expect(new Played().establish([a], 1)).toEqual(["claim", "found a"]);
-  const outside = new Played(d);
+  expect(new Harness().establish([a], 1)).toEqual(["claim", "found a"]);
+  const outside = new Harness(d);
   expect(outside.establish()).toEqual(["claim", "found abc"]);
   expect(outside.machine.deadline()).toBeUndefined();
 });
 
 test("F1: a create request is not accepted until a majority of the voters has persisted it", () => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   sponsor.establish();
   sponsor.wait();
   expect(sponsor.claimed()).toEqual([]);
@@ -99,13 +99,13 @@ test("F1: a create request is not accepted until a majority of the voters has pe
 });
 
 test("F1: a create request is not accepted until the directory responds, and is refused if another record wins", () => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   sponsor.establish();
   sponsor.wait();
   expect(sponsor.feed(durable(a), durable(b), durable(c))).toEqual([]);
   expect(sponsor.claimed(false)).toEqual(["abandon", "refuse rival"]);
 
-  const beaten = new Played();
+  const beaten = new Harness();
   beaten.establish();
   beaten.wait();
   beaten.feed(durable(a), durable(b));
@@ -115,8 +115,8 @@ test("F1: a create request is not accepted until the directory responds, and is 
 });
 
 test("F2: the response precedes publishing only if every node is a voter and all directory nodes agree", () => {
-  const outcomeOf = (more: Parameters<Played["claimed"]>[1]) => {
-    const sponsor = new Played();
+  const outcomeOf = (more: Parameters<Harness["claimed"]>[1]) => {
+    const sponsor = new Harness();
     sponsor.establish();
     sponsor.wait();
     sponsor.feed(durable(a), durable(b));
@@ -137,7 +137,7 @@ test("F2: the response precedes publishing only if every node is a voter and all
 
 test("F3: the cohort that was created with more participating nodes wins", () => {
   const charterOf = (nodes: readonly string[], random: string): Charter => {
-    const sponsor = new Played();
+    const sponsor = new Harness();
     sponsor.feed({ ...declared, random }, { kind: "fleet-met" });
     sponsor.feed({ kind: "volunteers", nodes, votersMax: 1, isPlaceable: true }, { kind: "admitted" });
     return sponsor.known();
@@ -151,7 +151,7 @@ test("F3: the cohort that was created with more participating nodes wins", () =>
 
 test("F4: the bootstrap node repeats the request for offers once if no node responds", () => {
   const silence = { kind: "volunteers", nodes: [], votersMax: 1, isPlaceable: false } as const;
-  const [heard, unheard] = [new Played(), new Played()];
+  const [heard, unheard] = [new Harness(), new Harness()];
   for (const sponsor of [heard, unheard]) {
     sponsor.feed(declared, { kind: "fleet-met" });
     expect(sponsor.machine.step(silence, sponsor.now)).toEqual([{ kind: "call", isAgain: true }]);
@@ -161,13 +161,13 @@ test("F4: the bootstrap node repeats the request for offers once if no node resp
 });
 
 test("F4: an unschedulable deployment claims nothing, and a bootstrap without a majority is rolled back", () => {
-  const homeless = new Played();
+  const homeless = new Harness();
   homeless.feed(declared, { kind: "fleet-met" });
   const volunteers = { kind: "volunteers", nodes: [a], votersMax: 1, isPlaceable: false } as const;
   expect(homeless.feed(volunteers)).toEqual(["refuse unplaceable"]);
   expect(homeless.feed({ kind: "admitted" })).toEqual([]);
 
-  const sponsor = new Played();
+  const sponsor = new Harness();
   sponsor.establish();
   sponsor.wait();
   sponsor.claimed();
@@ -177,14 +177,14 @@ test("F4: an unschedulable deployment claims nothing, and a bootstrap without a 
 });
 
 test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left to the voters", () => {
-  const unheard = new Played();
+  const unheard = new Harness();
   unheard.establish();
   unheard.wait();
   unheard.feed(durable(a), durable(b));
   const silence = { kind: "claimed", claim: undefined, alive: [a, b, c], suspect: [] } as const;
   expect(unheard.feed(silence)).toEqual(["abandon", "refuse unanswered"]);
 
-  const unsure = new Played();
+  const unsure = new Harness();
   unsure.establish();
   unsure.wait();
   unsure.feed(durable(a), durable(b));
@@ -193,10 +193,10 @@ test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left
 });
 
 test("F6: an elected leader claims and publishes before it leads, and retries until the directory responds", () => {
-  const sponsor = new Played(b);
+  const sponsor = new Harness(b);
   sponsor.establish();
   const charter = sponsor.known();
-  const steward = new Played();
+  const steward = new Harness();
   expect(steward.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
     "search",
     "claim",
@@ -205,7 +205,7 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   expect(steward.feed(silence)).toEqual([]);
   const askedAt = steward.now;
   expect(steward.wait()).toEqual(["claim"]);
-  expect(steward.now - askedAt).toBe(foundingDefaults.askPauseMs);
+  expect(steward.now - askedAt).toBe(bootstrapDefaults.askPauseMs);
   expect(steward.claimed()).toEqual(["publish"]);
   expect(steward.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
   expect(steward.wait()).toEqual(["claim"]);
@@ -214,23 +214,23 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
 });
 
 test("F6: an elected leader abandons its cohort if another cohort was first", () => {
-  const sponsor = new Played(b);
+  const sponsor = new Harness(b);
   sponsor.establish();
-  const steward = new Played();
+  const steward = new Harness();
   steward.feed({ kind: "elected", charter: sponsor.known(), isExclusive: false }, { kind: "fleet-met" });
   expect(steward.claimed(false)).toEqual(["abandon", "refuse rival"]);
 });
 
 test("F7: before contact with the fleet, the bootstrap node times out and an elected leader keeps waiting", () => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   expect(sponsor.feed(declared, { kind: "timeout" })).toEqual(["search"]);
   const begunAt = sponsor.now;
   expect(sponsor.wait()).toEqual(["refuse no-fleet"]);
-  expect(sponsor.now - begunAt).toBe(foundingDefaults.searchMs);
+  expect(sponsor.now - begunAt).toBe(bootstrapDefaults.searchMs);
   expect(sponsor.feed({ kind: "fleet-met" })).toEqual([]);
 
-  const steward = new Played();
-  const other = new Played(b);
+  const steward = new Harness();
+  const other = new Harness(b);
   other.establish();
   expect(steward.feed({ kind: "elected", charter: other.known(), isExclusive: false })).toEqual(["search"]);
   expect(steward.machine.deadline()).toBeUndefined();
@@ -240,8 +240,8 @@ test("F7: before contact with the fleet, the bootstrap node times out and an ele
  * Builds a `witnessed` input from one response per node, nearest node first. A group id means that the node
  * knows that cohort.
  */
-function witnessed(...words: readonly string[]): FoundingInput {
-  const testimonies = words.map((word, at): Testimony => {
+function witnessed(...words: readonly string[]): BootstrapInput {
+  const testimonies = words.map((word, at): WitnessResponse => {
     const node = String(at);
     return word === "silent" || word === "new" || word === "none"
       ? { node, kind: word }
@@ -261,25 +261,25 @@ test.each([
   [["new", "new"], "admit"],
   [["none", "none", "none", "none", "none", rival], "refuse exists"],
 ])("F10: for an exclusive deployment, witness responses %j lead to %s", (words, next) => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   sponsor.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
   expect(sponsor.feed(volunteers)).toEqual(["ask-witnesses"]);
   expect(sponsor.feed(witnessed(...words))).toEqual([next]);
 });
 
 test("F10: a recovery after quorum loss needs no witnesses", () => {
-  const sponsor = new Played();
+  const sponsor = new Harness();
   const ancestry = { line: [{ group: rival, specVersion: 1 }] };
   sponsor.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
   expect(sponsor.feed(volunteers)).toEqual(["admit"]);
 });
 
 test("F10: an elected leader waits for its witnesses, and abandons its cohort if they know another one", () => {
-  const sponsor = new Played(b);
+  const sponsor = new Harness(b);
   sponsor.establish();
   const charter = sponsor.known();
-  const elected = (epoch = 1): Played => {
-    const steward = new Played();
+  const elected = (epoch = 1): Harness => {
+    const steward = new Harness();
     expect(steward.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
       "ask-witnesses",
     ]);
@@ -296,10 +296,10 @@ test("F10: an elected leader waits for its witnesses, and abandons its cohort if
 });
 
 test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness, and a recovered cohort waits for none", () => {
-  const sponsor = new Played(b);
+  const sponsor = new Harness(b);
   sponsor.establish();
   const hears = (charter: Charter): readonly string[] => {
-    const steward = new Played();
+    const steward = new Harness();
     steward.feed({ kind: "elected", charter, isExclusive: true });
     return steward.feed(witnessed(rival, "silent", "silent"));
   };

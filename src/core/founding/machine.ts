@@ -12,17 +12,17 @@ import type { Charter } from "../../model/charter.ts";
 import { groupIdOf, type NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
 import {
-  foundingDefaults,
+  bootstrapDefaults,
   type Claim,
   type Declared,
-  type FoundingEffect,
-  type FoundingInput,
-  type FoundingOptions,
-  type Obstacle,
+  type BootstrapEffect,
+  type BootstrapInput,
+  type BootstrapOptions,
+  type BootstrapFailure,
 } from "./protocol.ts";
-import { isForestalled, knownCohorts, missingWitnesses, type Testimony } from "./witnesses.ts";
+import { hasEarlierRival, knownCohorts, missingWitnesses, type WitnessResponse } from "./witnesses.ts";
 
-type InputOf<Kind extends FoundingInput["kind"]> = Extract<FoundingInput, { readonly kind: Kind }>;
+type InputOf<Kind extends BootstrapInput["kind"]> = Extract<BootstrapInput, { readonly kind: Kind }>;
 
 /** A planned cohort that has not been persisted yet. */
 interface Draft {
@@ -67,25 +67,25 @@ type Stage =
   | { readonly kind: "accepted"; readonly lead: NodeId; readonly at: Instant };
 
 /** The highest number of participating nodes that a lineage id can encode. */
-const reachMax = 15;
+const participantsMax = 15;
 
-export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
+export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect> {
   readonly #self: NodeId;
-  readonly #options: FoundingOptions;
+  readonly #options: BootstrapOptions;
   #stage: Stage = { kind: "idle" };
   /** Set on the bootstrap node. */
   #declared: Declared | undefined;
   /** Set on an elected leader. */
   #elected: Charter | undefined;
-  #effects: FoundingEffect[] = [];
+  #effects: BootstrapEffect[] = [];
 
-  constructor(self: NodeId, options: FoundingOptions = foundingDefaults) {
+  constructor(self: NodeId, options: BootstrapOptions = bootstrapDefaults) {
     this.#self = self;
     this.#options = options;
   }
 
-  step(input: FoundingInput, now: Instant): readonly FoundingEffect[] {
-    this.#take(input, now);
+  step(input: BootstrapInput, now: Instant): readonly BootstrapEffect[] {
+    this.#handle(input, now);
     const effects = this.#effects;
     this.#effects = [];
     return effects;
@@ -99,7 +99,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     return stage.kind === "accepted" ? stage.at : undefined;
   }
 
-  #take(input: FoundingInput, now: Instant): void {
+  #handle(input: BootstrapInput, now: Instant): void {
     const stage = this.#stage;
     switch (input.kind) {
       case "declared":
@@ -109,18 +109,18 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
       case "elected":
         assert(stage.kind === "idle", "a bootstrap machine is used only once");
         this.#elected = input.charter;
-        return input.isExclusive ? this.#hear(input.charter) : this.#search(undefined);
+        return input.isExclusive ? this.#queryWitnesses(input.charter) : this.#search(undefined);
       case "fleet-met":
-        if (stage.kind === "searching") this.#met();
+        if (stage.kind === "searching") this.#onFleetReached();
         return;
       case "volunteers":
         if (stage.kind !== "calling") return;
         // F4: retry once. All responses can be late together if every node does the same slow work, or if
         // this node stalled.
-        return input.nodes.length === 0 && !stage.isAgain ? this.#call(true) : this.#choose(input);
+        return input.nodes.length === 0 && !stage.isAgain ? this.#requestOffers(true) : this.#choose(input);
       case "witnessed":
-        if (stage.kind === "witnessing") this.#witnessed(stage, input.testimonies);
-        else if (stage.kind === "hearing") this.#heard(stage.charter, input.testimonies, now);
+        if (stage.kind === "witnessing") this.#onWitnesses(stage, input.testimonies);
+        else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.charter, input.testimonies, now);
         return;
       case "admitted":
         if (stage.kind === "admitting") this.#establish(stage, now);
@@ -148,7 +148,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const stage = this.#stage;
     if (now < (this.deadline() ?? Infinity)) return;
     if (stage.kind === "searching") this.#refuse({ kind: "no-fleet" });
-    else if (stage.kind === "hearing") this.#hear(stage.charter);
+    else if (stage.kind === "hearing") this.#queryWitnesses(stage.charter);
     else if (stage.kind === "claiming") this.#claim(stage.charter);
     else if (stage.kind === "accepted") {
       this.#stage = { kind: "over" };
@@ -157,7 +157,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
       const { charter, lead } = stage;
       stage.ownAt = undefined;
       this.#effects.push({ kind: "found", charter, lead, nodes: [this.#self] });
-      this.#judge(stage, now);
+      this.#decide(stage, now);
     }
   }
 
@@ -170,12 +170,12 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     this.#effects.push({ kind: "search" });
   }
 
-  #met(): void {
+  #onFleetReached(): void {
     if (this.#elected !== undefined) return this.#claim(this.#elected);
-    this.#call(false);
+    this.#requestOffers(false);
   }
 
-  #call(isAgain: boolean): void {
+  #requestOffers(isAgain: boolean): void {
     this.#stage = { kind: "calling", isAgain };
     this.#effects.push({ kind: "call", isAgain });
   }
@@ -197,7 +197,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   }
 
   /** F10 */
-  #witnessed(draft: Draft, testimonies: readonly Testimony[]): void {
+  #onWitnesses(draft: Draft, testimonies: readonly WitnessResponse[]): void {
     if (knownCohorts(testimonies).length > 0) return this.#refuse({ kind: "exists" });
     const silent = missingWitnesses(testimonies, this.#options.witnesses);
     if (silent.length > 0) this.#refuse({ kind: "unwitnessed", silent });
@@ -209,7 +209,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     this.#effects.push({ kind: "admit" });
   }
 
-  #hear(charter: Charter): void {
+  #queryWitnesses(charter: Charter): void {
     this.#stage = { kind: "hearing", charter, againAt: undefined };
     this.#effects.push({ kind: "ask-witnesses", deployment: charter.deployment });
   }
@@ -218,18 +218,20 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
    * Applies F10 on an elected leader. It waits for the same witnesses as the bootstrap node, because the
    * cohort has not started anything yet.
    */
-  #heard(charter: Charter, testimonies: readonly Testimony[], now: Instant): void {
-    if (isForestalled(charter, knownCohorts(testimonies))) return this.#takeBack(charter, { kind: "rival" });
+  #onWitnessesAsLeader(charter: Charter, testimonies: readonly WitnessResponse[], now: Instant): void {
+    if (hasEarlierRival(charter, knownCohorts(testimonies)))
+      return this.#rollBack(charter, { kind: "rival" });
     if (charter.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
       this.#stage = { kind: "hearing", charter, againAt: now + this.#options.askPauseMs };
     else this.#search(undefined);
   }
 
   /** Builds the directory record. F3: the lineage id ranks higher when more nodes took part. */
-  #charterOf(voters: readonly NodeId[], reach: number): Charter {
+  #charterOf(voters: readonly NodeId[], participants: number): Charter {
     const declared = defined(this.#declared, "a declaration");
     const { deployment, namespace, name, epoch, random, ancestry, declaration } = declared;
-    const lineage = (reachMax - Math.min(reach, reachMax)).toString(16) + random.slice(1);
+    const lineage =
+      (participantsMax - Math.min(participants, participantsMax)).toString(16) + random.slice(1);
     const group = groupIdOf(deployment, epoch, lineage);
     const founder = this.#self;
     return {
@@ -263,22 +265,22 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   #count(stage: Establishing, input: InputOf<"durable" | "not-durable">, now: Instant): void {
     if (input.kind === "durable") stage.durable.add(input.node);
     else stage.failures.push(input.reason);
-    this.#judge(stage, now);
+    this.#decide(stage, now);
   }
 
   #claimed(input: InputOf<"claimed">, now: Instant): void {
     const stage = this.#stage;
     if (stage.kind === "establishing") {
       stage.claimed = input;
-      this.#judge(stage, now);
-    } else if (stage.kind === "claiming") this.#settle(stage.charter, this.#self, input.claim, now);
+      this.#decide(stage, now);
+    } else if (stage.kind === "claiming") this.#onClaimResult(stage.charter, this.#self, input.claim, now);
   }
 
   /**
    * Decides the outcome once the directory has responded and either a majority of the voters has persisted
    * the cohort or all have responded.
    */
-  #judge(stage: Establishing, now: Instant): void {
+  #decide(stage: Establishing, now: Instant): void {
     const { charter, lead, claimed, durable, failures, ownAt } = stage;
     const voters = charter.voters.length;
     const isMajority = durable.size > voters / 2;
@@ -287,12 +289,12 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     // F1, F4
     if (!isMajority) {
       const [reason] = failures;
-      return this.#takeBack(charter, { kind: "no-quorum", durable: durable.size, voters, reason });
+      return this.#rollBack(charter, { kind: "no-quorum", durable: durable.size, voters, reason });
     }
     const { claim, alive, suspect } = claimed;
     const isFirst = claim?.charter.group === charter.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => charter.voters.includes(node));
-    if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#settle(charter, lead, claim, now);
+    if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(charter, lead, claim, now);
     // F2: no other record can win, and no node needs the directory to find this cohort, so its leader can
     // publish the record later.
     this.#stage = { kind: "accepted", lead, at: now };
@@ -308,13 +310,13 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
   }
 
   /** Publishes, rolls back or retries, depending on the result of the claim. */
-  #settle(charter: Charter, lead: NodeId, claim: Claim | undefined, now: Instant): void {
+  #onClaimResult(charter: Charter, lead: NodeId, claim: Claim | undefined, now: Instant): void {
     if (claim?.charter.group === charter.group) {
       this.#stage = { kind: "publishing", charter, lead };
       this.#effects.push({ kind: "publish", charter });
-    } else if (claim !== undefined) this.#takeBack(charter, { kind: "rival" });
-    else if (this.#elected === undefined) this.#takeBack(charter, { kind: "unanswered" });
-    else this.#askAgain(charter, now);
+    } else if (claim !== undefined) this.#rollBack(charter, { kind: "rival" });
+    else if (this.#elected === undefined) this.#rollBack(charter, { kind: "unanswered" });
+    else this.#scheduleRetry(charter, now);
   }
 
   #published(
@@ -326,15 +328,15 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
       // The directory nodes may have stored the record. The bootstrap node cannot know, and leaves the
       // decision to the leader that the voters elect.
       if (this.#elected === undefined) this.#refuse({ kind: "unanswered" });
-      else this.#askAgain(charter, now);
+      else this.#scheduleRetry(charter, now);
     } else if (seen.group === charter.group) {
       this.#stage = { kind: "over" };
       this.#begin(lead);
       this.#effects.push({ kind: "accept", charter });
-    } else this.#takeBack(charter, { kind: "rival" });
+    } else this.#rollBack(charter, { kind: "rival" });
   }
 
-  #askAgain(charter: Charter, now: Instant): void {
+  #scheduleRetry(charter: Charter, now: Instant): void {
     this.#stage = { kind: "claiming", charter, againAt: now + this.#options.askPauseMs };
   }
 
@@ -347,12 +349,12 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     this.#effects.push({ kind: "lead", node: lead });
   }
 
-  #takeBack(charter: Charter, obstacle: Obstacle): void {
+  #rollBack(charter: Charter, obstacle: BootstrapFailure): void {
     this.#effects.push({ kind: "abandon", charter });
     this.#refuse(obstacle);
   }
 
-  #refuse(obstacle: Obstacle): void {
+  #refuse(obstacle: BootstrapFailure): void {
     this.#stage = { kind: "over" };
     this.#effects.push({ kind: "refuse", obstacle });
   }

@@ -4,7 +4,7 @@
  */
 import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { Testimony } from "./witnesses.ts";
+import type { WitnessResponse } from "./witnesses.ts";
 
 /** A request to create a deployment that has no cohort yet. */
 export interface Declared {
@@ -31,7 +31,7 @@ export interface Claim {
   readonly isCertain: boolean;
 }
 
-export type FoundingInput =
+export type BootstrapInput =
   /** This node is the deployment's bootstrap node. */
   | ({ readonly kind: "declared" } & Declared)
   /** The voters elected this node while its log held only the initial snapshot. */
@@ -48,7 +48,7 @@ export type FoundingInput =
       readonly isPlaceable: boolean;
     }
   /** The response to `ask-witnesses`, nearest node first. */
-  | { readonly kind: "witnessed"; readonly testimonies: readonly Testimony[] }
+  | { readonly kind: "witnessed"; readonly testimonies: readonly WitnessResponse[] }
   /** The response to `admit`. */
   | { readonly kind: "admitted" }
   /** The driver has found a reason to refuse the deployment. */
@@ -68,7 +68,7 @@ export type FoundingInput =
   | { readonly kind: "timeout" };
 
 /** The reason why a bootstrap failed. */
-export type Obstacle =
+export type BootstrapFailure =
   /** This node has not reached any other node of its fleet. */
   | { readonly kind: "no-fleet" }
   /** See `objected`. */
@@ -92,7 +92,7 @@ export type Obstacle =
   /** Another bootstrap of the same deployment was first. */
   | { readonly kind: "rival" };
 
-export type FoundingEffect =
+export type BootstrapEffect =
   /** Respond with `fleet-met` once this node is in contact with its fleet. */
   | { readonly kind: "search" }
   /** Send a request for offers. `isAgain` marks a retry, which has a longer timeout. */
@@ -116,11 +116,11 @@ export type FoundingEffect =
   | { readonly kind: "lead"; readonly node: NodeId }
   /** Report success. The deployment survives the loss of any single node from this point. */
   | { readonly kind: "accept"; readonly charter: Charter }
-  | { readonly kind: "refuse"; readonly obstacle: Obstacle }
+  | { readonly kind: "refuse"; readonly obstacle: BootstrapFailure }
   /** Ask the voters to delete the cohort, and the directory nodes to drop the claim. */
   | { readonly kind: "abandon"; readonly charter: Charter };
 
-export interface FoundingOptions {
+export interface BootstrapOptions {
   /** Time within which a newly started node reaches its fleet, if any other node is up. */
   readonly searchMs: number;
   /** Delay before an elected leader retries unresponsive directory nodes or witnesses. */
@@ -129,4 +129,4 @@ export interface FoundingOptions {
   readonly witnesses: number;
 }
 
-export const foundingDefaults: FoundingOptions = { searchMs: 1_500, askPauseMs: 500, witnesses: 5 };
+export const bootstrapDefaults: BootstrapOptions = { searchMs: 1_500, askPauseMs: 500, witnesses: 5 };

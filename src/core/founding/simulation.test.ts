@@ -6,11 +6,11 @@ import { expect, test } from "bun:test";
 import { rounds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
 import { createRng } from "../rng.ts";
-import { PlayedFleet } from "./testing/played-fleet.ts";
+import { BootstrapSimulation } from "./testing/played-fleet.ts";
 
-function play(seed: number): PlayedFleet {
+function play(seed: number): BootstrapSimulation {
   const rng = createRng(seed * 7919);
-  const fleet = new PlayedFleet(seed, 1 + rng.int(5));
+  const fleet = new BootstrapSimulation(seed, 1 + rng.int(5));
   fleet.time.run(100);
   for (let sponsors = 1 + rng.int(3); sponsors > 0; sponsors--) {
     const node = defined(fleet.nodes[rng.int(fleet.nodes.length)], "a node");

@@ -5,14 +5,14 @@ import {
   isUntouched,
   standingAfter,
   type Standing,
-  type StandingNews,
+  type StandingEvent,
 } from "./standing.ts";
 
 const foundedHere = firstStanding({ isFounding: true, isWritten: false });
 const unwritten = firstStanding({ isFounding: false, isWritten: false });
 const resumed = firstStanding({ isFounding: false, isWritten: true });
 
-const after = (standing: Standing, ...news: readonly StandingNews[]): Standing =>
+const after = (standing: Standing, ...news: readonly StandingEvent[]): Standing =>
   news.reduce(standingAfter, standing);
 
 test("F6: every leader of a new cohort checks the directory until a leader has written to the log", () => {

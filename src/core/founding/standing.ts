@@ -30,7 +30,7 @@ export type Standing =
    */
   | { readonly kind: "set-aside"; readonly reason: string };
 
-export type StandingNews =
+export type StandingEvent =
   /** The member's log has a leader's command, committed or not. */
   | "written"
   /** A leader has contacted the member, or the directory has allowed it to lead. */
@@ -47,13 +47,15 @@ export function firstStanding(member: {
   return { kind: "to-be-confirmed", of: member.isWritten ? "lineage" : "founding" };
 }
 
-export function standingAfter(standing: Standing, news: StandingNews): Standing {
+export function standingAfter(standing: Standing, event: StandingEvent): Standing {
   if (standing.kind === "set-aside") return standing;
   if (standing.kind === "yielding") {
-    if (news === "holds") return standing.before;
-    return news === "yields" ? standing : { kind: "yielding", before: standingAfter(standing.before, news) };
+    if (event === "holds") return standing.before;
+    return event === "yields"
+      ? standing
+      : { kind: "yielding", before: standingAfter(standing.before, event) };
   }
-  switch (news) {
+  switch (event) {
     case "written":
       return isUntouched(standing) ? { kind: "confirmed" } : standing;
     case "vouched-for":
@@ -64,7 +66,7 @@ export function standingAfter(standing: Standing, news: StandingNews): Standing 
     case "holds":
       return standing;
     default:
-      return unreachable(news);
+      return unreachable(event);
   }
 }
 

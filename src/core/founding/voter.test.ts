@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { isTakenBack, makePauseMs, VoterMachine, type VoterInput } from "./voter.ts";
+import { acceptsRollback, createMemberDelayMs, VoterMachine, type VoterInput } from "./voter.ts";
 
 const durable: VoterInput = { kind: "durable" };
 const needed: VoterInput = { kind: "needed" };
@@ -15,9 +15,11 @@ test("F1: a voter acks once the cohort is on disk, and creates its member after 
   expect(play([{ kind: "timeout" }]).effects).toEqual([]);
   const { machine, effects } = play([durable]);
   expect(effects).toEqual(["acknowledge"]);
-  expect(machine.deadline()).toBe(1_000 + makePauseMs);
-  expect(machine.step({ kind: "timeout" }, 1_000 + makePauseMs - 1)).toEqual([]);
-  expect(machine.step({ kind: "timeout" }, 1_000 + makePauseMs)).toEqual([{ kind: "make", isToLead: false }]);
+  expect(machine.deadline()).toBe(1_000 + createMemberDelayMs);
+  expect(machine.step({ kind: "timeout" }, 1_000 + createMemberDelayMs - 1)).toEqual([]);
+  expect(machine.step({ kind: "timeout" }, 1_000 + createMemberDelayMs)).toEqual([
+    { kind: "make", isToLead: false },
+  ]);
   expect(machine.deadline()).toBeUndefined();
   expect(machine.step(needed, 2_000)).toEqual([]);
 });
@@ -52,9 +54,9 @@ test("F8: a rollback before the member is created deletes the state immediately 
 
 test("F8: a voter accepts a rollback from the bootstrap node until it has voted, then only from its leader", () => {
   const member = { isUntouched: true, hasVoted: false, steward: undefined };
-  expect(isTakenBack(member, "sponsor")).toBe(true);
-  expect(isTakenBack({ ...member, hasVoted: true }, "sponsor")).toBe(false);
-  expect(isTakenBack({ ...member, hasVoted: true, steward: "steward" }, "sponsor")).toBe(false);
-  expect(isTakenBack({ ...member, hasVoted: true, steward: "steward" }, "steward")).toBe(true);
-  expect(isTakenBack({ ...member, isUntouched: false }, "sponsor")).toBe(false);
+  expect(acceptsRollback(member, "sponsor")).toBe(true);
+  expect(acceptsRollback({ ...member, hasVoted: true }, "sponsor")).toBe(false);
+  expect(acceptsRollback({ ...member, hasVoted: true, steward: "steward" }, "sponsor")).toBe(false);
+  expect(acceptsRollback({ ...member, hasVoted: true, steward: "steward" }, "steward")).toBe(true);
+  expect(acceptsRollback({ ...member, isUntouched: false }, "sponsor")).toBe(false);
 });

@@ -29,14 +29,14 @@ export type VoterEffect =
   | { readonly kind: "forget" };
 
 /** Delay before the member is created. It is shorter than any voter's election timeout. */
-export const makePauseMs = 250;
+export const createMemberDelayMs = 250;
 
 export class VoterMachine implements Machine<VoterInput, VoterEffect> {
   readonly #isFounding: boolean;
   #stage: "writing" | "waiting" | "over" = "writing";
   #isNeeded: boolean;
   #isToLead = false;
-  #isTakenBack = false;
+  #acceptsRollback = false;
   #makeAt: Instant | undefined;
 
   /**
@@ -52,16 +52,16 @@ export class VoterMachine implements Machine<VoterInput, VoterEffect> {
     const wasWriting = this.#stage === "writing";
     if (input.kind === "durable" && wasWriting) {
       this.#stage = "waiting";
-      this.#makeAt = now + makePauseMs;
+      this.#makeAt = now + createMemberDelayMs;
     } else if (input.kind === "needed") this.#isNeeded = true;
     else if (input.kind === "founded") {
       this.#isToLead = true;
       this.#isNeeded ||= input.isUrgent;
-    } else if (input.kind === "taken-back" && this.#isFounding) this.#isTakenBack = true;
+    } else if (input.kind === "taken-back" && this.#isFounding) this.#acceptsRollback = true;
     if (this.#stage !== "waiting") return [];
     // Delete immediately. If the agent died first, the state on disk would campaign after the restart and
     // might beat the surviving cohort.
-    if (this.#isTakenBack) return this.#end({ kind: "forget" });
+    if (this.#acceptsRollback) return this.#end({ kind: "forget" });
     // F1
     const acknowledgement = wasWriting ? [{ kind: "acknowledge" } as const] : [];
     if (!this.#isNeeded && now < (this.#makeAt ?? now)) return acknowledgement;
@@ -91,6 +91,6 @@ export interface FoundedMember {
  * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
  * roll back, because it relies on this voter.
  */
-export function isTakenBack({ isUntouched, hasVoted, steward }: FoundedMember, by: NodeId): boolean {
+export function acceptsRollback({ isUntouched, hasVoted, steward }: FoundedMember, by: NodeId): boolean {
   return isUntouched && (!hasVoted || steward === by);
 }

@@ -8,7 +8,7 @@
 import type { Charter } from "../../model/charter.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
-export type Testimony =
+export type WitnessResponse =
   /**
    * `new`: the node knows no cohort, but it has just joined and may not have the records yet. It does not
    * count as a witness.
@@ -17,15 +17,15 @@ export type Testimony =
   /** The node knows this active cohort. */
   | { readonly node: NodeId; readonly kind: "cohort"; readonly group: GroupId };
 
-export function knownCohorts(testimonies: readonly Testimony[]): readonly GroupId[] {
-  return testimonies.flatMap((said) => (said.kind === "cohort" ? [said.group] : []));
+export function knownCohorts(testimonies: readonly WitnessResponse[]): readonly GroupId[] {
+  return testimonies.flatMap((response) => (response.kind === "cohort" ? [response.group] : []));
 }
 
 /**
  * Returns the unresponsive witnesses, or none if a majority has responded. `testimonies` is sorted nearest
  * node first.
  */
-export function missingWitnesses(testimonies: readonly Testimony[], count: number): readonly NodeId[] {
+export function missingWitnesses(testimonies: readonly WitnessResponse[], count: number): readonly NodeId[] {
   const witnesses = testimonies.filter(({ kind }) => kind !== "new").slice(0, count);
   const silent = witnesses.filter(({ kind }) => kind === "silent").map(({ node }) => node);
   return 2 * silent.length < witnesses.length ? [] : silent;
@@ -36,6 +36,6 @@ export function missingWitnesses(testimonies: readonly Testimony[], count: numbe
  * directory: this cohort was also published, so a user may have been told that it exists; or the other cohort
  * has an earlier epoch, so it was deleted or is this one's ancestor.
  */
-export function isForestalled({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
+export function hasEarlierRival({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
   return !known.includes(group) && known.some((other) => epochOf(other) >= epoch);
 }

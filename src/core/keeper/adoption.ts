@@ -5,7 +5,7 @@ import type { PromiseId } from "../../model/ids.ts";
 import { containerIdAt, ownerOf } from "./container-ids.ts";
 import { containerEnded, remainsOf } from "./ends.ts";
 import {
-  amendPart,
+  updateContainerEntry,
   createInstance,
   entryOf,
   replacedIdOf,
@@ -77,7 +77,7 @@ export function noteNetworks(
     if (endpoint === undefined || instance.endpoint !== "ready" || instance.inFlight !== undefined) continue;
     if (endpoint.network?.ipv4 === instance.entry.network?.ipv4) continue;
     setEndpoint(instance, endpoint);
-    instance.isStirred = true;
+    instance.needsVisit = true;
   }
 }
 
@@ -132,8 +132,8 @@ function adopt(
   }
   part.isBegun = true;
   const attempt = attemptOf(newest);
-  if (attempt > entryOf(instance, part).attempt) amendPart(instance, part, { attempt });
-  if (isUseless(newest, instance)) {
+  if (attempt > entryOf(instance, part).attempt) updateContainerEntry(instance, part, { attempt });
+  if (cannotStart(newest, instance)) {
     const replaced = before?.phase === "exited" ? before : undefined;
     part.state = { kind: "unsure", attempt, replaces: replaced && attemptOf(replaced) };
     return replaced === undefined ? [newest.id] : [newest.id, replaced.id];
@@ -144,7 +144,7 @@ function adopt(
 }
 
 /** Returns true if the container can never start, because it is half-created or its network is gone. */
-function isUseless({ phase, isUnbegun }: ObservedContainer, { endpoint }: Instance): boolean {
+function cannotStart({ phase, isUnbegun }: ObservedContainer, { endpoint }: Instance): boolean {
   return phase === "created" ? endpoint !== "ready" : isUnbegun === true;
 }
 
@@ -153,11 +153,11 @@ function adoptBegun(instance: Instance, part: Part, container: ObservedContainer
   const attempt = attemptOf(container);
   // An exited container must have run, so start from `running`. The exit is applied below.
   part.state = { kind: "running", attempt, since: now };
-  const isNews = attempt > entry.startedAttempt;
+  const isNewAttempt = attempt > entry.startedAttempt;
   noteStart(instance, part, attempt);
   if (container.phase === "running") {
-    if (instance.entry.desired === "running" && isNews) setPartMessage(instance, part, undefined);
-    if (isNews) beginProbing(instance, part, now);
+    if (instance.entry.desired === "running" && isNewAttempt) setPartMessage(instance, part, undefined);
+    if (isNewAttempt) beginProbing(instance, part, now);
     else resumeProbing(instance, part, now);
     return;
   }

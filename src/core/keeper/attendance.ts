@@ -6,13 +6,13 @@ import { containerIdOf } from "./container-ids.ts";
 import type { Instance } from "./instance.ts";
 import type { Part } from "./part.ts";
 
-export function attended(instance: Instance | undefined, containerId: string): void {
+export function markAttached(instance: Instance | undefined, containerId: string): void {
   if (instance === undefined) return;
   instance.attendedId = containerId;
-  instance.isStirred = true;
+  instance.needsVisit = true;
 }
 
-export function awaitsCaller({ entry: { terms }, attendedId }: Instance, { state, index }: Part): boolean {
+export function awaitsClient({ entry: { terms }, attendedId }: Instance, { state, index }: Part): boolean {
   if (terms.template.oneOff === undefined || state.kind !== "created") return false;
   return attendedId !== containerIdOf(terms, index, state.attempt);
 }

@@ -9,7 +9,7 @@ export class Effects {
   readonly #after: SupervisorEffect[] = [];
 
   /** Adds an effect that does not depend on this input's changes. */
-  atOnce(effect: SupervisorEffect): void {
+  beforePersist(effect: SupervisorEffect): void {
     this.#before.push(effect);
   }
 

@@ -1,11 +1,18 @@
 /** Container exit handling. The restart policy is applied exactly once per exit, whatever the cause. */
 import { isPlannedEnd } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
-import { amendPart, entryOf, isCompleted, setEnd, setPartMessage, type Instance } from "./instance.ts";
+import {
+  updateContainerEntry,
+  entryOf,
+  isCompleted,
+  setExit,
+  setPartMessage,
+  type Instance,
+} from "./instance.ts";
 import type { ObservedContainer } from "./messages.ts";
 import type { SupervisorOptions } from "./options.ts";
 import { isSidecar, noRun, type Part } from "./part.ts";
-import { crashDelayMs, describeEnd, shouldRestart } from "./restart.ts";
+import { crashDelayMs, describeExit, shouldRestart } from "./restart.ts";
 
 /** Records a container's exit. `status` is undefined if the container does not exist any more. */
 export function containerEnded(
@@ -21,9 +28,9 @@ export function containerEnded(
   const remains = remainsOf(status);
   part.state = { kind: "ended", attempt: state.attempt, exitCode, ranMs, isSettled: false, remains };
   part.probes = [];
-  amendPart(instance, part, { ready: false, hasStartedUp: false });
-  const cause = part.ending?.cause ?? describeEnd(status);
-  setEnd(instance, part, { exitCode, oomKilled: status?.oomKilled === true, cause });
+  updateContainerEntry(instance, part, { ready: false, hasStartedUp: false });
+  const cause = part.ending?.cause ?? describeExit(status);
+  setExit(instance, part, { exitCode, oomKilled: status?.oomKilled === true, cause });
   if (instance.entry.desired === "running") setPartMessage(instance, part, cause);
 }
 
@@ -32,7 +39,7 @@ export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "
 }
 
 /** Treats a container as exited if it survives SIGKILL for too long. Removing it is the last resort. */
-export function giveUpOn(instance: Instance, part: Part, now: Instant): void {
+export function abandonUnkillable(instance: Instance, part: Part, now: Instant): void {
   const { ending, state } = part;
   if (state.kind !== "running" || part.inFlight !== undefined) return;
   if (ending?.sent !== "kill" || now < ending.until) return;
@@ -44,7 +51,7 @@ export function giveUpOn(instance: Instance, part: Part, now: Instant): void {
  * Applies the restart policy to an exit, once no step is in flight. Returns the cause of the exit on the
  * first call, and undefined afterwards.
  */
-export function settleEnd(
+export function applyRestartPolicy(
   instance: Instance,
   part: Part,
   now: Instant,
@@ -64,11 +71,11 @@ export function settleEnd(
   const exitCode = part.ending === undefined ? state.exitCode : undefined;
   part.ending = undefined;
   if (hasRun && isFinal(instance, part, exitCode)) {
-    amendPart(instance, part, { isDone: true });
+    updateContainerEntry(instance, part, { isDone: true });
     if (part.isInit && exitCode === 0) {
       setPartMessage(instance, part, undefined);
       // Reset the count, because the init container runs again if the network is recreated.
-      if (entry.retries !== undefined) amendPart(instance, part, { retries: 0 });
+      if (entry.retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
     }
     return cause;
   }
@@ -76,11 +83,11 @@ export function settleEnd(
   if (hasRun && restartLimit !== undefined && !isPlannedEnd(cause) && !isSidecar(part)) {
     const retries = entry.retries ?? 0;
     if (retries >= restartLimit) {
-      amendPart(instance, part, { isDone: true });
+      updateContainerEntry(instance, part, { isDone: true });
       setPartMessage(instance, part, `${cause}; not started again: restartLimit is ${restartLimit}`);
       return cause;
     }
-    amendPart(instance, part, { retries: retries + 1 });
+    updateContainerEntry(instance, part, { retries: retries + 1 });
   }
   part.crashes++;
   const delayMs = crashDelayMs(part.crashes, options);
@@ -104,7 +111,7 @@ export function renewAttempt(instance: Instance, part: Part): void {
   if (instance.entry.desired === "released" || isCompleted(instance)) return;
   const { attempt, isDone } = entryOf(instance, part);
   if (isDone || part.state.kind === "running" || part.state.kind === "created") return;
-  amendPart(instance, part, { attempt: attempt + 1 });
+  updateContainerEntry(instance, part, { attempt: attempt + 1 });
   part.isAttemptFresh = true;
   instance.isDirty = true;
 }
@@ -113,13 +120,13 @@ export function renewAttempt(instance: Instance, part: Part): void {
  * Requests a new run and resets the crash backoff. A running container is stopped, and a waiting one starts
  * immediately.
  */
-export function renewRun(part: Part, cause: string, now: Instant): void {
+export function restartRun(part: Part, cause: string, now: Instant): void {
   part.crashes = 0;
-  if (part.state.kind === "running") beginEnding(part, cause, now);
+  if (part.state.kind === "running") beginStop(part, cause, now);
   else part.retryAt = undefined;
 }
 
 /** Starts to stop a container whose promise is still active. Its restart policy decides what happens next. */
-export function beginEnding(part: Part, cause: string, now: Instant): void {
+export function beginStop(part: Part, cause: string, now: Instant): void {
   part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
 }

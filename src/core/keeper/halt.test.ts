@@ -6,13 +6,13 @@ test("halt stops containers gracefully and in order, and the next agent restarts
   const hooked = containerOf("app", { preStop: { kind: "exec", command: ["flush"] } });
   const policy = { restart: "on-failure", restartLimit: 0, stopTimeoutMs: 40_000 } as const;
   const harness = new Harness(replicaOf([hooked, containerOf("proxy")], policy)).settle();
-  void harness.said;
-  expect(harness.feed({ kind: "halt" }).settle().said).toEqual(["stop proxy"]);
-  expect(harness.at(39_999).said).toEqual([]);
-  expect(harness.at(40_000).settle().said).toEqual(["kill proxy"]);
-  expect(harness.ended("proxy", 137).settle().said).toEqual(["pre-stop app", "stop app"]);
+  void harness.requested;
+  expect(harness.feed({ kind: "halt" }).settle().requested).toEqual(["stop proxy"]);
+  expect(harness.at(39_999).requested).toEqual([]);
+  expect(harness.at(40_000).settle().requested).toEqual(["kill proxy"]);
+  expect(harness.ended("proxy", 137).settle().requested).toEqual(["pre-stop app", "stop app"]);
   expect(harness.machine.isHalted()).toBe(false);
-  expect(harness.ended("app", 0).settle().at(200_000).said).toEqual([]);
+  expect(harness.ended("app", 0).settle().at(200_000).requested).toEqual([]);
   expect(harness.machine.isHalted()).toBe(true);
   const left = [harness.observed("app", "exited", 0, 0), harness.observed("proxy", "exited", 0, 137)];
   expect(harness.restart(left, false).settle().phases).toEqual(["app running ready", "proxy running ready"]);
@@ -21,6 +21,6 @@ test("halt stops containers gracefully and in order, and the next agent restarts
 
 test("halt cancels a pending container start", () => {
   const harness = new Harness(replicaOf([containerOf("app")])).feed({ kind: "halt" }).settle();
-  expect(harness.said).not.toContain("create app");
+  expect(harness.requested).not.toContain("create app");
   expect(harness.machine.isHalted()).toBe(true);
 });

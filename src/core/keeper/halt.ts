@@ -6,7 +6,7 @@
  * A promise whose data is being moved is halted in the same way, and resumes when the move allows it.
  */
 import type { Instant } from "../machine.ts";
-import { beginEnding } from "./ends.ts";
+import { beginStop } from "./ends.ts";
 import type { Instance } from "./instance.ts";
 import { mayRun } from "./moves.ts";
 import { startsBefore } from "./part.ts";
@@ -15,7 +15,7 @@ import { startsBefore } from "./part.ts";
 export function haltNext({ entry, parts }: Instance, cause: string, now: Instant): void {
   const running = parts.filter(mayRun);
   const last = running.find((part) => !running.some((other) => startsBefore(part, other)));
-  if (entry.desired === "running" && last?.state.kind === "running") beginEnding(last, cause, now);
+  if (entry.desired === "running" && last?.state.kind === "running") beginStop(last, cause, now);
 }
 
 /** Returns true if no container is running and the cause of each exit is recorded in the promise table. */
@@ -27,6 +27,6 @@ export function isHalted({ parts }: Instance): boolean {
  * Like `isHalted`, but also requires that no container is being created, because creation may populate a
  * volume from the image.
  */
-export function isStill(instance: Instance): boolean {
+export function isQuiesced(instance: Instance): boolean {
   return isHalted(instance) && instance.parts.every(({ inFlight }) => inFlight?.step !== "create");
 }

@@ -8,7 +8,7 @@ import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../m
 import type { Instant } from "../machine.ts";
 import type { Effects } from "./effects.ts";
 import {
-  amend,
+  updateEntry,
   createInstance,
   entryOf,
   runIdOf,
@@ -25,14 +25,14 @@ import {
   type Tombstone,
 } from "./messages.ts";
 import type { SupervisorOptions } from "./options.ts";
-import { unaskedLease } from "./lease.ts";
+import { initialLease } from "./lease.ts";
 import { freshEntries } from "./part.ts";
 import { noteReported, resend, stoppedReport } from "./report.ts";
 import { Tombstones } from "./tombstones.ts";
 import { canOverlap, portNeedsOf, requestOf } from "../../model/template.ts";
 import { newsFor, withCopies } from "../../model/config.ts";
 
-export class HeldPromises {
+export class PromiseTable {
   readonly #options: SupervisorOptions;
   /** In order of admission. */
   readonly #instances = new Map<PromiseId, Instance>();
@@ -71,7 +71,7 @@ export class HeldPromises {
     for (const instance of instances) {
       const { entry } = instance;
       this.#add(instance, now);
-      amend(instance, { seq: Math.max(entry.seq, this.#firstSeq(now)) });
+      updateEntry(instance, { seq: Math.max(entry.seq, this.#firstSeq(now)) });
       if (entry.desired === "released") this.#released.add(entry.terms.id);
       this.#nextOrder = Math.max(this.#nextOrder, entry.order + 1);
       resend(instance, now);
@@ -91,11 +91,11 @@ export class HeldPromises {
    * Raises all report sequence numbers and resends the reports. Adds a minute, because the other machine's
    * clock may be ahead.
    */
-  numberAnew(now: Instant): void {
+  renumberReports(now: Instant): void {
     for (const instance of this.#instances.values()) {
-      amend(instance, { seq: Math.max(instance.entry.seq, this.#firstSeq(now)) + 60 });
+      updateEntry(instance, { seq: Math.max(instance.entry.seq, this.#firstSeq(now)) + 60 });
       instance.isDirty = true;
-      instance.isStirred = true;
+      instance.needsVisit = true;
       resend(instance, now);
     }
   }
@@ -109,7 +109,7 @@ export class HeldPromises {
         this.#isLeaving ||
         this.#isHalting ||
         this.#released.has(terms.id) ||
-        isAnother(known?.entry.terms, terms)
+        isReusedId(known?.entry.terms, terms)
       ) {
         refused.push(terms.id);
         continue;
@@ -118,7 +118,7 @@ export class HeldPromises {
       if (known !== undefined) {
         // Write the entry again, so that this response also follows a commit that contains the promise.
         known.isDirty = true;
-        known.isStirred = true;
+        known.needsVisit = true;
         continue;
       }
       const instance = createInstance({
@@ -162,13 +162,13 @@ export class HeldPromises {
     if (instance.entry.desired === "released") {
       // A repeated release means that the leader may have missed the `stopped` report.
       if (instance.entry.phase === "stopped") resend(instance, now);
-      instance.isStirred = true;
+      instance.needsVisit = true;
       return;
     }
-    amend(instance, { desired: "released", releaseReason: reason });
+    updateEntry(instance, { desired: "released", releaseReason: reason });
     setMessage(instance, undefined);
     instance.isDirty = true;
-    instance.isStirred = true;
+    instance.needsVisit = true;
     instance.retryAt = undefined;
     instance.networkFailures = 0;
     for (const part of instance.parts) {
@@ -197,12 +197,12 @@ export class HeldPromises {
 
   halt(): void {
     this.#isHalting = true;
-    for (const instance of this.#instances.values()) instance.isStirred = true;
+    for (const instance of this.#instances.values()) instance.needsVisit = true;
   }
 
   hold(isHeld: (terms: PromiseTerms) => boolean): void {
     this.#isHeld = isHeld;
-    for (const instance of this.#instances.values()) instance.isStirred = true;
+    for (const instance of this.#instances.values()) instance.needsVisit = true;
   }
 
   /** Returns the reason why the instance must not run, or undefined if it may. */
@@ -231,9 +231,9 @@ export class HeldPromises {
         if (compareRanks(cohort, known) < 0) continue;
         // A higher epoch in the promise table would reject this cohort's awards as stale.
         const epoch = Math.min(terms.epoch, cohort.epoch);
-        amend(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
+        updateEntry(instance, { cohort, terms: { ...terms, group: cohort.group, epoch } });
         instance.isDirty = true;
-        instance.isStirred = true;
+        instance.needsVisit = true;
         resend(instance, now);
       }
   }
@@ -244,10 +244,10 @@ export class HeldPromises {
       const { cohort: known } = instance.entry;
       if (cohort.epoch < known.epoch || (cohort.epoch === known.epoch && isOutdated(cohort, known))) continue;
       const isSame = sameCohort(cohort, known);
-      amend(instance, { cohort });
+      updateEntry(instance, { cohort });
       if (isSame) continue;
       instance.isDirty = true;
-      instance.isStirred = true;
+      instance.needsVisit = true;
       resend(instance, now);
     }
   }
@@ -257,7 +257,7 @@ export class HeldPromises {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
     const { terms } = instance.entry;
-    amend(instance, {
+    updateEntry(instance, {
       terms: { ...terms, template: withCopies(terms.template, newsFor(terms.template, copies)) },
     });
     instance.isDirty = true;
@@ -267,7 +267,7 @@ export class HeldPromises {
     for (const [promise, instance] of this.#instances) {
       if (instance.entry.desired === "released" || promises?.includes(promise) === false) continue;
       instance.isWithdrawn = true;
-      instance.isStirred = true;
+      instance.needsVisit = true;
       setMessage(instance, reason);
     }
   }
@@ -275,11 +275,11 @@ export class HeldPromises {
   inquired({ group, isAnew }: Extract<SupervisorInput, { readonly kind: "inquired" }>, now: Instant): void {
     for (const instance of this.ofGroup(group)) {
       if (isAnew) {
-        amend(instance, { seq: instance.entry.seq + 1 });
+        updateEntry(instance, { seq: instance.entry.seq + 1 });
         instance.isDirty = true;
       }
       resend(instance, now);
-      instance.isStirred = true;
+      instance.needsVisit = true;
     }
   }
 
@@ -291,7 +291,7 @@ export class HeldPromises {
     const instance = this.#instances.get(promise);
     if (instance === undefined || seq > instance.entry.seq) return;
     instance.ackedSeq = Math.max(instance.ackedSeq, seq);
-    instance.isStirred = true;
+    instance.needsVisit = true;
   }
 
   /**
@@ -327,7 +327,7 @@ export class HeldPromises {
 
   #add(instance: Instance, now: Instant): void {
     const { id, guarantee } = instance.entry.terms;
-    if (guarantee === "exclusive") instance.lease = unaskedLease(now);
+    if (guarantee === "exclusive") instance.lease = initialLease(now);
     this.#instances.set(id, instance);
     const slot = this.#slots.get(instance.slot);
     if (slot === undefined) this.#slots.set(instance.slot, new Set([id]));
@@ -353,7 +353,7 @@ function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
 }
 
 /** Splits stored records into entries and tombstones. */
-export function sortRecords(records: readonly PromiseTableRecord[]): {
+export function splitRecords(records: readonly PromiseTableRecord[]): {
   readonly entries: readonly PromiseEntry[];
   readonly tombstones: readonly Tombstone[];
 } {
@@ -385,6 +385,6 @@ function heldPromise({ terms, cohort, desired }: PromiseEntry): HeldPromise {
  * Returns true if a known promise id arrives with different terms. A leader whose disk was rolled back reuses
  * ids.
  */
-function isAnother(known: PromiseTerms | undefined, { replica, templateHash }: PromiseTerms): boolean {
+function isReusedId(known: PromiseTerms | undefined, { replica, templateHash }: PromiseTerms): boolean {
   return known !== undefined && (known.replica !== replica || known.templateHash !== templateHash);
 }

@@ -8,7 +8,7 @@ import type { ProblemReport } from "../../model/reported-problems.ts";
 import type { Instant } from "../machine.ts";
 import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "./messages.ts";
 import type { Lease } from "./lease.ts";
-import { isSidecar, partsOf, type Lane, type Part, type StepUnderWay } from "./part.ts";
+import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "./part.ts";
 
 export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
@@ -25,7 +25,7 @@ export interface Instance {
   endpoint: "none" | "unsure" | "ready";
   networkNamespace: string | undefined;
   /** The `attach` or `detach` step in flight. */
-  inFlight: StepUnderWay | undefined;
+  inFlight: StepInFlight | undefined;
   /** Earliest time for the next `attach` or `detach`. */
   retryAt: Instant | undefined;
   networkFailures: number;
@@ -34,7 +34,7 @@ export interface Instance {
   /** True if the instance is about to stop. It then reports not ready, regardless of its probes. */
   isWithdrawn: boolean;
   /** True if an input has affected the instance since the last pass. */
-  isStirred: boolean;
+  needsVisit: boolean;
   /**
    * For a one-off: the container that a client has attached to. Not persisted, because the attachment ends
    * with the agent.
@@ -76,7 +76,7 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     networkFailures: 0,
     lease: undefined,
     isWithdrawn: false,
-    isStirred: true,
+    needsVisit: true,
     isQueued: false,
     queuedFor: undefined,
     wakeAt: undefined,
@@ -103,7 +103,7 @@ export function replacedIdOf({ endpointId }: Instance, { index, state }: Part): 
 }
 
 /** Changes the entry in memory. The change reaches the disk with the next change that must be persisted. */
-export function amend(instance: Instance, change: Partial<PromiseEntry>): void {
+export function updateEntry(instance: Instance, change: Partial<PromiseEntry>): void {
   instance.entry = { ...instance.entry, ...change };
 }
 
@@ -111,12 +111,12 @@ export function entryOf(instance: Instance, part: Part): ContainerEntry {
   return defined(instance.entry.containers[part.index], "the container's entry in the promise table");
 }
 
-export function amendPart(instance: Instance, part: Part, change: Partial<ContainerEntry>): void {
+export function updateContainerEntry(instance: Instance, part: Part, change: Partial<ContainerEntry>): void {
   replacePart(instance, part, { ...entryOf(instance, part), ...change });
 }
 
 function replacePart(instance: Instance, part: Part, entry: ContainerEntry): void {
-  amend(instance, { containers: instance.entry.containers.with(part.index, entry) });
+  updateEntry(instance, { containers: instance.entry.containers.with(part.index, entry) });
 }
 
 export function pinOf(instance: Instance, part: Part): Pin | undefined {
@@ -129,7 +129,7 @@ export function pinOf(instance: Instance, part: Part): Pin | undefined {
  */
 export function setPin(instance: Instance, part: Part, pin: Pin): void {
   if (pinOf(instance, part)?.digest !== pin.digest) instance.isDirty = true;
-  amendPart(instance, part, { pin });
+  updateContainerEntry(instance, part, { pin });
 }
 
 /**
@@ -159,7 +159,7 @@ export function setProblems(instance: Instance, { problems, ttlMs }: ProblemRepo
   }));
   instance.entry = dated.length === 0 ? entry : { ...entry, reported: { problems: dated, ttlMs } };
   instance.isDirty = true;
-  instance.isStirred = true;
+  instance.needsVisit = true;
 }
 
 /**
@@ -193,7 +193,7 @@ export function setPartMessage(
 }
 
 /** Records how a container's last run exited. `exitCode` is undefined if it is unknown. */
-export function setEnd(
+export function setExit(
   instance: Instance,
   part: Part,
   end: { readonly exitCode: number | undefined; readonly oomKilled: boolean; readonly cause: string },

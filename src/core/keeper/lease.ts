@@ -5,7 +5,7 @@
  */
 import { leaseMs } from "../../model/lease.ts";
 import type { Instant } from "../machine.ts";
-import { beginEnding } from "./ends.ts";
+import { beginStop } from "./ends.ts";
 import { isCompleted, setMessage, type Instance } from "./instance.ts";
 import type { SupervisorOptions } from "./options.ts";
 
@@ -23,30 +23,34 @@ export interface Lease {
 }
 
 /** Returns an instance's initial lease state in this agent run, before any request. */
-export function unaskedLease(now: Instant): Lease {
+export function initialLease(now: Instant): Lease {
   return { until: undefined, endsAt: now + leaseMs, askAt: now, askingSince: undefined };
 }
 
 const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
 
 /** Returns true if the instance needs no lease, or has enough of it left to start a container. */
-export function mayStart({ lease }: Instance, now: Instant, { leaseEndMs }: SupervisorOptions): boolean {
-  return lease === undefined || (lease.until !== undefined && now < lease.until - leaseEndMs);
+export function mayStart(
+  { lease }: Instance,
+  now: Instant,
+  { leaseStopMarginMs }: SupervisorOptions,
+): boolean {
+  return lease === undefined || (lease.until !== undefined && now < lease.until - leaseStopMarginMs);
 }
 
 /**
  * Records a grant, which counts from the time of the request. A late response to an earlier request never
  * shortens the lease.
  */
-export function granted(instance: Instance, askedAt: Instant, options: SupervisorOptions): void {
+export function applyGrant(instance: Instance, askedAt: Instant, options: SupervisorOptions): void {
   const { lease } = instance;
   if (lease === undefined) return;
   const until = Math.max(lease.until ?? 0, askedAt + leaseMs);
-  instance.lease = { until, endsAt: until, askAt: askedAt + options.leaseAskMs, askingSince: undefined };
+  instance.lease = { until, endsAt: until, askAt: askedAt + options.leaseRenewMs, askingSince: undefined };
 }
 
 /** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
-export function takeDueAsk(instance: Instance, now: Instant, options: SupervisorOptions): boolean {
+export function takeDueRequest(instance: Instance, now: Instant, options: SupervisorOptions): boolean {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance) || now < lease.askAt) return false;
   instance.lease = { ...lease, askAt: now + options.leaseRetryMs, askingSince: lease.askingSince ?? now };
@@ -63,11 +67,11 @@ function isNeeded(instance: Instance): boolean {
 export function leaseDueAt(
   instance: Instance,
   now: Instant,
-  { leaseEndMs }: SupervisorOptions,
+  { leaseStopMarginMs }: SupervisorOptions,
 ): Instant | undefined {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance)) return undefined;
-  const ends = [lease.endsAt - leaseEndMs, lease.endsAt].filter((at) => at > now);
+  const ends = [lease.endsAt - leaseStopMarginMs, lease.endsAt].filter((at) => at > now);
   return Math.min(lease.askAt, ...ends);
 }
 
@@ -75,18 +79,18 @@ export function leaseDueAt(
  * Stops running containers when the lease is about to expire, and caps their stop timeout at the expiry.
  * Returns the cause if this call started a stop.
  */
-export function endUnleased(
+export function stopIfLeaseExpiring(
   instance: Instance,
   now: Instant,
   options: SupervisorOptions,
 ): string | undefined {
   const { lease } = instance;
-  if (lease === undefined || now < lease.endsAt - options.leaseEndMs) return undefined;
+  if (lease === undefined || now < lease.endsAt - options.leaseStopMarginMs) return undefined;
   let hasBegun = false;
   for (const part of instance.parts) {
     if (part.state.kind !== "running") continue;
     if (part.ending === undefined && instance.entry.desired === "running") {
-      beginEnding(part, cause, now);
+      beginStop(part, cause, now);
       hasBegun = true;
     }
     if (part.ending !== undefined && part.ending.until > lease.endsAt)
@@ -95,10 +99,10 @@ export function endUnleased(
   return hasBegun ? cause : undefined;
 }
 
-/** Sets a status message once the instance has waited for its lease for `leaseWordMs`. */
+/** Sets a status message once the instance has waited for its lease for `leaseMessageDelayMs`. */
 export function noteWaiting(instance: Instance, now: Instant, options: SupervisorOptions): void {
   const since = instance.lease?.askingSince;
-  const isLong = since !== undefined && now >= since + options.leaseWordMs;
+  const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
     setMessage(instance, "waits for its lease: no majority of its deployment's voters has answered");
 }

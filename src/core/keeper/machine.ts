@@ -11,14 +11,14 @@ import type { PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/limit-hits.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { adoptAll, noteNetworks, straysOf } from "./adoption.ts";
-import { HeldPromises, sortRecords } from "./held-promises.ts";
+import { PromiseTable, splitRecords } from "./held-promises.ts";
 import { ownerOf } from "./container-ids.ts";
 import { Effects } from "./effects.ts";
-import { containerEnded, renewRun } from "./ends.ts";
-import { isHalted, isStill } from "./halt.ts";
+import { containerEnded, restartRun } from "./ends.ts";
+import { isHalted, isQuiesced } from "./halt.ts";
 import {
-  amend,
-  amendPart,
+  updateEntry,
+  updateContainerEntry,
   entryOf,
   phaseOf,
   runIdOf,
@@ -26,7 +26,7 @@ import {
   setProblems,
   type Instance,
 } from "./instance.ts";
-import { endUnleased, granted } from "./lease.ts";
+import { stopIfLeaseExpiring, applyGrant } from "./lease.ts";
 import type {
   PromiseEntryView,
   HeldPromise,
@@ -37,21 +37,21 @@ import type {
 } from "./messages.ts";
 import type { SupervisorOptions } from "./options.ts";
 import { isSidecar, type Part } from "./part.ts";
-import { Pass } from "./pass.ts";
+import { ReconcilePass } from "./pass.ts";
 import { probed } from "./probing.ts";
 import { networkStepDone, networkStepFailed, partStepDone, partStepFailed } from "./progress.ts";
 import { viewOf } from "./report.ts";
 import { Sweeps } from "./sweeps.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { attended } from "./attendance.ts";
+import { markAttached } from "./attendance.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 
 export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEffect> {
   readonly #options: SupervisorOptions;
-  readonly #held: HeldPromises;
+  readonly #table: PromiseTable;
   readonly #sweeps = new Sweeps();
-  readonly #pass: Pass;
+  readonly #pass: ReconcilePass;
   #effects = new Effects();
   #isStarted = false;
   /** Container exits that arrived before the `start` input. */
@@ -70,8 +70,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
-    this.#held = new HeldPromises(options);
-    this.#pass = new Pass({ held: this.#held, nextSerial: () => ++this.#serial }, options);
+    this.#table = new PromiseTable(options);
+    this.#pass = new ReconcilePass({ table: this.#table, nextSerial: () => ++this.#serial }, options);
   }
 
   step(input: SupervisorInput, now: Instant): readonly SupervisorEffect[] {
@@ -85,7 +85,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       return [];
     }
     if (!this.#isStarted && input.kind === "hold") {
-      this.#held.hold(input.isHeld);
+      this.#table.hold(input.isHeld);
       return [];
     }
     assert(
@@ -105,27 +105,27 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * Returns the promises that have not stopped yet. The placement core uses them to compute free capacity.
    */
   summary(): readonly HeldPromise[] {
-    return this.#held.summary();
+    return this.#table.summary();
   }
 
   /** Returns all promises in order of admission, including stopped ones that are not acked yet. */
   entries(): readonly PromiseEntryView[] {
-    return [...this.#held.instances.values()].map(viewOf);
+    return [...this.#table.instances.values()].map(viewOf);
   }
 
   get(promise: PromiseId): PromiseEntryView | undefined {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     return instance === undefined ? undefined : viewOf(instance);
   }
 
   /** Returns true once all containers have stopped after `halt`. */
   isHalted(): boolean {
-    return [...this.#held.instances.values()].every(isHalted);
+    return [...this.#table.instances.values()].every(isHalted);
   }
 
   /** Returns true once the selected promises cannot write to their volumes any more after `hold`. */
-  isStill(isMeant: (terms: PromiseTerms) => boolean): boolean {
-    return this.#held.instances.values().every((one) => !isMeant(one.entry.terms) || isStill(one));
+  isQuiesced(isMeant: (terms: PromiseTerms) => boolean): boolean {
+    return this.#table.instances.values().every((one) => !isMeant(one.entry.terms) || isQuiesced(one));
   }
 
   /**
@@ -133,7 +133,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * duplicate.
    */
   released(): ReadonlySet<PromiseId> {
-    return this.#held.released;
+    return this.#table.released;
   }
 
   #apply(input: SupervisorInput, now: Instant): void {
@@ -143,23 +143,23 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         this.#start(input, now);
         return;
       case "admit":
-        this.#held.setWallClock(input.wallMs, now);
-        this.#held.admit(input, effects, now);
+        this.#table.setWallClock(input.wallMs, now);
+        this.#table.admit(input, effects, now);
         return;
       case "release":
-        for (const promise of input.promises) this.#held.release(promise, input, effects, now);
+        for (const promise of input.promises) this.#table.release(promise, input, effects, now);
         return;
       case "cohort-changed":
-        this.#held.changeCohort(input.cohort, now);
+        this.#table.changeCohort(input.cohort, now);
         return;
       case "inquired":
-        return this.#held.inquired(input, now);
+        return this.#table.inquired(input, now);
       case "reloaded":
-        return this.#held.reloaded(input);
+        return this.#table.reloaded(input);
       case "number-anew":
-        return this.#held.numberAnew(now);
+        return this.#table.renumberReports(now);
       case "acked":
-        for (const { promise, seq } of input.acks) this.#held.ack(promise, seq);
+        for (const { promise, seq } of input.acks) this.#table.ack(promise, seq);
         return;
       case "restart":
         this.#restart(input, now);
@@ -176,7 +176,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       case "leased":
         return this.#leased(input);
       case "attended":
-        return attended(this.#held.instances.get(input.promise), input.containerId);
+        return markAttached(this.#table.instances.get(input.promise), input.containerId);
       case "endpoints-changed":
         this.#observeAt = now;
         // An observation in flight may predate the change.
@@ -200,26 +200,26 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       case "timeout":
         return;
       case "withdraw":
-        return this.#held.withdraw(input);
+        return this.#table.withdraw(input);
       case "give-back":
-        for (const promise of input.promises) this.#giveBack(promise, input.reason, now);
+        for (const promise of input.promises) this.#returnPromise(promise, input.reason, now);
         return;
       case "halt":
-        return this.#held.halt();
+        return this.#table.halt();
       case "hold":
-        return this.#held.hold(input.isHeld);
+        return this.#table.hold(input.isHeld);
       case "stop-all":
-        this.#held.releaseAll(input.reason, effects, now);
+        this.#table.releaseAll(input.reason, effects, now);
     }
   }
 
   #start(input: Input<"start">, now: Instant): void {
     this.#isStarted = true;
-    this.#held.setWallClock(input.wallMs, now);
-    const { entries, tombstones } = sortRecords(input.records);
+    this.#table.setWallClock(input.wallMs, now);
+    const { entries, tombstones } = splitRecords(input.records);
     const { containers, endpoints } = input;
     const adoption = adoptAll(entries, containers, endpoints, now);
-    this.#held.load(adoption.instances, tombstones, now);
+    this.#table.load(adoption.instances, tombstones, now);
     for (const instance of adoption.instances) {
       const promise = instance.entry.terms.id;
       const phase = phaseOf(instance);
@@ -234,24 +234,24 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * Finds the instance and part that a finished step belongs to, and frees its lane. Returns undefined if no
    * such step is in flight.
    */
-  #takeUnderWay({
+  #takeInFlight({
     promise,
     step,
     container,
   }: Input<"step-done" | "step-failed">): { instance: Instance; part: Part | undefined } | undefined {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     const part = instance?.parts.find(({ name }) => name === container);
     if (instance === undefined || (container !== undefined && part === undefined)) return undefined;
     const underWay = part === undefined ? instance.inFlight : part.inFlight;
     if (underWay?.step !== step) return undefined;
-    instance.isStirred = true;
+    instance.needsVisit = true;
     if (part !== undefined) part.touched = ++this.#serial;
     this.#pass.stepEnded(underWay.lane);
     return { instance, part };
   }
 
   #stepDone(input: Input<"step-done">, now: Instant): void {
-    const found = this.#takeUnderWay(input);
+    const found = this.#takeInFlight(input);
     if (found === undefined) return;
     const { instance, part } = found;
     if (part === undefined) networkStepDone(instance, input);
@@ -259,7 +259,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   #stepFailed(input: Input<"step-failed">, now: Instant): void {
-    const found = this.#takeUnderWay(input);
+    const found = this.#takeInFlight(input);
     if (found === undefined) return;
     const { instance, part } = found;
     const { promise, step, container, error } = input;
@@ -277,32 +277,32 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   #giveUp(instance: Instance, message: string, now: Instant): void {
     const { id, deployment } = instance.entry.terms;
     const reason = `this machine cannot run it: ${message}`;
-    this.#giveBack(id, reason, now);
+    this.#returnPromise(id, reason, now);
     this.#effects.event({ name: "gave-up", promise: id, deployment, reason });
   }
 
   /**
    * Releases a promise on the node's own initiative. The leader receives a `stopped` report with the reason.
    */
-  #giveBack(promise: PromiseId, reason: string, now: Instant): void {
-    const instance = this.#held.instances.get(promise);
+  #returnPromise(promise: PromiseId, reason: string, now: Instant): void {
+    const instance = this.#table.instances.get(promise);
     if (instance === undefined || instance.entry.desired === "released") return;
-    this.#held.release(promise, { reason }, this.#effects, now);
+    this.#table.release(promise, { reason }, this.#effects, now);
     setMessage(instance, reason);
   }
 
   #restart({ promise, container, cause }: Input<"restart">, now: Instant): void {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     if (instance === undefined || instance.entry.desired === "released") return;
-    instance.isStirred = true;
+    instance.needsVisit = true;
     for (const part of instance.parts) {
       const { isDone, retries } = entryOf(instance, part);
       // A container that runs again needs its sidecars again.
       const isMeant = container === undefined || part.name === container || (isDone && isSidecar(part));
       if (part.isInit || !isMeant) continue;
-      if (isDone) amendPart(instance, part, { isDone: false });
-      if (retries !== undefined) amendPart(instance, part, { retries: 0 });
-      renewRun(part, cause, now);
+      if (isDone) updateContainerEntry(instance, part, { isDone: false });
+      if (retries !== undefined) updateContainerEntry(instance, part, { retries: 0 });
+      restartRun(part, cause, now);
       if (part.ending?.cause === cause)
         this.#effects.event({ name: "ending", promise, container: part.name, cause });
     }
@@ -310,10 +310,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   #probed(input: Input<"probed">, now: Instant): void {
     this.#pass.probeEnded();
-    const instance = this.#held.instances.get(input.promise);
+    const instance = this.#table.instances.get(input.promise);
     const part = instance?.parts.find(({ name }) => name === input.container);
     if (instance === undefined || part === undefined) return;
-    instance.isStirred = true;
+    instance.needsVisit = true;
     if (part.state.kind === "none" || runIdOf(instance, part) !== input.containerId) return;
     const before = entryOf(instance, part).ready;
     const wasEnding = part.ending !== undefined;
@@ -328,32 +328,32 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   }
 
   #leased({ promise, askedAt }: Input<"leased">): void {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     if (instance === undefined) return;
-    granted(instance, askedAt, this.#options);
-    instance.isStirred = true;
+    applyGrant(instance, askedAt, this.#options);
+    instance.needsVisit = true;
   }
 
   #familiesSeen({ promise, families }: Input<"families-seen">): void {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     const network = instance?.entry.network;
     if (instance === undefined || network === undefined) return;
-    amend(instance, { network: { ...network, families } });
-    instance.isStirred = true;
+    updateEntry(instance, { network: { ...network, families } });
+    instance.needsVisit = true;
   }
 
   #limitsCounted({ promise, containerId, counts }: Input<"limits-counted">, now: Instant): void {
-    const instance = this.#held.instances.get(promise);
+    const instance = this.#table.instances.get(promise);
     const part = instance?.parts.find((one) => runIdOf(instance, one) === containerId);
     if (instance === undefined || part?.state.kind !== "running") return;
     if (areSameCounts(counts, entryOf(instance, part).limitHits)) return;
-    amendPart(instance, part, { limitHits: { ...counts, atMs: this.#held.wallMs(now) } });
-    instance.isStirred = true;
+    updateContainerEntry(instance, part, { limitHits: { ...counts, atMs: this.#table.wallMs(now) } });
+    instance.needsVisit = true;
   }
 
   #problemsReported({ promise, report }: Input<"problems-reported">, now: Instant): void {
-    const instance = this.#held.instances.get(promise);
-    if (instance?.entry.desired === "running") setProblems(instance, report, this.#held.wallMs(now));
+    const instance = this.#table.instances.get(promise);
+    if (instance?.entry.desired === "running") setProblems(instance, report, this.#table.wallMs(now));
   }
 
   #sweep(target: SweepTarget, now: Instant): void {
@@ -369,14 +369,14 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   #containerEnded(status: ObservedContainer, now: Instant): void {
     const owner = ownerOf(status.labels);
-    const instance = owner === undefined ? undefined : this.#held.instances.get(owner.promise);
+    const instance = owner === undefined ? undefined : this.#table.instances.get(owner.promise);
     const part = instance?.parts.find(({ name }) => name === owner?.container);
     if (instance === undefined || part === undefined || part.state.kind === "none") return;
     if (part.state.attempt !== owner?.attempt) return;
     part.touched = ++this.#serial;
-    instance.isStirred = true;
+    instance.needsVisit = true;
     // The lease guard may have killed the container before the supervisor noticed the expiry.
-    endUnleased(instance, now, this.#options);
+    stopIfLeaseExpiring(instance, now, this.#options);
     containerEnded(instance, part, status, now);
   }
 
@@ -390,7 +390,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     this.#lastObservation = input.observation;
     this.#observeAt = this.#observesAgain ? now : now + this.#options.observeIntervalMs;
     this.#observesAgain = false;
-    const { instances } = this.#held;
+    const { instances } = this.#table;
     const skips = (part: Part): boolean => part.inFlight !== undefined || part.touched > input.observation;
     for (const target of straysOf(instances, input.containers, skips)) this.#sweep(target, now);
     const wanted = new Set<string>();
@@ -406,7 +406,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         const containerId = runIdOf(instance, part);
         const status = statusById.get(containerId);
         if (status?.phase === "running") continue;
-        instance.isStirred = true;
+        instance.needsVisit = true;
         containerEnded(instance, part, status, now);
         this.#effects.event({ name: "vanished", promise: entry.terms.id, containerId });
       }
@@ -416,8 +416,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   /** Derives the next effects from the current state. */
   #advance(now: Instant): void {
     this.#deadline = this.#pass.run(this.#effects, now);
-    this.#held.collectChanges(this.#effects, now);
-    for (const target of this.#sweeps.begin(now)) this.#effects.atOnce({ kind: "sweep", target });
+    this.#table.collectChanges(this.#effects, now);
+    for (const target of this.#sweeps.begin(now)) this.#effects.beforePersist({ kind: "sweep", target });
     this.#wakeAt(this.#sweeps.deadline());
     this.#observe(now);
   }
@@ -425,7 +425,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   #observe(now: Instant): void {
     if (this.#observation !== undefined) return;
     // Observe once more after the table becomes empty, because a step of a dead agent may take effect late.
-    if (this.#held.instances.size === 0 && this.#lastObservation === this.#serial) {
+    if (this.#table.instances.size === 0 && this.#lastObservation === this.#serial) {
       this.#observeAt = undefined;
       return;
     }
@@ -436,7 +436,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     }
     this.#observation = ++this.#serial;
     const observation = this.#observation;
-    this.#effects.atOnce({ kind: "observe", observation });
+    this.#effects.beforePersist({ kind: "observe", observation });
   }
 
   #wakeAt(when: Instant | undefined): void {

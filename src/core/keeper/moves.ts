@@ -3,7 +3,7 @@ import type { Instant } from "../machine.ts";
 import { entryOf, isCompleted, type Instance } from "./instance.ts";
 import type { StepName } from "./messages.ts";
 import { startsBefore, type Lane, type Part } from "./part.ts";
-import { awaitsCaller } from "./attendance.ts";
+import { awaitsClient } from "./attendance.ts";
 
 export type Move =
   | { readonly kind: "step"; readonly step: StepName }
@@ -15,7 +15,7 @@ export type Move =
   /** An earlier promise of the same slot is not gone yet. */
   | { readonly kind: "blocked" };
 
-const rest: Move = { kind: "rest" };
+const idle: Move = { kind: "rest" };
 
 function step(name: StepName): Move {
   return { kind: "step", step: name };
@@ -34,16 +34,16 @@ export function partMove(
   const isReleased = instance.entry.desired === "released";
   if (part.inFlight !== undefined) {
     const isUseless = isReleased && part.inFlight.step === "ensure-image";
-    return isUseless && !part.isAborting ? { kind: "abort" } : rest;
+    return isUseless && !part.isAborting ? { kind: "abort" } : idle;
   }
   if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
   if (isReleased) return releaseMove(instance, part, now);
   if (part.state.kind === "running")
-    return part.ending === undefined ? rest : endingMove(instance, part, now);
+    return part.ending === undefined ? idle : endingMove(instance, part, now);
   // The container may still be running, so it must be removed even if it will not restart.
   if (part.state.kind === "ended" && part.state.remains === "doubtful") return step("remove");
   return isCompleted(instance) || entryOf(instance, part).isDone
-    ? rest
+    ? idle
     : startMove(instance, part, { isBlocked, mayStart });
 }
 
@@ -56,8 +56,8 @@ function startMove(
   if (state.kind === "unsure") return step("remove");
   if (isBlocked) return { kind: "blocked" };
   if (!part.hasImage && state.kind !== "created") return step("ensure-image");
-  if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return rest;
-  if (!isTurnOf(instance, part) || !mayStart || awaitsCaller(instance, part)) return rest;
+  if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;
+  if (!isTurnOf(instance, part) || !mayStart || awaitsClient(instance, part)) return idle;
   return step(state.kind === "created" ? "start" : "create");
 }
 
@@ -76,10 +76,10 @@ export function isTurnOf(instance: Instance, part: Part): boolean {
 /** Returns the next move of a released container. Containers stop one at a time, in reverse start order. */
 function releaseMove(instance: Instance, part: Part, now: Instant): Move {
   const { kind } = part.state;
-  if (kind === "none") return rest;
+  if (kind === "none") return idle;
   if (kind === "ended" || kind === "created") return step("remove");
   const isLast = instance.parts.every((later) => !startsBefore(part, later) || !mayRun(later));
-  if (!isLast) return rest;
+  if (!isLast) return idle;
   return kind === "unsure" ? step("remove") : endingMove(instance, part, now);
 }
 
@@ -96,7 +96,7 @@ function endingMove(instance: Instance, { ending, template, isInit }: Part, now:
   }
   if (ending.sent === "hook") return step("stop");
   if (now < ending.until) return { kind: "wait", until: ending.until };
-  return ending.sent === "stop" ? step("kill") : rest;
+  return ending.sent === "stop" ? step("kill") : idle;
 }
 
 /**
@@ -105,11 +105,11 @@ function endingMove(instance: Instance, { ending, template, isInit }: Part, now:
  */
 export function networkMove(instance: Instance, now: Instant, isBlocked: boolean): Move {
   const { endpoint, entry, inFlight, parts, retryAt } = instance;
-  if (inFlight !== undefined) return rest;
+  if (inFlight !== undefined) return idle;
   const wants = entry.desired === "released" ? wantsDetach(instance) : wantsAttach(instance);
-  if (!wants || (entry.desired === "running" && isBlocked)) return rest;
-  if (endpoint === (entry.desired === "released" ? "none" : "ready")) return rest;
-  if (parts.some((part) => part.inFlight !== undefined)) return rest;
+  if (!wants || (entry.desired === "running" && isBlocked)) return idle;
+  if (endpoint === (entry.desired === "released" ? "none" : "ready")) return idle;
+  if (parts.some((part) => part.inFlight !== undefined)) return idle;
   if (retryAt !== undefined && now < retryAt) return { kind: "wait", until: retryAt };
   return step(entry.desired === "released" ? "detach" : "attach");
 }

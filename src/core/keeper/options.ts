@@ -23,12 +23,12 @@ export interface SupervisorOptions {
    * Interval between lease renewals of an exclusive instance. `leaseRetryMs` is the retry delay if the leader
    * does not respond.
    */
-  readonly leaseAskMs: number;
+  readonly leaseRenewMs: number;
   readonly leaseRetryMs: number;
   /** Time before the lease expires at which the instance is asked to stop. */
-  readonly leaseEndMs: number;
+  readonly leaseStopMarginMs: number;
   /** Time that an instance waits for its lease before its status message mentions the wait. */
-  readonly leaseWordMs: number;
+  readonly leaseMessageDelayMs: number;
   /** Initial delay before an unacked report is resent. The delay doubles after each attempt. */
   readonly reportRetryMinMs: number;
   readonly reportRetryMaxMs: number;
@@ -54,10 +54,10 @@ export const supervisorDefaults: SupervisorOptions = {
   stopGraceMs: 2_000,
   killGraceMs: 2_000,
   startingReportDelayMs: 250,
-  leaseAskMs: 2_500,
+  leaseRenewMs: 2_500,
   leaseRetryMs: 1_000,
-  leaseEndMs: 2_000,
-  leaseWordMs: 3_000,
+  leaseStopMarginMs: 2_000,
+  leaseMessageDelayMs: 3_000,
   reportRetryMinMs: 1_000,
   reportRetryMaxMs: 30_000,
   observeIntervalMs: 30_000,

@@ -41,7 +41,7 @@ export type RunState =
     };
 
 /** The progress of a stop that the node has initiated. */
-export interface Ending {
+export interface StopProgress {
   /** The last action taken to stop the container. */
   readonly sent: "nothing" | "hook" | "stop" | "kill";
   /** Earliest time for the next action. */
@@ -58,7 +58,7 @@ export interface Ending {
  */
 export type Lane = "image" | "start" | "stop" | "hook";
 
-export interface StepUnderWay {
+export interface StepInFlight {
   readonly step: StepName;
   readonly lane: Lane;
 }
@@ -90,7 +90,7 @@ export interface Part {
   hasStarted: boolean;
   /** True if any startup step has begun in this agent run. */
   isBegun: boolean;
-  inFlight: StepUnderWay | undefined;
+  inFlight: StepInFlight | undefined;
   isAborting: boolean;
   /** Earliest time for the next step. */
   retryAt: Instant | undefined;
@@ -98,7 +98,7 @@ export interface Part {
   stepFailures: number;
   /** The number of consecutive exits without a long run in between. */
   crashes: number;
-  ending: Ending | undefined;
+  ending: StopProgress | undefined;
   /** The probes of the current run. Empty unless the container is running. */
   probes: ProbeRun[];
   /**

@@ -4,29 +4,29 @@
  */
 import { isPlannedEnd } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
-import type { HeldPromises } from "./held-promises.ts";
+import type { PromiseTable } from "./held-promises.ts";
 import type { Effects } from "./effects.ts";
-import { beginEnding, giveUpOn, renewAttempt, settleEnd } from "./ends.ts";
+import { beginStop, abandonUnkillable, renewAttempt, applyRestartPolicy } from "./ends.ts";
 import { entryOf, pinOf, replacedIdOf, runIdOf, setMessage, type Instance } from "./instance.ts";
 import { haltNext } from "./halt.ts";
 import type { ContainerRun, SupervisorEffect } from "./messages.ts";
-import { endUnleased, leaseDueAt, mayStart, noteWaiting, takeDueAsk } from "./lease.ts";
+import { stopIfLeaseExpiring, leaseDueAt, mayStart, noteWaiting, takeDueRequest } from "./lease.ts";
 import { lacksNetwork, laneOf, networkMove, partMove, type Move } from "./moves.ts";
 import type { SupervisorOptions } from "./options.ts";
-import type { Lane, Part, StepUnderWay } from "./part.ts";
+import type { Lane, Part, StepInFlight } from "./part.ts";
 import { activeProbes, probeBegun } from "./probing.ts";
 import { networkStepBegun, partStepBegun } from "./progress.ts";
-import { noteNews, takeDueReport } from "./report.ts";
+import { updateReport, takeDueReport } from "./report.ts";
 import { stopSidecars } from "./sidecars.ts";
-import { endOverdue } from "./time-limit.ts";
+import { enforceTimeLimit } from "./time-limit.ts";
 
 export interface PassPorts {
-  readonly held: HeldPromises;
+  readonly table: PromiseTable;
   /** Returns the next value of the counter of step starts and completions. */
   readonly nextSerial: () => number;
 }
 
-export class Pass {
+export class ReconcilePass {
   readonly #ports: PassPorts;
   readonly #options: SupervisorOptions;
   /** The number of steps in flight in each lane. */
@@ -52,9 +52,9 @@ export class Pass {
   run(effects: Effects, now: Instant): Instant | undefined {
     this.#now = now;
     let next: Instant | undefined;
-    for (const instance of this.#ports.held.instances.values()) {
+    for (const instance of this.#ports.table.instances.values()) {
       const isDue = instance.wakeAt !== undefined && instance.wakeAt <= now;
-      if (isDue || instance.isStirred || this.#canGoOn(instance)) this.#visit(instance, effects);
+      if (isDue || instance.needsVisit || this.#canProceed(instance)) this.#visit(instance, effects);
       if (instance.wakeAt !== undefined && (next === undefined || instance.wakeAt < next))
         next = instance.wakeAt;
     }
@@ -65,51 +65,51 @@ export class Pass {
    * Returns true if a queued instance may be able to proceed. Avoids visiting all instances on every input
    * while they wait for the same full lane.
    */
-  #canGoOn({ isQueued, queuedFor }: Instance): boolean {
+  #canProceed({ isQueued, queuedFor }: Instance): boolean {
     if (!isQueued) return false;
     return queuedFor === undefined || this.#lanes[queuedFor] < this.#options.stepsMax;
   }
 
   #visit(instance: Instance, effects: Effects): void {
-    const { held } = this.#ports;
-    instance.isStirred = false;
+    const { table } = this.#ports;
+    instance.needsVisit = false;
     instance.isQueued = false;
     instance.queuedFor = undefined;
     instance.wakeAt = undefined;
     this.#settle(instance, effects);
     this.#lease(instance, effects);
-    wakeAt(instance, endOverdue(instance, this.#now, held.wallMs(this.#now)));
-    const halt = held.haltCauseOf(instance);
+    wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
+    const halt = table.haltCauseOf(instance);
     if (halt !== undefined) haltNext(instance, halt, this.#now);
-    const blocker = held.blockerOf(instance);
+    const blocker = table.blockerOf(instance);
     const pass = {
       isBlocked: blocker !== undefined,
       mayStart: halt === undefined && mayStart(instance, this.#now, this.#options),
     };
     for (const part of instance.parts) {
       const move = partMove(instance, part, this.#now, pass);
-      this.#follow(instance, part, move, effects);
+      this.#executeMove(instance, part, move, effects);
       this.#probe(instance, part, effects);
       if (move.kind === "blocked")
         setMessage(instance, `waiting for the previous replica (${blocker}) to stop on this node`);
     }
-    this.#follow(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
+    this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
     this.#report(instance, effects);
     if (instance.entry.phase === "stopped")
-      wakeAt(instance, held.forgetStopped(instance, effects, this.#now));
+      wakeAt(instance, table.forgetStopped(instance, effects, this.#now));
   }
 
   #lease(instance: Instance, effects: Effects): void {
     if (instance.lease === undefined) return;
     const now = this.#now;
     const { terms, cohort } = instance.entry;
-    const cause = endUnleased(instance, now, this.#options);
+    const cause = stopIfLeaseExpiring(instance, now, this.#options);
     if (cause !== undefined)
       for (const { name, ending } of instance.parts)
         if (ending?.cause === cause)
           effects.event({ name: "ending", promise: terms.id, container: name, cause });
-    if (takeDueAsk(instance, now, this.#options))
-      effects.atOnce({ kind: "ask-lease", terms, cohort, askedAt: now });
+    if (takeDueRequest(instance, now, this.#options))
+      effects.beforePersist({ kind: "ask-lease", terms, cohort, askedAt: now });
     noteWaiting(instance, now, this.#options);
     wakeAt(instance, leaseDueAt(instance, now, this.#options));
   }
@@ -121,8 +121,8 @@ export class Pass {
     if (instance.retryAt !== undefined && now >= instance.retryAt) instance.retryAt = undefined;
     for (const part of instance.parts) {
       if (part.retryAt !== undefined && now >= part.retryAt) part.retryAt = undefined;
-      giveUpOn(instance, part, now);
-      const cause = settleEnd(instance, part, now, this.#options);
+      abandonUnkillable(instance, part, now);
+      const cause = applyRestartPolicy(instance, part, now, this.#options);
       if (cause !== undefined) {
         const { isDone, exitCode } = entryOf(instance, part);
         const of = { promise, container: part.name };
@@ -137,13 +137,13 @@ export class Pass {
     for (const part of instance.parts) {
       if (part.state.kind !== "running" || part.ending !== undefined) continue;
       const cause = "the replica's network is gone";
-      beginEnding(part, cause, now);
+      beginStop(part, cause, now);
       effects.event({ name: "ending", promise, container: part.name, cause });
     }
   }
 
   /** Executes a move. If `part` is undefined, the move applies to the network. */
-  #follow(instance: Instance, part: Part | undefined, move: Move, effects: Effects): void {
+  #executeMove(instance: Instance, part: Part | undefined, move: Move, effects: Effects): void {
     switch (move.kind) {
       case "rest":
         return;
@@ -156,7 +156,7 @@ export class Pass {
       case "abort":
         if (part === undefined) return;
         part.isAborting = true;
-        effects.atOnce({ kind: "abort", promise: instance.entry.terms.id, container: part.name });
+        effects.beforePersist({ kind: "abort", promise: instance.entry.terms.id, container: part.name });
         return;
       case "step": {
         const lane = laneOf(instance, move.step);
@@ -170,7 +170,7 @@ export class Pass {
     }
   }
 
-  #begin(instance: Instance, part: Part | undefined, underWay: StepUnderWay, effects: Effects): void {
+  #begin(instance: Instance, part: Part | undefined, underWay: StepInFlight, effects: Effects): void {
     if (part === undefined) networkStepBegun(instance, underWay);
     else partStepBegun(instance, part, underWay, this.#now);
     const serial = this.#ports.nextSerial();
@@ -187,7 +187,7 @@ export class Pass {
     };
     // A clean entry is already on disk, or will be before this effect is executed.
     if (instance.isDirty) effects.afterPersist(effect);
-    else effects.atOnce(effect);
+    else effects.beforePersist(effect);
   }
 
   #probe(instance: Instance, part: Part, effects: Effects): void {
@@ -203,7 +203,7 @@ export class Pass {
       }
       this.#probes++;
       probeBegun(instance, part, run, this.#now);
-      effects.atOnce({
+      effects.beforePersist({
         kind: "probe",
         promise: instance.entry.terms.id,
         container: part.name,
@@ -218,7 +218,7 @@ export class Pass {
 
   #report(instance: Instance, effects: Effects): void {
     const now = this.#now;
-    noteNews(instance, now, this.#ports.held.wallMs(now), this.#options);
+    updateReport(instance, now, this.#ports.table.wallMs(now), this.#options);
     wakeAt(instance, instance.startingReportAt);
     const report = takeDueReport(instance, now, this.#options);
     wakeAt(instance, instance.resendAt);

@@ -10,10 +10,10 @@ test("a replacement replica is ready once its port is open, also after an agent 
   const harness = successor().probed("app", "port", false);
   expect(harness.report).toMatchObject({ ready: false, message: "waiting up to 30 s for port 80 to open" });
   harness.restart([harness.observed("app", "running")]);
-  expect([harness.said, harness.report.ready]).toEqual([["probe port app"], false]);
+  expect([harness.requested, harness.report.ready]).toEqual([["probe port app"], false]);
   harness.probed("app", "port", true);
   expect([harness.report.ready, harness.report.message]).toEqual([true, undefined]);
-  expect(harness.at(20_000).said).toEqual([]);
+  expect(harness.at(20_000).requested).toEqual([]);
 });
 
 test("a port that never opens is awaited only once, and is reported until it opens", () => {
@@ -30,5 +30,5 @@ test("no port is awaited for a first replica, without a TCP port, or with a read
   expect(successor({ ports: [{ container: 53, protocol: "udp" }] }).report.ready).toBe(true);
   const probed = successor({ ports, probes: { readiness: probeOf() } });
   expect(probed.probed("app", "readiness", true).report.ready).toBe(true);
-  expect(probed.said).not.toContain("probe port app");
+  expect(probed.requested).not.toContain("probe port app");
 });

@@ -5,7 +5,7 @@
  */
 import type { Probe } from "../../model/container/probe.ts";
 import type { Instant } from "../machine.ts";
-import { amendPart, entryOf, setPartMessage, type Instance } from "./instance.ts";
+import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "./instance.ts";
 import type { Part, ProbeRun } from "./part.ts";
 
 /**
@@ -42,14 +42,14 @@ export function beginPortWait(instance: Instance, part: Part, now: Instant): boo
   if (ports.length === 0) return false;
   const probe = probeAfter(0, ports, awaitedPeriodMs);
   part.probes.push({ purpose: "port", probe, nextAt: now, isInFlight: false, successes: 0, failures: 0 });
-  tell(instance, part, ports);
+  updateStatus(instance, part, ports);
   return true;
 }
 
 export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: Instant): void {
   if (run.successes > 0) {
     part.probes = part.probes.filter((other) => other !== run);
-    amendPart(instance, part, { ready: true, isPortSilent: false });
+    updateContainerEntry(instance, part, { ready: true, isPortSilent: false });
     setPartMessage(instance, part, undefined);
     return;
   }
@@ -57,18 +57,18 @@ export function portProbed(instance: Instance, part: Part, run: ProbeRun, now: I
   const ports = awaitedPorts(instance, part);
   const isOver = part.state.kind === "running" && now - part.state.since >= portWaitMs;
   if (isOver && entryOf(instance, part).isPortSilent !== true) {
-    amendPart(instance, part, { isPortSilent: true });
-    tell(instance, part, ports);
+    updateContainerEntry(instance, part, { isPortSilent: true });
+    updateStatus(instance, part, ports);
   }
   run.probe = probeAfter(run.failures, ports, isOver ? silentPeriodMs : awaitedPeriodMs);
 }
 
-function tell(instance: Instance, part: Part, ports: readonly number[]): void {
+function updateStatus(instance: Instance, part: Part, ports: readonly number[]): void {
   const { portWaitMs = 0 } = instance.entry.terms;
   const ready = entryOf(instance, part).isPortSilent === true;
   const message = ready
     ? `nothing is listening on ${portWords(ports)}; treated as ready anyway`
     : `waiting up to ${portWaitMs / 1_000} s for ${portWords(ports)} to open`;
-  amendPart(instance, part, { ready });
+  updateContainerEntry(instance, part, { ready });
   setPartMessage(instance, part, message);
 }

@@ -6,8 +6,8 @@
 import { isHealthCheck } from "../../model/container/health-check.ts";
 import type { Probes } from "../../model/container/probe.ts";
 import type { Instant } from "../machine.ts";
-import { beginEnding } from "./ends.ts";
-import { amendPart, entryOf, setPartMessage, type Instance } from "./instance.ts";
+import { beginStop } from "./ends.ts";
+import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "./instance.ts";
 import type { SupervisorInput, ProbePurpose } from "./messages.ts";
 import type { Part, ProbeRun } from "./part.ts";
 import { beginPortWait, portProbed } from "./port-wait.ts";
@@ -19,7 +19,7 @@ const purposes = ["startup", "readiness", "liveness"] as const;
 /** Sets up the probes of a new run. */
 export function beginProbing(instance: Instance, part: Part, now: Instant): void {
   const { startup, readiness } = probesFor(instance, part);
-  amendPart(instance, part, {
+  updateContainerEntry(instance, part, {
     hasStartedUp: startup === undefined,
     ready: !part.isInit && startup === undefined && readiness === undefined,
   });
@@ -36,11 +36,11 @@ export function resumeProbing(instance: Instance, part: Part, now: Instant): voi
   if (part.isInit) return;
   // The previous agent may have been stopping the container. The liveness probe decides again whether it is
   // healthy.
-  amendPart(instance, part, { hasStartedUp });
+  updateContainerEntry(instance, part, { hasStartedUp });
   const isUnanswered = startup === undefined && readiness === undefined && (!ready || isPortSilent === true);
   if (isUnanswered && beginPortWait(instance, part, now)) return;
   if (ready || !hasStartedUp || readiness !== undefined) return;
-  amendPart(instance, part, { ready: true });
+  updateContainerEntry(instance, part, { ready: true });
   setPartMessage(instance, part, undefined);
 }
 
@@ -121,11 +121,11 @@ function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void 
   const { hasStartedUp, ready } = entryOf(instance, part);
   if (purpose === "startup" && !hasStartedUp) {
     const isReady = probesFor(instance, part).readiness === undefined;
-    amendPart(instance, part, { hasStartedUp: true, ready: isReady });
+    updateContainerEntry(instance, part, { hasStartedUp: true, ready: isReady });
     setPartMessage(instance, part, undefined);
   }
   if (purpose === "readiness" && !ready) {
-    amendPart(instance, part, { ready: true });
+    updateContainerEntry(instance, part, { ready: true });
     setPartMessage(instance, part, undefined);
   }
 }
@@ -134,10 +134,10 @@ function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now
   // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
   const cause = `${purpose} probe failed: ${detail}`;
   const { ready, message } = entryOf(instance, part);
-  if (purpose !== "readiness") beginEnding(part, cause, now);
+  if (purpose !== "readiness") beginStop(part, cause, now);
   // Keep the first message while the failure lasts. Details that change with each probe should not cause new
   // reports.
   else if (!ready && message !== undefined) return;
-  if (ready) amendPart(instance, part, { ready: false });
+  if (ready) updateContainerEntry(instance, part, { ready: false });
   setPartMessage(instance, part, cause);
 }

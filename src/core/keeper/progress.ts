@@ -3,7 +3,7 @@ import { defined } from "../../model/assert.ts";
 import type { Instant } from "../machine.ts";
 import { containerEnded } from "./ends.ts";
 import {
-  amendPart,
+  updateContainerEntry,
   entryOf,
   setEndpoint,
   setImageProbe,
@@ -14,13 +14,13 @@ import {
 } from "./instance.ts";
 import type { SupervisorInput, StepFailure, StepName } from "./messages.ts";
 import type { SupervisorOptions } from "./options.ts";
-import { endedRun, noRun, type Part, type StepUnderWay } from "./part.ts";
+import { endedRun, noRun, type Part, type StepInFlight } from "./part.ts";
 import { beginProbing } from "./probing.ts";
 import { failureDelayMs } from "./restart.ts";
 
 type StepDone = Extract<SupervisorInput, { readonly kind: "step-done" }>;
 
-export function networkStepBegun(instance: Instance, underWay: StepUnderWay): void {
+export function networkStepBegun(instance: Instance, underWay: StepInFlight): void {
   instance.inFlight = underWay;
   if (underWay.step !== "attach") return;
   setMessage(instance, undefined);
@@ -30,7 +30,10 @@ export function networkStepBegun(instance: Instance, underWay: StepUnderWay): vo
     part.hasStarted = false;
     const { attempt, isDone } = entryOf(instance, part);
     if (!part.isInit || !isDone) continue;
-    amendPart(instance, part, { isDone: false, attempt: part.isAttemptFresh ? attempt : attempt + 1 });
+    updateContainerEntry(instance, part, {
+      isDone: false,
+      attempt: part.isAttemptFresh ? attempt : attempt + 1,
+    });
     part.isAttemptFresh = true;
     // Persist this before the network exists, or the next agent would mistake the new network for the old
     // one.
@@ -38,7 +41,7 @@ export function networkStepBegun(instance: Instance, underWay: StepUnderWay): vo
   }
 }
 
-export function partStepBegun(instance: Instance, part: Part, underWay: StepUnderWay, now: Instant): void {
+export function partStepBegun(instance: Instance, part: Part, underWay: StepInFlight, now: Instant): void {
   const { step } = underWay;
   part.inFlight = underWay;
   part.isAborting = false;
@@ -94,7 +97,8 @@ export function partStepDone(
   switch (done.step) {
     case "ensure-image":
       part.hasImage = true;
-      if (done.imageDigest !== undefined) amendPart(instance, part, { imageDigest: done.imageDigest });
+      if (done.imageDigest !== undefined)
+        updateContainerEntry(instance, part, { imageDigest: done.imageDigest });
       if (done.pin !== undefined) setPin(instance, part, done.pin);
       setImageProbe(instance, part, done.imageProbe);
       return;
@@ -159,11 +163,11 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   part.stepFailures = 0;
   part.hasStarted = true;
   if (attempt <= startedAttempt) return;
-  amendPart(instance, part, { startedAttempt: attempt, starts: starts + 1 });
+  updateContainerEntry(instance, part, { startedAttempt: attempt, starts: starts + 1 });
 }
 
 /** Do not reword these or "cannot ...: ": agents of every release redact by this text (model/rights/withheld.ts). */
-const doing: Readonly<Record<StepName, string>> = {
+const stepDescriptions: Readonly<Record<StepName, string>> = {
   "ensure-image": "get the image",
   attach: "prepare the network",
   create: "create the container",
@@ -187,7 +191,7 @@ export function networkStepFailed(
   if (instance.entry.desired === "released" && step === "attach") return;
   instance.networkFailures++;
   instance.retryAt = now + failureDelayMs(instance.networkFailures, error.permanent, options);
-  setMessage(instance, `cannot ${doing[step]}: ${error.message}`);
+  setMessage(instance, `cannot ${stepDescriptions[step]}: ${error.message}`);
 }
 
 export function partStepFailed(
@@ -230,7 +234,12 @@ export function partStepFailed(
   if (instance.entry.desired === "released" && step !== "remove") return;
   part.stepFailures++;
   part.retryAt = now + failureDelayMs(part.stepFailures, error.permanent, options);
-  setPartMessage(instance, part, `cannot ${doing[step]}: ${error.message}`, error.owner === "spec");
+  setPartMessage(
+    instance,
+    part,
+    `cannot ${stepDescriptions[step]}: ${error.message}`,
+    error.owner === "spec",
+  );
 }
 
 /** Handles a failed signal or hook by escalating to the next action without waiting. */

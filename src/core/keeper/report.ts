@@ -2,7 +2,15 @@
 import type { Instant } from "../machine.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../model/promise.ts";
-import { amend, amendPart, entryOf, phaseOf, replacedIdOf, runIdOf, type Instance } from "./instance.ts";
+import {
+  updateEntry,
+  updateContainerEntry,
+  entryOf,
+  phaseOf,
+  replacedIdOf,
+  runIdOf,
+  type Instance,
+} from "./instance.ts";
 import type { PromiseEntry, PromiseEntryView, ContainerEntry, HeldContainer } from "./messages.ts";
 import type { SupervisorOptions } from "./options.ts";
 import { partPhaseOf } from "./part.ts";
@@ -60,9 +68,9 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
  */
 function containerMessageOf(entry: PromiseEntry): string | undefined {
   const names = namesOf(entry);
-  const isTold = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
+  const isRelevant = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
     message !== undefined && (!isDone || exitCode !== 0 || entry.phase === "completed");
-  const index = entry.containers.findIndex(isTold);
+  const index = entry.containers.findIndex(isRelevant);
   const message = entry.containers[index]?.message;
   return message === undefined || names.length === 1 ? message : `${names[index]}: ${message}`;
 }
@@ -131,16 +139,21 @@ export function resend(instance: Instance, now: Instant): void {
  * Updates the entry's phase and readiness, and creates a new report if anything changed. The `starting` phase
  * is reported only after a delay, because most starts finish before anyone could see it.
  */
-export function noteNews(instance: Instance, now: Instant, wallMs: number, options: SupervisorOptions): void {
+export function updateReport(
+  instance: Instance,
+  now: Instant,
+  wallMs: number,
+  options: SupervisorOptions,
+): void {
   const phase = phaseOf(instance);
-  if (phase !== instance.entry.phase) amend(instance, { phase, sinceMs: wallMs });
+  if (phase !== instance.entry.phase) updateEntry(instance, { phase, sinceMs: wallMs });
   for (const part of instance.parts) {
     const entry = entryOf(instance, part);
     const partPhase = partPhaseOf(part, entry, phase);
-    if (partPhase !== entry.phase) amendPart(instance, part, { phase: partPhase });
+    if (partPhase !== entry.phase) updateContainerEntry(instance, part, { phase: partPhase });
   }
   const ready = !instance.isWithdrawn && isReady(instance.entry);
-  if (ready !== instance.entry.ready) amend(instance, { ready });
+  if (ready !== instance.entry.ready) updateEntry(instance, { ready });
   // Most passes change nothing. Entries are immutable, so an identity check is enough.
   if (instance.entry === instance.reportedEntry) return;
   const content = contentOf(instance.entry);
@@ -156,7 +169,7 @@ export function noteNews(instance: Instance, now: Instant, wallMs: number, optio
   }
   instance.startingReportAt = undefined;
   instance.reported = content;
-  amend(instance, { seq: instance.entry.seq + 1 });
+  updateEntry(instance, { seq: instance.entry.seq + 1 });
   instance.reportedEntry = instance.entry;
   instance.isDirty = true;
   instance.resendAt = now;

@@ -38,7 +38,7 @@ function doubled(times: number, options: SupervisorOptions): number {
  * Returns a human-readable cause of a container's exit. The text enters the history, and
  * `format/event-cause.ts` matches it.
  */
-export function describeEnd(status: ObservedContainer | undefined): string {
+export function describeExit(status: ObservedContainer | undefined): string {
   if (status?.message !== undefined) return status.message;
   if (status?.oomKilled === true) return "killed: out of memory";
   if (status?.exitCode === undefined) return "ended, and nobody saw how (the machine or its monitor stopped)";

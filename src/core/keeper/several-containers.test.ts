@@ -16,11 +16,13 @@ describe("starting a replica with several containers", () => {
   test("pulls images in parallel, creates the network, runs init containers in turn, then starts the others", () => {
     const initContainers = [fetcher, containerOf("unpack")];
     const harness = new Harness(replicaOf([app, proxy], { initContainers }));
-    expect(harness.said).toEqual(["fetch", "unpack", "app", "proxy"].map((name) => `ensure-image ${name}`));
-    expect(harness.settle().said).toEqual(["attach", "create fetch", "start fetch"]);
-    expect(harness.ended("fetch", 0).settle().said).toEqual(["create unpack", "start unpack"]);
+    expect(harness.requested).toEqual(
+      ["fetch", "unpack", "app", "proxy"].map((name) => `ensure-image ${name}`),
+    );
+    expect(harness.settle().requested).toEqual(["attach", "create fetch", "start fetch"]);
+    expect(harness.ended("fetch", 0).settle().requested).toEqual(["create unpack", "start unpack"]);
     expect(harness.phases).toEqual(["fetch completed", "unpack running", "app waiting", "proxy waiting"]);
-    expect(harness.ended("unpack", 0).settle().said).toEqual([
+    expect(harness.ended("unpack", 0).settle().requested).toEqual([
       "create app",
       "start app",
       "create proxy",
@@ -31,13 +33,13 @@ describe("starting a replica with several containers", () => {
 
   test("a failed init container is retried with backoff and blocks the other containers", () => {
     const harness = new Harness(replicaOf([app], { initContainers: [fetcher] })).settle();
-    void harness.said;
-    expect(harness.ended("fetch", 1).settle().said).toEqual(["create fetch", "start fetch"]);
+    void harness.requested;
+    expect(harness.ended("fetch", 1).settle().requested).toEqual(["create fetch", "start fetch"]);
     harness.ended("fetch", 1, 1).settle();
     expect(harness.report).toMatchObject({ phase: "backoff", message: "fetch: exited with 1", exitCode: 1 });
-    expect(harness.said).toEqual([]);
-    expect(harness.at(1_000).settle().said).toEqual(["create fetch", "start fetch"]);
-    expect(harness.ended("fetch", 0, 2).settle().said).toEqual(["create app", "start app"]);
+    expect(harness.requested).toEqual([]);
+    expect(harness.at(1_000).settle().requested).toEqual(["create fetch", "start fetch"]);
+    expect(harness.ended("fetch", 0, 2).settle().requested).toEqual(["create app", "start app"]);
     expect(harness.report.message).toBeUndefined();
   });
 
@@ -53,8 +55,8 @@ describe("starting a replica with several containers", () => {
 
   test("a restart affects only the container that exited", () => {
     const harness = new Harness(replicaOf([app, proxy])).settle();
-    void harness.said;
-    expect(harness.ended("app", 1).settle().said).toEqual(["create app", "start app"]);
+    void harness.requested;
+    expect(harness.ended("app", 1).settle().requested).toEqual(["create app", "start app"]);
     expect(harness.report).toMatchObject({ phase: "running", restarts: 1 });
     expect(harness.report.containers.map(({ restarts }) => restarts)).toEqual([1, 0]);
   });
@@ -113,9 +115,9 @@ describe("starting a replica with several containers", () => {
 
   test("a container with `pull: always` restarts without pulling again", () => {
     const harness = new Harness(replicaOf([containerOf("app", { pull: "always" })])).settle();
-    void harness.said;
+    void harness.requested;
     const again = ["create app", "start app"];
-    expect(harness.ended("app", 1).settle().said).toEqual(again);
+    expect(harness.ended("app", 1).settle().requested).toEqual(again);
   });
 });
 
@@ -123,13 +125,13 @@ describe("stopping a replica", () => {
   test("stops containers in reverse order, each after its hook, and removes the network last", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const harness = new Harness(replicaOf([containerOf("app", { preStop }), proxy])).settle();
-    void harness.said;
-    expect(harness.release().said).toEqual(["stop proxy"]);
-    expect(harness.settle().said).toEqual([]);
+    void harness.requested;
+    expect(harness.release().requested).toEqual(["stop proxy"]);
+    expect(harness.settle().requested).toEqual([]);
     harness.ended("proxy", 143);
-    expect(harness.said).toEqual(["pre-stop app", "remove proxy"]);
-    expect(harness.settle().said).toEqual(["stop app"]);
-    expect(harness.ended("app", 143).settle().said).toEqual(["remove app", "detach"]);
+    expect(harness.requested).toEqual(["pre-stop app", "remove proxy"]);
+    expect(harness.settle().requested).toEqual(["stop app"]);
+    expect(harness.ended("app", 143).settle().requested).toEqual(["remove app", "detach"]);
     expect(harness.report).toMatchObject({ phase: "stopped", ready: false });
   });
 
@@ -137,20 +139,20 @@ describe("stopping a replica", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const template = replicaOf([containerOf("app", { preStop })], { stopTimeoutMs: 5_000 });
     const harness = new Harness(template).settle();
-    void harness.release().said;
+    void harness.release().requested;
     harness.now = 4_000;
-    expect(harness.settle().said).toEqual(["stop app"]);
-    expect(harness.at(5_999).said).toEqual([]);
-    expect(harness.at(6_000).said).toEqual(["kill app"]);
+    expect(harness.settle().requested).toEqual(["stop app"]);
+    expect(harness.at(5_999).requested).toEqual([]);
+    expect(harness.at(6_000).requested).toEqual(["kill app"]);
   });
 
   test("continues if a hook fails", () => {
     const preStop = { kind: "exec", command: ["drain"] } as const;
     const harness = new Harness(replicaOf([containerOf("app", { preStop })])).settle();
-    void harness.release().said;
+    void harness.release().requested;
     const error = { code: "failed", message: "no such program", permanent: false, owner: "spec" } as const;
     harness.feed({ kind: "step-failed", promise: "g/1", step: "pre-stop", container: "app", error });
-    expect(harness.said).toEqual(["stop app"]);
+    expect(harness.requested).toEqual(["stop app"]);
   });
 });
 
@@ -161,11 +163,11 @@ describe("probes", () => {
   test("a readiness probe sets readiness and never restarts the container", () => {
     const harness = withProbes({ probes: { readiness: probeOf({ failureThreshold: 2 }) } });
     expect(harness.report).toMatchObject({ phase: "running", ready: false });
-    void harness.said;
+    void harness.requested;
     harness.probed("app", "readiness", true);
     expect(harness.report.ready).toBe(true);
     for (const at of [1_000, 2_000]) {
-      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      expect(harness.at(at).requested).toEqual(["probe readiness app"]);
       expect(harness.report.ready).toBe(true);
       harness.probed("app", "readiness", false);
     }
@@ -174,7 +176,7 @@ describe("probes", () => {
       ready: false,
       message: "app: readiness probe failed: refused",
     });
-    expect(harness.at(3_000).said).toEqual(["probe readiness app"]);
+    expect(harness.at(3_000).requested).toEqual(["probe readiness app"]);
     harness.probed("app", "readiness", true);
     expect(harness.report).toMatchObject({ ready: true, restarts: 0 });
     expect(harness.report.message).toBeUndefined();
@@ -185,30 +187,30 @@ describe("probes", () => {
       probes: { startup: probeOf(), liveness: probeOf({ initialDelayMs: 500 }) },
     });
     expect(harness.report.ready).toBe(false);
-    expect(harness.said).toContain("probe startup app");
+    expect(harness.requested).toContain("probe startup app");
     harness.probed("app", "startup", false);
-    expect(harness.at(1_000).said).toEqual(["probe startup app"]);
+    expect(harness.at(1_000).requested).toEqual(["probe startup app"]);
     harness.probed("app", "startup", true);
-    expect(harness.said).toEqual(["probe liveness app"]);
+    expect(harness.requested).toEqual(["probe liveness app"]);
     expect(harness.report.ready).toBe(true);
     harness.probed("app", "liveness", true);
-    expect(harness.at(2_000).said).toEqual(["probe liveness app"]);
+    expect(harness.at(2_000).requested).toEqual(["probe liveness app"]);
   });
 
   test("a failed liveness probe restarts only that container", () => {
     const harness = withProbes({ probes: { liveness: probeOf({ failureThreshold: 1 }) } });
-    void harness.said;
+    void harness.requested;
     harness.probed("app", "liveness", false);
-    expect(harness.said).toEqual(["stop app"]);
+    expect(harness.requested).toEqual(["stop app"]);
     expect(harness.phases).toEqual(["app stopping", "proxy running ready"]);
     harness.settle();
-    expect(harness.at(1_000).said).toEqual(["kill app"]);
+    expect(harness.at(1_000).requested).toEqual(["kill app"]);
     harness.settle().ended("app", 137).settle();
-    expect(harness.said).toEqual(["create app", "start app", "probe liveness app"]);
+    expect(harness.requested).toEqual(["create app", "start app", "probe liveness app"]);
     expect(harness.report).toMatchObject({ phase: "running", ready: true, restarts: 1, exitCode: 137 });
     // A probe result for the previous run is ignored.
     harness.probed("app", "liveness", false, 0);
-    expect(harness.said).toEqual([]);
+    expect(harness.requested).toEqual([]);
   });
 
   test("a stop caused by a failed probe counts as a failure, even with exit code 0", () => {
@@ -232,7 +234,7 @@ describe("probes", () => {
     harness.imageProbe = probeOf({ periodMs: 30_000 });
     expect(harness.settle().report).toMatchObject({ phase: "running", ready: false });
     harness.restart([harness.observed("app", "running")]);
-    expect(harness.said).toEqual(["probe readiness app"]);
+    expect(harness.requested).toEqual(["probe readiness app"]);
     expect(harness.report.ready).toBe(false);
     harness.probed("app", "readiness", true);
     expect(harness.report.ready).toBe(true);
@@ -240,7 +242,7 @@ describe("probes", () => {
 
   test("a container that is not ready is probed at intervals equal to its uptime, up to 5 s", () => {
     const harness = withProbes({ probes: { readiness: probeOf({ periodMs: 30_000 }) } });
-    void harness.probed("app", "readiness", false).said;
+    void harness.probed("app", "readiness", false).requested;
     for (const [before, at] of [
       [999, 1_000],
       [1_999, 2_000],
@@ -248,15 +250,15 @@ describe("probes", () => {
       [7_999, 8_000],
       [12_999, 13_000],
     ] as const) {
-      expect(harness.at(before).said).toEqual([]);
-      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      expect(harness.at(before).requested).toEqual([]);
+      expect(harness.at(at).requested).toEqual(["probe readiness app"]);
       harness.probed("app", "readiness", at === 13_000);
     }
     // The next probe was scheduled before the successful result arrived.
-    expect(harness.at(18_000).said).toEqual(["probe readiness app"]);
+    expect(harness.at(18_000).requested).toEqual(["probe readiness app"]);
     harness.probed("app", "readiness", true);
-    expect(harness.at(47_999).said).toEqual([]);
-    expect(harness.at(48_000).said).toEqual(["probe readiness app"]);
+    expect(harness.at(47_999).requested).toEqual([]);
+    expect(harness.at(48_000).requested).toEqual(["probe readiness app"]);
   });
 
   test("a health check waits its full interval after each result, however long the check took", () => {
@@ -264,11 +266,11 @@ describe("probes", () => {
     expect(probeOfCheck(check)).toMatchObject({ periodMs: 2_000, timeoutMs: 30_000 });
     const readiness = probeOfCheck({ ...check, timeoutMs: 20_000 });
     const harness = withProbes({ probes: { readiness } });
-    expect(harness.at(1_000).said).toContain("probe readiness app");
+    expect(harness.at(1_000).requested).toContain("probe readiness app");
     expect(harness.at(9_000).probed("app", "readiness", true).report.ready).toBe(true);
     for (const at of [11_000, 13_000, 15_000]) {
-      expect(harness.at(at - 1).said).toEqual([]);
-      expect(harness.at(at).said).toEqual(["probe readiness app"]);
+      expect(harness.at(at - 1).requested).toEqual([]);
+      expect(harness.at(at).requested).toEqual(["probe readiness app"]);
       harness.probed("app", "readiness", false);
     }
     expect(harness.report.ready).toBe(false);
@@ -307,21 +309,21 @@ describe("a restarted agent", () => {
     const harness = new Harness(replicaOf([containerOf("app", { probes }), proxy])).settle();
     harness.probed("app", "startup", true).probed("app", "readiness", true);
     harness.restart([harness.observed("app", "running"), harness.observed("proxy", "running")]);
-    expect(harness.said).toEqual(["probe readiness app"]);
+    expect(harness.requested).toEqual(["probe readiness app"]);
     expect(harness.report).toMatchObject({ phase: "running", ready: true, restarts: 0 });
   });
 
   test("starts only the containers that are not running", () => {
     const harness = new Harness(replicaOf([app, proxy])).settle();
     harness.restart([harness.observed("app", "running"), harness.observed("proxy", "exited", 0, 1)]).settle();
-    expect(harness.said).toEqual(["ensure-image proxy", "create proxy", "start proxy"]);
+    expect(harness.requested).toEqual(["ensure-image proxy", "create proxy", "start proxy"]);
   });
 
   test("reruns init containers only if the network is new", () => {
     const harness = new Harness(replicaOf([app], { initContainers: [fetcher] })).settle();
     harness.ended("fetch", 0).settle();
     const found = [harness.observed("fetch", "exited", 0, 0), harness.observed("app", "unknown")];
-    expect(harness.restart(found).settle().said).toEqual([
+    expect(harness.restart(found).settle().requested).toEqual([
       "remove app",
       "ensure-image app",
       "create app",
@@ -331,7 +333,7 @@ describe("a restarted agent", () => {
       [harness.observed("fetch", "exited", 0, 0), harness.observed("app", "unknown", 1)],
       false,
     );
-    expect(harness.settle().said).toEqual([
+    expect(harness.settle().requested).toEqual([
       "remove app",
       "ensure-image app",
       "attach",
@@ -339,7 +341,7 @@ describe("a restarted agent", () => {
       "create fetch",
       "start fetch",
     ]);
-    expect(harness.ended("fetch", 0, 1).settle().said).toEqual(["create app", "start app"]);
+    expect(harness.ended("fetch", 0, 1).settle().requested).toEqual(["create app", "start app"]);
   });
 
   test("ignores an init container's success from an earlier network", () => {
@@ -349,7 +351,7 @@ describe("a restarted agent", () => {
     // The first restarted agent creates the network and then dies.
     harness.restart([old, harness.observed("app", "unknown")], false).settle();
     harness.restart([old]).settle();
-    expect(harness.said.filter((line) => !line.startsWith("ensure"))).toEqual([
+    expect(harness.requested.filter((line) => !line.startsWith("ensure"))).toEqual([
       "create fetch",
       "start fetch",
     ]);
@@ -360,39 +362,39 @@ describe("a restarted agent", () => {
       replicaOf([containerOf("app", { probes: { liveness: probeOf({ failureThreshold: 1 }) } })]),
     ).settle();
     harness.probed("app", "liveness", false).restart([harness.observed("app", "running")]);
-    expect(harness.said).toEqual(["probe liveness app"]);
+    expect(harness.requested).toEqual(["probe liveness app"]);
     expect(harness.report.ready).toBe(true);
     harness.probed("app", "liveness", false);
-    expect(harness.said).toEqual(["stop app"]);
+    expect(harness.requested).toEqual(["stop app"]);
   });
 
   test("on release, removes a possibly running container before it stops the earlier ones", () => {
     const harness = new Harness(replicaOf([app, proxy])).settle();
     harness.restart([harness.observed("app", "running"), harness.observed("proxy", "unknown")]);
-    void harness.said;
+    void harness.requested;
     harness.release();
-    expect(harness.said).toEqual([]);
-    expect(harness.settle().said).toEqual(["stop app"]);
+    expect(harness.requested).toEqual([]);
+    expect(harness.settle().requested).toEqual(["stop app"]);
   });
 
   test("removes a container without a monitor before applying the restart policy, even under `never`", () => {
     const harness = new Harness(replicaOf([app], { restart: "never" })).settle();
     harness.restart([harness.observed("app", "unknown")]);
-    expect(harness.said).toEqual(["remove app"]);
+    expect(harness.requested).toEqual(["remove app"]);
     expect(harness.report.phase).toBe("starting");
     harness.settle();
     expect(harness.report.phase).toBe("completed");
-    expect(harness.said).toEqual([]);
+    expect(harness.requested).toEqual([]);
   });
 
   test("stops containers whose network is gone when another container has to start", () => {
     const harness = new Harness(replicaOf([app, proxy])).settle();
     harness.restart([harness.observed("app", "running"), harness.observed("proxy", "running")], false);
-    expect(harness.said).toEqual([]);
+    expect(harness.requested).toEqual([]);
     harness.ended("proxy", 1);
-    expect(harness.said).toEqual(["stop app", "ensure-image proxy"]);
+    expect(harness.requested).toEqual(["stop app", "ensure-image proxy"]);
     harness.settle().ended("app", 143).settle();
-    expect(harness.said.filter((line) => !line.startsWith("ensure"))).toEqual([
+    expect(harness.requested.filter((line) => !line.startsWith("ensure"))).toEqual([
       "attach",
       "create app",
       "start app",
@@ -416,13 +418,13 @@ describe("a restart requested by a user", () => {
     );
     harness.settle().ended("fetch", 0).settle();
     expect(harness.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
-    expect(harness.said.length).toBeGreaterThan(0);
-    expect(harness.feed(asked("app")).said).toEqual(["stop app"]);
+    expect(harness.requested.length).toBeGreaterThan(0);
+    expect(harness.feed(asked("app")).requested).toEqual(["stop app"]);
     harness.settle().ended("app", 0).settle();
     expect(harness.phases).toEqual(["fetch completed", "app running ready", "proxy running ready"]);
     expect(harness.report.restarts).toBe(1);
     harness.feed(asked());
-    expect(harness.said.filter((line) => line.startsWith("stop"))).toEqual(["stop app", "stop proxy"]);
+    expect(harness.requested.filter((line) => line.startsWith("stop"))).toEqual(["stop app", "stop proxy"]);
   });
 
   test("reruns a completed container", () => {
@@ -450,8 +452,8 @@ describe("a restart requested by a user", () => {
     harness.feed({ kind: "restart", promise: "g/9", cause: "asked for" });
     expect(harness.phases).toEqual(["app running ready"]);
     harness.release().settle().ended("app", 0).settle();
-    const before = harness.said.length;
+    const before = harness.requested.length;
     expect(before).toBeGreaterThan(0);
-    expect(harness.feed(asked()).said).toEqual([]);
+    expect(harness.feed(asked()).requested).toEqual([]);
   });
 });

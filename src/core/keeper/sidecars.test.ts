@@ -12,7 +12,7 @@ function started(): Harness {
 }
 
 const stepsOf = (harness: Harness, step: string): readonly string[] =>
-  harness.said.filter((line) => line.startsWith(step));
+  harness.requested.filter((line) => line.startsWith(step));
 
 test("sidecars start before the other containers, and are released after them", () => {
   const harness = started();
@@ -24,9 +24,9 @@ test("sidecars start before the other containers, and are released after them", 
 test.each([0, 7])("sidecars stop when the program exits with %d, and that is the result", (exitCode) => {
   const harness = started();
   expect(stepsOf(harness.ended("work", exitCode).settle(), "stop")).toEqual(["stop logs"]);
-  expect(harness.ended("logs", 143).settle().said).toEqual(["stop proxy"]);
+  expect(harness.ended("logs", 143).settle().requested).toEqual(["stop proxy"]);
   expect(harness.report.phase).toBe("running");
-  expect(harness.ended("proxy", 1).settle().said).toEqual([]);
+  expect(harness.ended("proxy", 1).settle().requested).toEqual([]);
   const stopped = { phase: "completed", exitCode: 0, lastEnd: sidecarStopCause };
   expect(harness.report).toMatchObject({
     phase: "completed",
@@ -37,24 +37,28 @@ test.each([0, 7])("sidecars stop when the program exits with %d, and that is the
 
 test("a sidecar that exits early is restarted under any policy, until the program has exited", () => {
   const harness = started();
-  void harness.said;
-  expect(harness.ended("logs", 0).settle().said).toEqual(["create logs", "start logs"]);
+  void harness.requested;
+  expect(harness.ended("logs", 0).settle().requested).toEqual(["create logs", "start logs"]);
   expect(harness.ended("logs", 1, 1).settle().report.phase).toBe("backoff");
   harness.ended("work", 0).settle().ended("proxy", 143).settle();
-  expect(harness.at(60_000).settle().said).toEqual(["stop proxy"]);
+  expect(harness.at(60_000).settle().requested).toEqual(["stop proxy"]);
   expect(harness.report).toMatchObject({ phase: "completed", exitCode: 0 });
 });
 
 test("after a power cut, no sidecar starts for a program that runs once", () => {
   const harness = started().restart([], false).settle();
-  expect([harness.said, harness.report.phase, harness.report.exitCode]).toEqual([[], "completed", undefined]);
+  expect([harness.requested, harness.report.phase, harness.report.exitCode]).toEqual([
+    [],
+    "completed",
+    undefined,
+  ]);
 });
 
 test("a restarted agent stops the sidecars of a program that exited while the agent was down", () => {
   const harness = started();
   const sidecars = ["proxy", "logs"].map((name) => harness.observed(name, "running"));
   harness.restart([harness.observed("work", "exited", 0, 0), ...sidecars]).settle();
-  expect(harness.said).toEqual(["stop logs"]);
+  expect(harness.requested).toEqual(["stop logs"]);
 });
 
 test("restarting a completed program also restarts its sidecars", () => {
@@ -65,7 +69,7 @@ test("restarting a completed program also restarts its sidecars", () => {
     .settle()
     .ended("proxy", 143)
     .settle();
-  void harness.said;
+  void harness.requested;
   harness.feed({ kind: "restart", promise: "g/1", container: "work", cause: "asked" }).settle();
   expect(stepsOf(harness, "start").toSorted()).toEqual(["start logs", "start proxy", "start work"]);
 });

@@ -4,8 +4,8 @@
  */
 import { sidecarStopCause } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
-import { beginEnding } from "./ends.ts";
-import { amendPart, entryOf, setEnd, setPartMessage, type Instance } from "./instance.ts";
+import { beginStop } from "./ends.ts";
+import { updateContainerEntry, entryOf, setExit, setPartMessage, type Instance } from "./instance.ts";
 import { mayRun } from "./moves.ts";
 import { isSidecar } from "./part.ts";
 
@@ -20,10 +20,10 @@ export function stopSidecars(instance: Instance, now: Instant): void {
   for (const part of open) {
     if (part.inFlight !== undefined || mayRun(part)) continue;
     part.retryAt = undefined;
-    amendPart(instance, part, { isDone: true });
-    setEnd(instance, part, { exitCode: 0, oomKilled: false, cause: sidecarStopCause });
+    updateContainerEntry(instance, part, { isDone: true });
+    setExit(instance, part, { exitCode: 0, oomKilled: false, cause: sidecarStopCause });
     setPartMessage(instance, part, undefined);
   }
   const last = open.findLast(mayRun);
-  if (last?.state.kind === "running") beginEnding(last, sidecarStopCause, now);
+  if (last?.state.kind === "running") beginStop(last, sidecarStopCause, now);
 }

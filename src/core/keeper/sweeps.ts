@@ -35,10 +35,10 @@ export class Sweeps {
 
   /** Marks the due targets as in flight and returns them. */
   begin(now: Instant): readonly SweepTarget[] {
-    const room = this.#room();
+    const capacity = this.#capacity();
     const begun: SweepTarget[] = [];
     for (const sweep of this.#sweeps.values()) {
-      if (begun.length >= room) break;
+      if (begun.length >= capacity) break;
       if (sweep.isInFlight || sweep.retryAt > now) continue;
       sweep.isInFlight = true;
       begun.push(sweep.target);
@@ -65,16 +65,16 @@ export class Sweeps {
    * reached.
    */
   deadline(): Instant | undefined {
-    if (this.#room() === 0) return undefined;
+    if (this.#capacity() === 0) return undefined;
     let first: Instant | undefined;
     for (const { isInFlight, retryAt } of this.#sweeps.values())
       if (!isInFlight && (first === undefined || retryAt < first)) first = retryAt;
     return first;
   }
 
-  #room(): number {
-    let room = inFlightMax;
-    for (const sweep of this.#sweeps.values()) if (sweep.isInFlight) room--;
-    return room;
+  #capacity(): number {
+    let capacity = inFlightMax;
+    for (const sweep of this.#sweeps.values()) if (sweep.isInFlight) capacity--;
+    return capacity;
   }
 }

@@ -3,11 +3,11 @@
  * reachable.
  */
 import type { Instant } from "../machine.ts";
-import { beginEnding } from "./ends.ts";
+import { beginStop } from "./ends.ts";
 import type { Instance } from "./instance.ts";
 
 /** Stops containers that have exceeded the time limit. Returns the deadline if it is still in the future. */
-export function endOverdue(instance: Instance, now: Instant, wallMs: number): Instant | undefined {
+export function enforceTimeLimit(instance: Instance, now: Instant, wallMs: number): Instant | undefined {
   const { terms, desired, phase, sinceMs } = instance.entry;
   const limitMs = terms.run?.timeLimitMs;
   if (limitMs === undefined || desired !== "running") return undefined;
@@ -16,6 +16,6 @@ export function endOverdue(instance: Instance, now: Instant, wallMs: number): In
   // Only the wall clock can tell how long the attempt ran under a previous agent.
   instance.limitAt ??= now + limitMs - (phase === "running" ? Math.max(0, wallMs - sinceMs) : 0);
   if (now < instance.limitAt) return instance.limitAt;
-  for (const part of running) beginEnding(part, `reached its time limit of ${limitMs / 1_000} s`, now);
+  for (const part of running) beginStop(part, `reached its time limit of ${limitMs / 1_000} s`, now);
   return undefined;
 }

@@ -149,12 +149,12 @@ describe("probing", () => {
     };
     for (let i = 0; i < 100; i++) probeThroughAnna();
     expect(harness.status(bert)).toBe("alive");
-    expect(harness.machine.through(bert)?.id).toBe(anna);
-    expect(harness.machine.through(anna)).toBeUndefined();
+    expect(harness.machine.relayFor(bert)?.id).toBe(anna);
+    expect(harness.machine.relayFor(anna)).toBeUndefined();
     expect(told).toEqual(["member-cut-off"]);
     note(harness.hear(bert, { kind: "ack", sequence: lastSequence }));
     expect(told).toEqual(["member-cut-off", "member-reached"]);
-    expect(harness.machine.through(bert)).toBeUndefined();
+    expect(harness.machine.relayFor(bert)).toBeUndefined();
   });
 
   test("a relay forwards the ack, or sends a nack in time", () => {

@@ -15,7 +15,7 @@ import type { Rng } from "../rng.ts";
 import { Awareness } from "./awareness.ts";
 import { BroadcastQueue } from "./broadcast-queue.ts";
 import { LostMembers } from "./lost-members.ts";
-import { Mailer } from "./mailer.ts";
+import { DatagramSender } from "./mailer.ts";
 import type { MembershipOptions } from "./options.ts";
 import { Prober } from "./prober.ts";
 import { Outbox, type MembershipEffect, type MembershipInput, type Message } from "./protocol.ts";
@@ -50,7 +50,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   readonly #view: View;
   readonly #roundTrips: RoundTrips;
   readonly #roster: Roster;
-  readonly #mailer: Mailer;
+  readonly #mailer: DatagramSender;
   readonly #prober: Prober;
   readonly #lost: LostMembers;
   readonly #seeds = new Set<string>();
@@ -86,7 +86,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       options,
       self,
     );
-    this.#mailer = new Mailer({ ...shared, roster: this.#roster }, options);
+    this.#mailer = new DatagramSender({ ...shared, roster: this.#roster }, options);
     this.#prober = new Prober(
       { ...shared, roster: this.#roster, awareness: this.#awareness, mailer: this.#mailer, rng },
       options,
@@ -133,7 +133,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   /**
    * Returns a member that can relay to `id`. Undefined if `id` is directly reachable or no relay is known.
    */
-  through(id: NodeId): MemberRecord | undefined {
+  relayFor(id: NodeId): MemberRecord | undefined {
     const member = this.#view.get(id);
     if (member?.detour === undefined || !isCutOff(member)) return undefined;
     const way = this.#view.get(member.detour.through)?.record;
@@ -141,9 +141,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   step(input: MembershipInput, now: Instant): readonly MembershipEffect[] {
-    this.#noticeOwnPause(now);
+    this.#detectLocalPause(now);
     this.#due = undefined;
-    this.#take(input, now);
+    this.#handleInput(input, now);
     if (this.#phase !== "idle") this.#tick(now);
     return this.#outbox.take();
   }
@@ -175,7 +175,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     );
   }
 
-  #take(input: MembershipInput, now: Instant): void {
+  #handleInput(input: MembershipInput, now: Instant): void {
     switch (input.kind) {
       case "timeout":
         return;
@@ -188,10 +188,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         this.#joinAt = now;
         return;
       case "remember":
-        for (const { id, address } of input.members) this.#roster.lose(id, address, now);
+        for (const { id, address } of input.members) this.#roster.markLost(id, address, now);
         return;
       case "shut-out":
-        for (const id of input.ids) this.#roster.shutOut(id, now);
+        for (const id of input.ids) this.#roster.ban(id, now);
         return;
       case "leave":
         if (this.#phase !== "running") return;
@@ -204,10 +204,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       case "update-addresses":
         return this.#roster.announceAddresses(input.addresses);
       case "datagram":
-        return this.#takeDatagram(input.from, input.message, now);
+        return this.#handleDatagram(input.from, input.message, now);
       case "push-pull-request":
       case "push-pull-response":
-        return this.#takeState(input, now);
+        return this.#handleState(input, now);
       case "stream-probe-result":
         return this.#prober.onStreamProbeResult(input.member, input.outcome);
       default:
@@ -228,7 +228,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
    * M6: detects a pause of this process. Timers that expired during the pause are no evidence against other
    * members. This is an addition to Lifeguard.
    */
-  #noticeOwnPause(now: Instant): void {
+  #detectLocalPause(now: Instant): void {
     const deadline = this.deadline();
     if (deadline === undefined || now - deadline <= this.#options.lateWakeMs) return;
     const lateMs = now - deadline;
@@ -238,7 +238,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#outbox.event({ kind: "self-paused", lateMs });
   }
 
-  #takeDatagram(from: string, message: Message, now: Instant): void {
+  #handleDatagram(from: string, message: Message, now: Instant): void {
     if (message.from.id === this.self.id) {
       this.#outbox.event({
         kind: "message-rejected",
@@ -247,7 +247,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       });
       return;
     }
-    if (this.#roster.isShutOut(message.from.id)) {
+    if (this.#roster.isBanned(message.from.id)) {
       this.#outbox.event({ kind: "message-rejected", from, reason: "the sender was removed from the fleet" });
       return;
     }
@@ -262,10 +262,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     if (isStranger && this.#phase === "running") {
       this.#extraPushPull(message.from.address, message.from.id, now);
     }
-    this.#answer(from, message, now);
+    this.#handleBody(from, message, now);
   }
 
-  #answer(from: string, message: Message, now: Instant): void {
+  #handleBody(from: string, message: Message, now: Instant): void {
     switch (message.kind) {
       case "ping":
         if (message.target !== this.self.id) {
@@ -277,7 +277,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
           return;
         }
         this.#mailer.send(from, message.from.id, { kind: "ack", sequence: message.sequence });
-        return this.#prober.hurry(message.from.id, now);
+        return this.#prober.alignNextProbe(message.from.id, now);
       case "ack":
         return this.#prober.onAck(message.sequence, message.from.id, now);
       case "nack":
@@ -291,7 +291,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     }
   }
 
-  #takeState(
+  #handleState(
     input: Extract<MembershipInput, { readonly kind: "push-pull-request" | "push-pull-response" }>,
     now: Instant,
   ): void {
@@ -322,8 +322,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       this.#join(now);
       this.#exchangeState(now);
       this.#reconnect(now);
-      this.#callLost(now);
-      this.#settle(now);
+      this.#pingLost(now);
+      this.#scheduleEarlyPushPull(now);
     }
     this.#gossip(now);
     if (
@@ -338,7 +338,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #gossip(now: Instant): void {
     if (this.#queue.size === 0 || now < this.#gossipAt || this.#view.presentCount === 0) return;
     this.#gossipAt = now + this.#options.gossipIntervalMs;
-    for (const { record } of this.#view.draw(this.#options.gossipFanout, isPresent)) {
+    for (const { record } of this.#view.sample(this.#options.gossipFanout, isPresent)) {
       this.#mailer.send(record.addresses[0] ?? "", record.id, { kind: "gossip" });
     }
   }
@@ -352,7 +352,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #exchangeState(now: Instant): void {
     if (now < this.#pushPullAt || this.#view.presentCount === 0) return;
     this.#schedulePushPull(now);
-    const [member] = this.#view.draw(1, ({ record }) => record.status === "alive");
+    const [member] = this.#view.sample(1, ({ record }) => record.status === "alive");
     if (member !== undefined) this.#pushPull(member.record.addresses[0] ?? "", member.record.id, now);
   }
 
@@ -360,8 +360,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
    * Schedules an early push/pull after a membership change in a small fleet, for nodes that missed the
    * gossip. This is an addition to SWIM.
    */
-  #settle(now: Instant): void {
-    if (!this.#roster.takeTurnover() || this.#view.presentCount >= SETTLE_MEMBERS) return;
+  #scheduleEarlyPushPull(now: Instant): void {
+    if (!this.#roster.takeChurnFlag() || this.#view.presentCount >= SETTLE_MEMBERS) return;
     const soon = now + this.#options.settleMs * (0.5 + this.#rng.next());
     this.#pushPullAt = Math.min(this.#pushPullAt, soon);
   }
@@ -374,19 +374,19 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #reconnect(now: Instant): void {
     if (now < this.#reconnectAt || !this.#roster.hasDead) return;
     this.#reconnectAt = now + this.#options.reconnectIntervalMs;
-    const [member] = this.#view.draw(1, ({ record }) => record.status === "dead");
+    const [member] = this.#view.sample(1, ({ record }) => record.status === "dead");
     if (member === undefined) return;
     const { addresses, id } = member.record;
-    this.#prober.call(addresses[this.#rng.int(addresses.length)] ?? "", id, now);
+    this.#prober.pingWithoutProbe(addresses[this.#rng.int(addresses.length)] ?? "", id, now);
   }
 
   /**
    * Pings one lost member. A node that is pinged by an unknown member starts a push/pull, which merges both
    * sides of a partition.
    */
-  #callLost(now: Instant): void {
+  #pingLost(now: Instant): void {
     const lost = this.#lost.due(now, (id) => this.#view.get(id) !== undefined);
-    if (lost !== undefined) this.#prober.call(lost.address, lost.id, now);
+    if (lost !== undefined) this.#prober.pingWithoutProbe(lost.address, lost.id, now);
   }
 
   #extraPushPull(address: string, member: NodeId, now: Instant): void {

@@ -10,18 +10,18 @@ import type { View } from "./view.ts";
 /** Bytes reserved in each datagram for everything other than gossip. */
 const BODY_BYTES = 200;
 
-export interface MailerParts {
+export interface DatagramSenderParts {
   readonly view: View;
   readonly queue: BroadcastQueue;
   readonly roster: Roster;
   readonly outbox: Outbox;
 }
 
-export class Mailer {
-  readonly #parts: MailerParts;
+export class DatagramSender {
+  readonly #parts: DatagramSenderParts;
   readonly #options: MembershipOptions;
 
-  constructor(parts: MailerParts, options: MembershipOptions) {
+  constructor(parts: DatagramSenderParts, options: MembershipOptions) {
     this.#parts = parts;
     this.#options = options;
   }

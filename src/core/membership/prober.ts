@@ -7,7 +7,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import type { Awareness } from "./awareness.ts";
-import type { Mailer } from "./mailer.ts";
+import type { DatagramSender } from "./mailer.ts";
 import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, StreamProbeOutcome } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";
@@ -71,7 +71,7 @@ export interface ProberParts {
   readonly roster: Roster;
   readonly awareness: Awareness;
   readonly roundTrips: RoundTrips;
-  readonly mailer: Mailer;
+  readonly mailer: DatagramSender;
   readonly outbox: Outbox;
   readonly rng: Rng;
 }
@@ -82,7 +82,7 @@ export class Prober {
   readonly #relays = new Map<number, Relay>();
   #probe: Probe | undefined;
   /** The last probe that ended with an indirect ack. The direct ack may still arrive. */
-  #passedOn: Pick<Probe, "id" | "sequence"> | undefined;
+  #lastIndirect: Pick<Probe, "id" | "sequence"> | undefined;
   #nextAt: Instant = 0;
   #leapAt: Instant = 0;
   /** The member whose ping advanced the next probe. */
@@ -125,7 +125,7 @@ export class Prober {
     this.#nackOverdue(now);
     const probe = this.#probe;
     if (probe !== undefined) {
-      if (probe.stage === "direct" && now >= probe.pingEndsAt) this.#widen(probe);
+      if (probe.stage === "direct" && now >= probe.pingEndsAt) this.#probeIndirectly(probe);
       if (now >= probe.endsAt) this.#conclude(probe, now);
     }
     if (this.#probe === undefined && isProbing && now >= this.#nextAt) this.#begin(now);
@@ -139,7 +139,7 @@ export class Prober {
    * an occasional leap that aligns the members. On a slow network, members would otherwise keep speeding each
    * other up.
    */
-  hurry(wokenBy: NodeId, now: Instant): void {
+  alignNextProbe(wokenBy: NodeId, now: Instant): void {
     const { probeIntervalMs } = this.#options;
     const earlyMs = this.#nextAt - now;
     if (this.#probe !== undefined || earlyMs <= 0) return;
@@ -152,13 +152,13 @@ export class Prober {
   }
 
   /** Sends a ping outside a probe, so that a member considered dead can refute and rejoin. */
-  call(address: string, id: NodeId, now: Instant): void {
+  pingWithoutProbe(address: string, id: NodeId, now: Instant): void {
     this.#ping(address, id, now);
   }
 
   /** Handles an ack. `from` is the probed member, or the relay that forwarded its ack. */
   onAck(sequence: number, from: NodeId, now: Instant): void {
-    this.#parts.roundTrips.answered(from, sequence, now);
+    this.#parts.roundTrips.onAck(from, sequence, now);
     const relay = this.#relays.get(sequence);
     if (relay !== undefined) {
       this.#relays.delete(sequence);
@@ -167,7 +167,7 @@ export class Prober {
         sequence: relay.askerSequence,
       });
     } else if (this.#probe?.sequence === sequence) this.#succeed(this.#probe, from);
-    else if (this.#passedOn?.sequence === sequence && this.#passedOn.id === from) this.#reached(from);
+    else if (this.#lastIndirect?.sequence === sequence && this.#lastIndirect.id === from) this.#reached(from);
   }
 
   onNack(sequence: number): void {
@@ -237,17 +237,17 @@ export class Prober {
   /** Returns the ping's sequence number. */
   #ping(address: string, id: NodeId, now: Instant): number {
     const sequence = this.#nextSequence();
-    this.#parts.roundTrips.pinged(id, sequence, now);
+    this.#parts.roundTrips.onPing(id, sequence, now);
     this.#parts.mailer.send(address, id, { kind: "ping", target: id, sequence });
     return sequence;
   }
 
-  #widen(probe: Probe): void {
+  #probeIndirectly(probe: Probe): void {
     const { view, outbox, mailer, roundTrips } = this.#parts;
     probe.stage = "indirect";
     const target = view.get(probe.id)?.record;
     if (target === undefined) return;
-    const relays = view.draw(
+    const relays = view.sample(
       this.#options.indirectProbes,
       ({ record }) => record.status === "alive" && record.id !== probe.id,
     );
@@ -292,7 +292,7 @@ export class Prober {
     const { view, awareness, outbox } = this.#parts;
     const { id } = probe;
     if (from === id) this.#reached(id);
-    else this.#passedOn = probe;
+    else this.#lastIndirect = probe;
     this.#probe = undefined;
     awareness.adjust(-1);
     const member = view.get(id);

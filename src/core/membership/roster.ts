@@ -18,7 +18,7 @@ import type { MembershipOptions } from "./options.ts";
 import type { FullState, Outbox, Sender, SuspicionReason, Update } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";
 import { reasonOf, Suspicion } from "./suspicion.ts";
-import { suspicionTimeoutMs, type SuspicionSpan } from "./timing.ts";
+import { suspicionTimeoutMs, type SuspicionBounds } from "./timing.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
 export interface RosterParts {
@@ -46,7 +46,7 @@ export class Roster {
   readonly #options: MembershipOptions;
   readonly #suspects = new Set<NodeId>();
   readonly #gone = new Set<NodeId>();
-  readonly #shutOut = new Set<NodeId>();
+  readonly #ban = new Set<NodeId>();
   #self: MemberRecord;
   #hasTurnover = false;
 
@@ -72,23 +72,23 @@ export class Roster {
   }
 
   /** Returns whether any member joined, returned, refuted, died or left since the last call. */
-  takeTurnover(): boolean {
+  takeChurnFlag(): boolean {
     const had = this.#hasTurnover;
     this.#hasTurnover = false;
     return had;
   }
 
   announceMeta(meta: MemberMeta): void {
-    this.#raise({ meta });
+    this.#bumpIncarnation({ meta });
   }
 
   announceAddresses(addresses: readonly string[]): void {
-    this.#raise({ addresses });
+    this.#bumpIncarnation({ addresses });
   }
 
   /** Announces that this node is alive again after leaving. */
   announceReturn(): void {
-    this.#raise({ status: "alive" });
+    this.#bumpIncarnation({ status: "alive" });
   }
 
   announceLeave(): void {
@@ -96,14 +96,14 @@ export class Roster {
     this.#parts.queue.push({ kind: "left", id: this.#self.id, incarnation: this.#self.incarnation });
   }
 
-  isShutOut(id: NodeId): boolean {
-    return this.#shutOut.has(id);
+  isBanned(id: NodeId): boolean {
+    return this.#ban.has(id);
   }
 
   /** M11: bans a member. The member is marked as left, and no gossip can revive it. */
-  shutOut(id: NodeId, now: Instant): void {
-    if (id === this.#self.id || this.#shutOut.has(id)) return;
-    this.#shutOut.add(id);
+  ban(id: NodeId, now: Instant): void {
+    if (id === this.#self.id || this.#ban.has(id)) return;
+    this.#ban.add(id);
     this.#parts.lost.drop(id);
     const member = this.#parts.view.get(id);
     if (member !== undefined && member.record.status !== "left")
@@ -112,10 +112,10 @@ export class Roster {
 
   /** Merges one gossiped update. Returns true if it revived a dead or left member. */
   apply(update: Update, now: Instant): boolean {
-    if (this.#shutOut.has(update.kind === "alive" ? update.record.id : update.id)) return false;
+    if (this.#ban.has(update.kind === "alive" ? update.record.id : update.id)) return false;
     if (update.kind === "alive") {
       if (update.record.id !== this.#self.id) return this.#applyAlive(update.record, now);
-      this.#hearOfSelf(update.record);
+      this.#handleOwnRecord(update.record);
       return false;
     }
     if (update.id === this.#self.id) {
@@ -126,7 +126,7 @@ export class Roster {
     if (member === undefined || update.incarnation < member.record.incarnation) return false;
     if (!isPresent(member)) return false;
     if (update.kind === "suspect") this.#applySuspect(member, update, now);
-    else if (update.kind === "dead") this.#hearOfDeath(member, update, now);
+    else if (update.kind === "dead") this.#handleReportedDeath(member, update, now);
     else this.#applyLeft(member, update.incarnation, now);
     return false;
   }
@@ -138,9 +138,9 @@ export class Roster {
   applyState(state: FullState, now: Instant): Notice[] {
     const notices: Notice[] = [];
     for (const { record, evidence, goneForMs } of state.members) {
-      if (this.#shutOut.has(record.id)) continue;
+      if (this.#ban.has(record.id)) continue;
       if (record.id === this.#self.id) {
-        this.#hearOfSelf(record);
+        this.#handleOwnRecord(record);
         continue;
       }
       const known = this.#parts.view.get(record.id);
@@ -182,10 +182,10 @@ export class Roster {
       this.#suspect(member, { ...facts, evidence: reason === "timeout" ? 0 : 1 }, now);
       return;
     }
-    const outcome = member.suspicion.observe(this.#self.id, reason, now);
+    const outcome = member.suspicion.recordLocal(this.#self.id, reason, now);
     if (outcome === "known") return;
     this.#parts.queue.push({ ...facts, evidence: member.suspicion.evidence });
-    if (outcome === "changed") this.#tellSuspicion(member, this.#self.id);
+    if (outcome === "changed") this.#emitSuspicion(member, this.#self.id);
   }
 
   /**
@@ -219,14 +219,14 @@ export class Roster {
       view.remove(id);
       this.#parts.queue.drop(id);
       this.#parts.outbox.event({ kind: "member-forgotten", member: member.record });
-      if (member.record.status === "dead") this.lose(id, member.record.addresses[0] ?? "", now);
+      if (member.record.status === "dead") this.markLost(id, member.record.addresses[0] ?? "", now);
     }
   }
 
   /** Adds a member to the lost members, which are pinged periodically in case they are still alive. */
-  lose(id: NodeId, address: string, now: Instant): void {
+  markLost(id: NodeId, address: string, now: Instant): void {
     const givenUp =
-      id === this.#self.id || this.#shutOut.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
+      id === this.#self.id || this.#ban.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
     if (givenUp !== undefined) this.#parts.outbox.event({ kind: "member-given-up", id: givenUp.id });
   }
 
@@ -292,10 +292,10 @@ export class Roster {
     if (member.suspicion === undefined || update.incarnation > member.record.incarnation) {
       this.#suspect(member, update, now);
     } else {
-      const outcome = member.suspicion.hear(update.accuser, update.evidence, now);
+      const outcome = member.suspicion.recordRemote(update.accuser, update.evidence, now);
       if (outcome === "known") return;
       this.#parts.queue.push(update);
-      if (outcome === "changed") this.#tellSuspicion(member, update.accuser);
+      if (outcome === "changed") this.#emitSuspicion(member, update.accuser);
     }
     // Unlike in SWIM, a few of the nodes that receive a suspicion probe the suspect immediately. The
     // suspicion is then confirmed or refuted within a period or two, at any fleet size.
@@ -306,7 +306,7 @@ export class Roster {
   }
 
   #suspect(member: Member, update: SuspectUpdate, now: Instant): void {
-    const settings = { span: this.#span(update.id), graceMs: this.#options.refusedGraceMs };
+    const settings = { span: this.#suspicionBounds(update.id), graceMs: this.#options.refusedGraceMs };
     member.suspicion = new Suspicion(settings, update, now);
     member.changedAt = now;
     this.#parts.view.setRecord(member, {
@@ -316,10 +316,10 @@ export class Roster {
     });
     this.#suspects.add(update.id);
     this.#parts.queue.push(update);
-    this.#tellSuspicion(member, update.accuser);
+    this.#emitSuspicion(member, update.accuser);
   }
 
-  #tellSuspicion(member: Member, accuser: NodeId): void {
+  #emitSuspicion(member: Member, accuser: NodeId): void {
     const isOwnProbe = accuser === this.#self.id;
     if (member.suspicion?.reason === "refused") {
       const graceMs = this.#options.refusedGraceMs;
@@ -332,7 +332,7 @@ export class Roster {
    * member for a while. An unexpected death may come from the other side of a partition that just healed, so
    * the member gets time to refute.
    */
-  #hearOfDeath(member: Member, update: DeadUpdate, now: Instant): void {
+  #handleReportedDeath(member: Member, update: DeadUpdate, now: Instant): void {
     const isShared =
       update.incarnation === member.record.incarnation && member.suspicion?.isYoung(now) === false;
     if (isShared) return this.#applyDead(member, update, now);
@@ -384,7 +384,7 @@ export class Roster {
       this.#parts.queue.push({ kind: "alive", record: this.#self });
       return;
     }
-    this.#raise({ incarnation: accusation.incarnation });
+    this.#bumpIncarnation({ incarnation: accusation.incarnation });
     this.#parts.awareness.adjust(1);
     const accuser = accusation.kind === "left" ? undefined : accusation.accuser;
     this.#parts.outbox.event({ kind: "self-refuted", incarnation: this.#self.incarnation, accuser });
@@ -393,7 +393,7 @@ export class Roster {
   /**
    * Handles another member's record of this node. An earlier agent run may have reached a higher incarnation.
    */
-  #hearOfSelf(record: MemberRecord): void {
+  #handleOwnRecord(record: MemberRecord): void {
     const { incarnation, status } = this.#self;
     if (status !== "alive" || record.incarnation < incarnation) return;
     const { addresses } = record;
@@ -401,7 +401,7 @@ export class Roster {
       this.#parts.outbox.event({ kind: "self-elsewhere", addresses });
     if (record.status === "alive") {
       if (record.incarnation > incarnation || !isSameContent(record, this.#self)) {
-        this.#raise({ incarnation: record.incarnation });
+        this.#bumpIncarnation({ incarnation: record.incarnation });
       }
       return;
     }
@@ -417,13 +417,15 @@ export class Roster {
    * Sets the incarnation to one more than the greater of the current and the given one, and gossips the new
    * record.
    */
-  #raise(change: Partial<Pick<MemberRecord, "addresses" | "meta" | "status" | "incarnation">>): void {
+  #bumpIncarnation(
+    change: Partial<Pick<MemberRecord, "addresses" | "meta" | "status" | "incarnation">>,
+  ): void {
     const incarnation = Math.max(this.#self.incarnation, change.incarnation ?? 0) + 1;
     this.#self = { ...this.#self, ...change, incarnation };
     this.#parts.queue.push({ kind: "alive", record: this.#self });
   }
 
-  #span(id: NodeId): SuspicionSpan {
+  #suspicionBounds(id: NodeId): SuspicionBounds {
     const { suspicionMult, probeTimeoutMs, suspicionMaxFactor, suspicionConfirmations } = this.#options;
     const n = this.#parts.view.presentCount + 1;
     const minMs = suspicionTimeoutMs(suspicionMult, n, probeTimeoutMs);

@@ -19,7 +19,7 @@ const FIRST_GUESS_MS = 200;
  * Decay factor of the estimate. A long RTT is remembered for a while, because on a jittery link the next may
  * be long too.
  */
-const KEPT_SHARE = 0.9;
+const DECAY_FACTOR = 0.9;
 
 export class RoundTrips {
   readonly #view: View;
@@ -30,21 +30,21 @@ export class RoundTrips {
     this.#pingTimeoutMs = pingTimeoutMs;
   }
 
-  pinged(id: NodeId, sequence: number, now: Instant): void {
+  onPing(id: NodeId, sequence: number, now: Instant): void {
     const member = this.#view.get(id);
     if (member === undefined) return;
     if (member.timed === undefined || now - member.timed.sentAt > ROUND_TRIP_MAX_MS)
       member.timed = { sequence, sentAt: now };
   }
 
-  answered(id: NodeId, sequence: number, now: Instant): void {
+  onAck(id: NodeId, sequence: number, now: Instant): void {
     const member = this.#view.get(id);
     if (member?.timed?.sequence !== sequence) return;
     const lastMs = now - member.timed.sentAt;
     delete member.timed;
     if (lastMs > ROUND_TRIP_MAX_MS) return;
     const before = member.roundTrip;
-    const keptMs = (before?.provenMs ?? 0) * KEPT_SHARE;
+    const keptMs = (before?.provenMs ?? 0) * DECAY_FACTOR;
     member.roundTrip =
       before === undefined
         ? { lastMs }

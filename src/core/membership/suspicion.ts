@@ -14,7 +14,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { SuspicionReason } from "./protocol.ts";
-import { suspicionDurationMs, type SuspicionSpan } from "./timing.ts";
+import { suspicionDurationMs, type SuspicionBounds } from "./timing.ts";
 
 /** Decodes an evidence stamp. */
 export function reasonOf(evidence: number): SuspicionReason {
@@ -28,7 +28,7 @@ const ACCUSERS_MAX = 16;
 export type EvidenceOutcome = "changed" | "confirmed" | "known";
 
 export class Suspicion {
-  readonly #span: SuspicionSpan;
+  readonly #span: SuspicionBounds;
   readonly #graceMs: number;
   readonly #since: Instant;
   readonly #accusers = new Set<NodeId>();
@@ -40,7 +40,7 @@ export class Suspicion {
   #pausedMs = 0;
 
   constructor(
-    settings: { readonly span: SuspicionSpan; readonly graceMs: number },
+    settings: { readonly span: SuspicionBounds; readonly graceMs: number },
     first: { readonly accuser: NodeId; readonly evidence: number },
     now: Instant,
   ) {
@@ -86,7 +86,7 @@ export class Suspicion {
   }
 
   /** Records the result of another member's probe. */
-  hear(accuser: NodeId, evidence: number, now: Instant): EvidenceOutcome {
+  recordRemote(accuser: NodeId, evidence: number, now: Instant): EvidenceOutcome {
     if (evidence === this.#evidence) {
       this.#evidenceHeard = Math.max(this.#evidenceHeard, evidence);
       return this.#confirm(accuser);
@@ -100,7 +100,7 @@ export class Suspicion {
   }
 
   /** Records the result of a local probe. */
-  observe(self: NodeId, reason: SuspicionReason, now: Instant): EvidenceOutcome {
+  recordLocal(self: NodeId, reason: SuspicionReason, now: Instant): EvidenceOutcome {
     const heard = this.#evidenceHeard;
     const evidence = reasonOf(heard) === reason ? heard : heard + 1;
     if (evidence === this.#evidence) return this.#confirm(self);

@@ -15,7 +15,7 @@ export function suspicionTimeoutMs(mult: number, n: number, intervalMs: number):
  * The bounds of a suspicion timeout, and the number of confirmations that reduce it from the maximum to the
  * minimum.
  */
-export interface SuspicionSpan {
+export interface SuspicionBounds {
   readonly minMs: number;
   readonly maxMs: number;
   /** 0 when the fleet is too small to confirm; the suspicion then lasts minMs. */
@@ -26,14 +26,18 @@ export interface SuspicionSpan {
  * Returns the total suspicion timeout after `confirmations` independent confirmations. The timeout falls
  * logarithmically from the maximum to the minimum (Lifeguard 4.2).
  */
-export function suspicionDurationMs(span: SuspicionSpan, confirmations: number): number {
+export function suspicionDurationMs(span: SuspicionBounds, confirmations: number): number {
   if (span.confirmationsWanted < 1) return span.minMs;
   const share = Math.log(confirmations + 1) / Math.log(span.confirmationsWanted + 1);
   return Math.max(span.minMs, Math.floor(span.maxMs - share * (span.maxMs - span.minMs)));
 }
 
 /** Returns the time left until a suspicion times out, negative if it is overdue. */
-export function remainingSuspicionMs(span: SuspicionSpan, confirmations: number, elapsedMs: number): number {
+export function remainingSuspicionMs(
+  span: SuspicionBounds,
+  confirmations: number,
+  elapsedMs: number,
+): number {
   return suspicionDurationMs(span, confirmations) - elapsedMs;
 }
 

@@ -109,7 +109,7 @@ export class View {
   }
 
   /** Returns a random sample of up to `count` distinct members that satisfy `accepts`. */
-  draw(count: number, accepts: (member: Member) => boolean): Member[] {
+  sample(count: number, accepts: (member: Member) => boolean): Member[] {
     const candidates = [...this.#members.values()].filter(accepts);
     return shuffled(candidates, this.#rng).slice(0, count);
   }

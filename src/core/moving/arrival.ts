@@ -3,7 +3,7 @@ import type { Move } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { retryMs } from "./departure.ts";
 import type { ArrivalStep } from "./ledger.ts";
-import type { Standing, StepResult } from "./messages.ts";
+import type { NodeStatusOf, StepResult } from "./messages.ts";
 
 export interface Arrival {
   readonly move: Move;
@@ -13,10 +13,10 @@ export interface Arrival {
 }
 
 /** Interval at which the target polls the source. */
-export const askMs = 5_000;
+export const pollIntervalMs = 5_000;
 
 /** Returns true once the target has accepted the data. This is the commit point of a move. */
-export function isTaken({ step }: Arrival): boolean {
+export function isAccepted({ step }: Arrival): boolean {
   return step === "install" || step === "tell" || step === "outlast";
 }
 
@@ -24,7 +24,7 @@ export function isTaken({ step }: Arrival): boolean {
 export function arrivalAfter(
   arrival: Arrival,
   result: StepResult,
-  standing: Standing,
+  standing: NodeStatusOf,
   now: Instant,
 ): Arrival | undefined {
   const next = (step: ArrivalStep, afterMs = 0): Arrival => ({ ...arrival, step, dueAt: now + afterMs });
@@ -32,15 +32,15 @@ export function arrivalAfter(
   const isDone = result.kind === "done";
   switch (arrival.step) {
     case "expect":
-      return isDone || source !== "up" ? next("drop") : next("expect", askMs);
+      return isDone || source !== "up" ? next("drop") : next("expect", pollIntervalMs);
     case "install":
       return isDone ? next("tell") : next("install", retryMs);
     case "tell":
-      return isDone ? next("outlast", askMs) : next("tell", retryMs);
+      return isDone ? next("outlast", pollIntervalMs) : next("tell", retryMs);
     // A source that missed the decision will ask again, and must get the same response.
     case "outlast":
-      return isDone || source === "forgotten" ? undefined : next("outlast", askMs);
+      return isDone || source === "forgotten" ? undefined : next("outlast", pollIntervalMs);
     case "drop":
-      return isDone ? undefined : next("drop", askMs);
+      return isDone ? undefined : next("drop", pollIntervalMs);
   }
 }

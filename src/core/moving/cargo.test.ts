@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { volumeLabel, type MoveRequest } from "../../model/move.ts";
 import { singleContainer, type VolumeMount } from "../../model/template.ts";
-import { moveSetOf, type Mover } from "./cargo.ts";
+import { moveSetOf, type MovableDeployment } from "./cargo.ts";
 
 const namespace = "shop";
 
@@ -9,7 +9,7 @@ function mover(
   name: string,
   homes: readonly string[],
   mounts: Readonly<Record<string, Partial<VolumeMount>>>,
-): Mover {
+): MovableDeployment {
   const all = Object.entries(mounts).map(([volume, more]): VolumeMount => ({
     kind: "volume",
     volume,
@@ -22,7 +22,11 @@ function mover(
   return { id: name, namespace, name, spec, replicas: [], homes: placed };
 }
 
-function moved(request: Partial<MoveRequest>, labels: readonly string[], ...deployments: readonly Mover[]) {
+function moved(
+  request: Partial<MoveRequest>,
+  labels: readonly string[],
+  ...deployments: readonly MovableDeployment[]
+) {
   const stored = labels.map((label) => {
     const [name = "", volume] = label.split("/");
     const owner = { deployment: name, namespace };
@@ -40,7 +44,8 @@ test("replicas that share a volume on the node move together, with unmounted vol
 
 test("a replica with its own volumes moves alone, and an outdated copy of another slot stays", () => {
   const all = ["db/data.0", "db/data.1", "db/data.2"];
-  const db = (...homes: readonly string[]): Mover => mover("db", homes, { data: { perReplica: true } });
+  const db = (...homes: readonly string[]): MovableDeployment =>
+    mover("db", homes, { data: { perReplica: true } });
   expect(moved({ name: "db", replica: 2 }, all, db("n1", "n2", "n1"))).toEqual(["db/data.2", "db 2"]);
   expect(moved({ name: "db", replica: 0 }, all, db("n1", "n2"))).toEqual(["db/data.0", "db/data.2", "db 0"]);
 });

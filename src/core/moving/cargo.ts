@@ -7,14 +7,17 @@ import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/mov
 import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
-export type Mover = Pick<DeploymentView, "id" | "namespace" | "name" | "spec" | "homes" | "replicas">;
+export type MovableDeployment = Pick<
+  DeploymentView,
+  "id" | "namespace" | "name" | "spec" | "homes" | "replicas"
+>;
 
 export interface Holdings {
   readonly node: NodeId;
   /** All volumes on the node. */
   readonly stored: readonly MoveSetVolume[];
   /** The deployments in the request's namespace. */
-  readonly deployments: readonly Mover[];
+  readonly deployments: readonly MovableDeployment[];
 }
 
 export function moveSetOf(
@@ -38,16 +41,17 @@ export function moveSetOf(
   );
   const parties = [...movers].map((one): Party => {
     const all = slotsOn(one, node);
-    const slots = replica !== undefined && areApart(one) ? all.filter((slot) => slot === replica) : all;
+    const slots =
+      replica !== undefined && hasSeparateData(one) ? all.filter((slot) => slot === replica) : all;
     const own = here.filter(({ owner }) => owner.deployment === one.id);
-    volumes.push(...own.filter((each) => goesWith(each.volume, one, slots, slots.length === all.length)));
+    volumes.push(...own.filter((each) => movesWith(each.volume, one, slots, slots.length === all.length)));
     return { deployment: one.id, namespace, name: one.name, slots };
   });
   return { volumes, parties };
 }
 
 /** Returns the slots that have data on the node, or are about to. */
-function slotsOn({ homes = [], replicas }: Mover, node: NodeId): readonly number[] {
+function slotsOn({ homes = [], replicas }: MovableDeployment, node: NodeId): readonly number[] {
   const beginning = replicas.filter(
     ({ replica, phase }) => phase !== "broken" && !homes.some((home) => home.replica === replica),
   );
@@ -56,7 +60,7 @@ function slotsOn({ homes = [], replicas }: Mover, node: NodeId): readonly number
 }
 
 /** Returns true if no two replicas of the deployment mount the same data. */
-function areApart({ spec }: Mover): boolean {
+function hasSeparateData({ spec }: MovableDeployment): boolean {
   return allVolumeMountsOf(spec.template).every(
     ({ cache, shared, perReplica }) => cache === true || (perReplica === true && shared !== true),
   );
@@ -66,7 +70,12 @@ function areApart({ spec }: Mover): boolean {
  * Returns true if the volume moves with these slots. A volume that the current version does not mount moves
  * with the last replica, because a rollback may need it.
  */
-function goesWith(volume: string, mover: Mover, slots: readonly number[], areAll: boolean): boolean {
+function movesWith(
+  volume: string,
+  mover: MovableDeployment,
+  slots: readonly number[],
+  areAll: boolean,
+): boolean {
   const [name, suffix] = volume.split(".");
   const mounts = allVolumeMountsOf(mover.spec.template).filter((mount) => mount.volume === name);
   if (mounts.length > 0 && mounts.every(({ cache }) => cache === true)) return false;

@@ -3,7 +3,7 @@ import { passWords } from "../../format/duration.ts";
 import type { Move, MoveStage } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { haveSameVolumes, type DepartureStep } from "./ledger.ts";
-import type { Standing, StepResult } from "./messages.ts";
+import type { NodeStatusOf, StepResult } from "./messages.ts";
 
 export interface Departure {
   readonly move: Move;
@@ -34,7 +34,7 @@ export function holdsVolumes({ step }: Departure): boolean {
   return ["stop", "last-pass", "decide", "set-aside", "let-go"].includes(step);
 }
 
-export function givenUp(departure: Departure, reason: string, now: Instant): Departure {
+export function aborted(departure: Departure, reason: string, now: Instant): Departure {
   return { ...departure, step: "undo", dueAt: now, reason };
 }
 
@@ -42,10 +42,10 @@ export function givenUp(departure: Departure, reason: string, now: Instant): Dep
  * Handles a lost target. If the target may already have accepted the data, the source waits until the fleet
  * forgets that node.
  */
-export function withTarget(departure: Departure, standing: Standing, now: Instant): Departure {
+export function withTarget(departure: Departure, standing: NodeStatusOf, now: Instant): Departure {
   const target = standing(departure.move.to);
   if (target !== "up" && isRevocable(departure))
-    return givenUp(departure, "the target node is unreachable", now);
+    return aborted(departure, "the target node is unreachable", now);
   // The target may have run the replicas in the meantime. Return their promises, so that their cohorts decide
   // whether the local data is still valid.
   if (target === "forgotten" && departure.step === "decide")
@@ -57,7 +57,7 @@ export function departureAfter(departure: Departure, result: StepResult, now: In
   const next = (step: Departure["step"]): Departure => ({ ...departure, step, dueAt: now });
   if (departure.step === "undo") return { ...departure, step: "over" };
   if (result.kind === "refused" || (result.kind === "failed" && isRevocable(departure)))
-    return givenUp(departure, result.reason, now);
+    return aborted(departure, result.reason, now);
   if (result.kind === "failed")
     return { ...departure, dueAt: now + retryMs, waiting: { since: now, reason: result.reason } };
   switch (departure.step) {
@@ -94,18 +94,18 @@ function afterPass(departure: Departure, tookMs: number, now: Instant): Departur
   if (isWorthAnother) return passed;
   if (tookMs <= withinMs) return { ...passed, step: "check" };
   const reason = `the last pass took ${passWords(tookMs)}, over the limit of ${passWords(withinMs)}`;
-  return givenUp(passed, reason, now);
+  return aborted(passed, reason, now);
 }
 
 function afterCheck(departure: Departure, result: StepResult, now: Instant): Departure {
   const { move, waiting } = departure;
   if (result.kind === "wait") {
     const since = waiting?.since ?? now;
-    if (now >= since + waitMaxMs) return givenUp(departure, `${result.reason}, for 10 minutes`, now);
+    if (now >= since + waitMaxMs) return aborted(departure, `${result.reason}, for 10 minutes`, now);
     return { ...departure, dueAt: now + retryMs, waiting: { since, reason: result.reason } };
   }
   if (result.kind !== "fit" || !haveSameVolumes(move.cargo, result.cargo))
-    return givenUp(departure, "the deployments' volumes changed during the move", now);
+    return aborted(departure, "the deployments' volumes changed during the move", now);
   // Copy again after a wait, because much may have been written in the meantime.
   const step = waiting === undefined ? "stop" : "pass";
   return { ...departure, move: { ...move, cargo: result.cargo }, step, dueAt: now, waiting: undefined };

@@ -32,7 +32,7 @@ export interface Forwarding {
   readonly epoch?: number;
 }
 
-export interface Ledger {
+export interface MoveRecords {
   readonly departures: readonly {
     readonly move: Move;
     readonly step: DepartureStep;
@@ -45,7 +45,7 @@ export interface Ledger {
   readonly forwardings: readonly Forwarding[];
 }
 
-export const emptyLedger: Ledger = { departures: [], arrivals: [], forwardings: [] };
+export const emptyMoveRecords: MoveRecords = { departures: [], arrivals: [], forwardings: [] };
 
 export const forwardingsMax = 4_096;
 

@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { Move } from "../../model/move.ts";
 import { stageOf } from "./departure.ts";
-import { emptyLedger, type Ledger } from "./ledger.ts";
+import { emptyMoveRecords, type MoveRecords } from "./ledger.ts";
 import { MovingMachine } from "./machine.ts";
-import type { MovingInput, Standing, Step, StepResult } from "./messages.ts";
+import type { MovingInput, NodeStatusOf, Step, StepResult } from "./messages.ts";
 
 const owner = { deployment: "db", namespace: "shop", name: "db" };
 const move: Move = {
@@ -15,7 +15,7 @@ const done: StepResult = { kind: "done" };
 
 class Node {
   machine: MovingMachine;
-  ledger: Ledger = emptyLedger;
+  ledger: MoveRecords = emptyMoveRecords;
   /** Steps that have been started. */
   steps: Step[] = [];
   readonly #pair: Pair;
@@ -47,7 +47,7 @@ type Fault = (pair: Pair) => StepResult | void;
 /** A source and a target with their disks, and a replica that writes on whichever node it may run. */
 class Pair {
   now = 0;
-  standing: ReturnType<Standing> = "up";
+  standing: ReturnType<NodeStatusOf> = "up";
   readonly source = new Node(this);
   readonly target = new Node(this);
   /** The number of rows in each copy. Undefined if that copy does not exist. */

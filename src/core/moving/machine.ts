@@ -4,10 +4,10 @@
  */
 import type { MoveSet, Move } from "../../model/move.ts";
 import type { Instant, Machine } from "../machine.ts";
-import { arrivalAfter, askMs, isTaken, type Arrival } from "./arrival.ts";
+import { arrivalAfter, pollIntervalMs, isAccepted, type Arrival } from "./arrival.ts";
 import {
   departureAfter,
-  givenUp,
+  aborted,
   holdsVolumes,
   isRevocable,
   retryMs,
@@ -15,28 +15,28 @@ import {
   type Departure,
 } from "./departure.ts";
 import {
-  emptyLedger,
+  emptyMoveRecords,
   forwardingsMax,
   forwardingsOf,
   shareVolumes,
   volumeKey,
   type Forwarding,
-  type Ledger,
+  type MoveRecords,
 } from "./ledger.ts";
-import type { MovingEffect, MovingInput, Standing } from "./messages.ts";
+import type { MovingEffect, MovingInput, NodeStatusOf } from "./messages.ts";
 
 /** Number of finished moves that are kept for status queries. */
 const overMax = 32;
 
 export class MovingMachine implements Machine<MovingInput, MovingEffect> {
-  readonly #standing: Standing;
+  readonly #standing: NodeStatusOf;
   readonly #departures = new Map<string, Departure>();
   readonly #arrivals = new Map<string, Arrival>();
   #forwardings: ReadonlyMap<string, Forwarding> = new Map();
-  #written = JSON.stringify(emptyLedger);
+  #written = JSON.stringify(emptyMoveRecords);
   #deadline: Instant | undefined;
 
-  constructor(standing: Standing) {
+  constructor(standing: NodeStatusOf) {
     this.#standing = standing;
   }
 
@@ -92,7 +92,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
       case "cancel": {
         const departure = this.#departures.get(input.id);
         if (departure !== undefined && isRevocable(departure))
-          this.#departures.set(input.id, givenUp(departure, input.reason, now));
+          this.#departures.set(input.id, aborted(departure, input.reason, now));
         return;
       }
       case "expect": {
@@ -103,7 +103,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
           if (earlier.from === move.from && shareVolumes(earlier.cargo, move.cargo))
             this.#apply({ kind: "drop", id: earlier.id }, now);
         if (this.moveOf(move.cargo) === undefined)
-          this.#arrivals.set(move.id, { move, step: "expect", dueAt: now + askMs });
+          this.#arrivals.set(move.id, { move, step: "expect", dueAt: now + pollIntervalMs });
         return;
       }
       case "take": {
@@ -126,14 +126,14 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
     }
   }
 
-  #start(ledger: Ledger, now: Instant): void {
+  #start(ledger: MoveRecords, now: Instant): void {
     this.#written = JSON.stringify(ledger);
     this.#forwardings = new Map(ledger.forwardings.map((one) => [one.key, one]));
     for (const one of ledger.arrivals) this.#arrivals.set(one.move.id, { ...one, dueAt: now });
     for (const one of ledger.departures) {
       const departure = { ...one, dueAt: now, passes: [] };
       const reason = "the source node's agent restarted";
-      this.#departures.set(one.move.id, isRevocable(departure) ? givenUp(departure, reason, now) : departure);
+      this.#departures.set(one.move.id, isRevocable(departure) ? aborted(departure, reason, now) : departure);
     }
   }
 
@@ -166,7 +166,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
    * stored as `prepare`, so that stopping the replicas does not wait for a disk write.
    */
   #persist(): readonly MovingEffect[] {
-    const ledger: Ledger = {
+    const ledger: MoveRecords = {
       departures: [...this.#departures.values()].flatMap((one) => {
         const { move, step, reason } = one;
         if (step === "over") return [];
@@ -176,7 +176,7 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
           ...(reason === undefined ? {} : { reason }),
         };
       }),
-      arrivals: [...this.#arrivals.values()].filter(isTaken).map(({ move, step }) => ({ move, step })),
+      arrivals: [...this.#arrivals.values()].filter(isAccepted).map(({ move, step }) => ({ move, step })),
       forwardings: [...this.#forwardings.values()],
     };
     const text = JSON.stringify(ledger);

@@ -1,7 +1,7 @@
 /** Inputs and effects of the moving machine. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, Move } from "../../model/move.ts";
-import type { ArrivalStep, DepartureStep, Ledger } from "./ledger.ts";
+import type { ArrivalStep, DepartureStep, MoveRecords } from "./ledger.ts";
 
 export type Step = DepartureStep | ArrivalStep;
 
@@ -23,7 +23,7 @@ export type StepResult =
   | { readonly kind: "refused"; readonly reason: string };
 
 export type MovingInput =
-  | { readonly kind: "start"; readonly ledger: Ledger }
+  | { readonly kind: "start"; readonly ledger: MoveRecords }
   /** Start a move with this node as the source. Ignored while another move includes one of the volumes. */
   | { readonly kind: "depart"; readonly move: Move; readonly withinMs?: number }
   /** Abort a move. Ignored once it has reached `decide`. */
@@ -45,7 +45,7 @@ export type MovingInput =
   | { readonly kind: "timeout" };
 
 export type MovingEffect =
-  | { readonly kind: "persist"; readonly ledger: Ledger }
+  | { readonly kind: "persist"; readonly ledger: MoveRecords }
   /**
    * Run a step. The result is `stepped`. Each step must be idempotent, and supersedes the move's earlier
    * steps.
@@ -53,4 +53,4 @@ export type MovingEffect =
   | { readonly kind: "step"; readonly step: Step; readonly move: Move; readonly reason?: string };
 
 /** Returns a node's status according to membership and the keyring. */
-export type Standing = (node: NodeId) => "up" | "away" | "forgotten";
+export type NodeStatusOf = (node: NodeId) => "up" | "away" | "forgotten";

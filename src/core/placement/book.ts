@@ -30,7 +30,7 @@ export interface PromiseRow extends PortNeeds {
 }
 
 /** Capacity that is reserved for a promise until the replicas that it preempted have stopped. */
-export interface KeptRoom {
+export interface KeptCapacity {
   readonly promise: PromiseId;
   readonly resources: Resources;
 }
@@ -44,7 +44,7 @@ export interface PromiseTableSummary {
   readonly capacity: Resources;
   readonly lines: readonly PromiseRow[];
   /** Capacity reserved for pending preemptions, if any. */
-  readonly kept?: readonly KeptRoom[];
+  readonly kept?: readonly KeptCapacity[];
   /**
    * Whether a published port forwards to all replicas of its deployment, so that several of them can share
    * this node.
@@ -74,7 +74,7 @@ export const promisesMax = 500;
  */
 export function freeOf({ capacity, lines, kept = [] }: PromiseTableSummary, promise?: PromiseId): Resources {
   let { cpuMillis, memoryBytes } = capacity;
-  for (const { resources } of [...lines, ...kept.filter((room) => room.promise !== promise)]) {
+  for (const { resources } of [...lines, ...kept.filter((reserved) => reserved.promise !== promise)]) {
     cpuMillis -= resources.cpuMillis;
     memoryBytes -= resources.memoryBytes;
   }
@@ -98,9 +98,9 @@ export function portsInUse(
   { deployment, holdsPorts }: Pick<PortNeeds, "holdsPorts"> & { readonly deployment: DeploymentId },
 ): TakenPort[] {
   const inUse = [...table.takenPorts];
-  const isLed = table.sharesPorts && holdsPorts !== true;
+  const isForwarded = table.sharesPorts && holdsPorts !== true;
   for (const line of table.lines)
-    if (!isLed || line.holdsPorts === true || line.deployment !== deployment)
+    if (!isForwarded || line.holdsPorts === true || line.deployment !== deployment)
       for (const port of line.ports)
         if (isFixed(port.published)) inUse.push({ ...placeOf(port), holder: line.holder });
   return inUse;

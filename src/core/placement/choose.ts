@@ -23,7 +23,7 @@ export interface Sample {
 export type HeldInZones = ReadonlyMap<string | undefined, number>;
 
 /** Maximum number of nodes to query in one round. */
-export const askedMax = 500;
+export const queriedMax = 500;
 
 /**
  * Chooses the nodes to query: a random sample of twice the count plus three. Choosing among a few random
@@ -44,11 +44,11 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
       misfit(place, site) === undefined && resourceRefusal(site.id, site.free, resources) === undefined;
     (fits ? likely : unlikely).push(site.id);
   }
-  const firstSize = Math.min(2 * request.count + 3, askedMax);
+  const firstSize = Math.min(2 * request.count + 3, queriedMax);
   // If few nodes appear to fit, query the others too. The hints may be stale, and the user should see the
   // nodes' own reasons.
   const pool = [...likely, ...unlikely];
-  return { first: pool.slice(0, firstSize), rest: pool.slice(firstSize, askedMax) };
+  return { first: pool.slice(0, firstSize), rest: pool.slice(firstSize, queriedMax) };
 }
 
 /**

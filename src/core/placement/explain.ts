@@ -78,8 +78,8 @@ function roomWords(group: readonly Refusal[]): string {
 }
 
 /** Joins the first few distinct texts, and counts the rest. */
-function named(words: readonly string[]): string {
-  const all = [...new Set(words)].sort();
+function named(texts: readonly string[]): string {
+  const all = [...new Set(texts)].sort();
   const more = all.length - detailsMax;
   const first = all.slice(0, detailsMax).join("; ");
   return more > 0 ? `${first}; and ${more} more` : first;

@@ -153,8 +153,8 @@ function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): numb
   slots = Math.min(slots, mostPerNode(need.place, need.name ?? "") - heldOf(table, need));
   if (cpuMillis > 0) slots = Math.min(slots, Math.floor(free.cpuMillis / cpuMillis));
   if (memoryBytes > 0) slots = Math.min(slots, Math.floor(free.memoryBytes / memoryBytes));
-  const isLed = table.sharesPorts || need.ports.every((port) => !isFixed(port.published));
-  if (!isLed || need.holdsPorts === true) slots = Math.min(slots, 1);
+  const isForwarded = table.sharesPorts || need.ports.every((port) => !isFixed(port.published));
+  if (!isForwarded || need.holdsPorts === true) slots = Math.min(slots, 1);
   return slots;
 }
 
@@ -212,13 +212,13 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
       };
   }
   // A second replica would bind the same host ports, including undeclared ones.
-  const twin = table.lines.find((line) => line.holdsPorts === true && line.deployment === need.deployment);
-  return need.holdsPorts === true && twin !== undefined
+  const sibling = table.lines.find((line) => line.holdsPorts === true && line.deployment === need.deployment);
+  return need.holdsPorts === true && sibling !== undefined
     ? {
         node: table.node,
         reason: "port-taken",
         // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
-        detail: `${twin.holder} has ports of the machine for itself already`,
+        detail: `${sibling.holder} has ports of the machine for itself already`,
       }
     : undefined;
 }

@@ -91,7 +91,7 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     const own = lineages.indexOf(first.mark.lineage);
     if (reached[own]?.isGuess === true) return true;
     // The line before a recovery belongs to the previous lineage.
-    const isOfFounding = first.event.kind === "founded" || isFounders(first.event, kept);
+    const isOfFounding = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
     const before = lineages[isOfFounding ? Math.max(0, own - 1) : own] ?? "";
     return first === all[0] && !isRead(before, first.mark.count - 1);
   }
@@ -118,7 +118,7 @@ function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: num
  * directory's spec. These lines have the timestamp of the deployment's creation, whose own lines have
  * different kinds.
  */
-function isFounders({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {
+function isRecoveryLine({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {
   const isFirst = (kind === "declared" && actor === "user") || kind === "steward" || kind === "awarded";
   return atMs === declaredMs && !isFirst;
 }
@@ -130,7 +130,9 @@ function isFounders({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHis
 function marked(kept: KeptHistory): readonly Line[] {
   const { lineages, lines, count, isEnded } = kept;
   const beginnings = lines.flatMap(({ kind }, place) =>
-    kind === "founded" ? lines.slice(0, place).findLastIndex((event) => !isFounders(event, kept)) + 1 : [],
+    kind === "founded"
+      ? lines.slice(0, place).findLastIndex((event) => !isRecoveryLine(event, kept)) + 1
+      : [],
   );
   let trail = "";
   return lines.map((event, place) => {

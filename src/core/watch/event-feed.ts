@@ -7,24 +7,28 @@ import type { Bookmark, Excerpt } from "../../model/bulletin.ts";
 import type { EventLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, markOf, parseBookmark } from "./bookmark.ts";
 import { lineageIn } from "./position.ts";
-import type { Sighting, HistoryRead, ReaderId, Wish } from "./protocol.ts";
-import type { Subject } from "./subject.ts";
+import type { MemberUpdate, HistoryRead, ReaderId, WatchSubscription } from "./protocol.ts";
+import type { WatchedDeployment } from "./subject.ts";
 
 /** Maximum number of concurrent history fetches per reader. */
 const readsMax = 16;
 
 export class EventFeed {
   readonly #reader: ReaderId;
-  readonly #wish: Wish;
+  readonly #request: WatchSubscription;
   readonly #bookmarks = new Map<DeploymentName, Bookmark>();
   readonly due = new Set<DeploymentName>();
   /** Histories for which no member has responded. They are retried at the next heartbeat. */
   readonly failed = new Set<DeploymentName>();
   readonly #reading = new Set<DeploymentName>();
 
-  constructor(reader: ReaderId, wish: Wish, have: readonly (readonly [DeploymentName, string])[]) {
+  constructor(
+    reader: ReaderId,
+    request: WatchSubscription,
+    have: readonly (readonly [DeploymentName, string])[],
+  ) {
     this.#reader = reader;
-    this.#wish = wish;
+    this.#request = request;
     for (const [name, version] of have) this.#bookmarks.set(name, parseBookmark(version));
   }
 
@@ -40,14 +44,14 @@ export class EventFeed {
    * Starts and returns the fetches that are due. `isFirst` means that the reader has not received `synced`
    * yet.
    */
-  reads(subjects: ReadonlyMap<DeploymentName, Subject>, isFirst: boolean): readonly HistoryRead[] {
+  reads(subjects: ReadonlyMap<DeploymentName, WatchedDeployment>, isFirst: boolean): readonly HistoryRead[] {
     const reads: HistoryRead[] = [];
     for (const name of this.due) {
       if (this.#reading.size >= readsMax) break;
       if (this.#reading.has(name)) continue;
       this.due.delete(name);
       const bookmark = this.#bookmarks.get(name) ?? [];
-      const sighting = unreadSighting(subjects.get(name)?.sightings ?? [], bookmark);
+      const sighting = unreadSighting(subjects.get(name)?.updates ?? [], bookmark);
       if (sighting === undefined) {
         this.failed.delete(name);
         continue;
@@ -61,10 +65,10 @@ export class EventFeed {
   }
 
   /** W5: applies the result of a fetch, and returns the lines to send. */
-  took(
+  applyExcerpt(
     read: HistoryRead,
     excerpt: Excerpt | undefined,
-    sightings: readonly Sighting[],
+    sightings: readonly MemberUpdate[],
   ): readonly EventLine[] {
     const { name: event } = read;
     this.#reading.delete(event);
@@ -78,10 +82,10 @@ export class EventFeed {
     this.due.add(event);
     const lines: EventLine[] = [];
     const last = read.bookmark.at(-1);
-    const isStillTold = sightings.some(
+    const isStillReported = sightings.some(
       ({ bulletin: statusUpdate }) => lineageIn(statusUpdate.group) === last?.lineage,
     );
-    const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillTold;
+    const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillReported;
     if (excerpt.hasGap || lacksEnd) lines.push({ event, missed: true });
     let bookmark = excerpt.passed.reduce(advanced, read.bookmark);
     if (excerpt.lines.length === 0) lines.push({ event, version: bookmarkText(bookmark) });
@@ -94,7 +98,7 @@ export class EventFeed {
   }
 
   /** Returns the final lines for a deleted deployment that has no member left to serve its history. */
-  ended(event: DeploymentName, { wasSighted }: Subject): readonly EventLine[] {
+  ended(event: DeploymentName, { wasSighted }: WatchedDeployment): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
     // A slow reader may not have started on this history at all.
     const lacksEnd = bookmark === undefined ? wasSighted && this.due.has(event) : !bookmark.at(-1)?.isEnd;
@@ -110,21 +114,21 @@ export class EventFeed {
    * Returns the `tail` for a history's first fetch. A new reader has missed nothing, and gets no lines of
    * deployments that were already deleted.
    */
-  #tailOf(name: DeploymentName, { bulletin: statusUpdate }: Sighting): number | undefined {
-    const { have, tail } = this.#wish;
+  #tailOf(name: DeploymentName, { bulletin: statusUpdate }: MemberUpdate): number | undefined {
+    const { have, tail } = this.#request;
     if (have.event !== undefined) return Object.hasOwn(have.event, name) ? undefined : tail;
     return statusUpdate.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
   }
 }
 
-function hasMore({ bulletin: statusUpdate }: Sighting, bookmark: Bookmark): boolean {
+function hasMore({ bulletin: statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
   return statusUpdate.historyCount > (markOf(bookmark, lineageIn(statusUpdate.group))?.count ?? 0);
 }
 
 /**
  * Returns the member to fetch from: the one with the most lines in the oldest lineage that has unread lines.
  */
-function unreadSighting(sightings: readonly Sighting[], bookmark: Bookmark): Sighting | undefined {
+function unreadSighting(sightings: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
   const unread = sightings.filter((one) => hasMore(one, bookmark));
   return (
     unread.findLast(({ bulletin: statusUpdate }) => statusUpdate.group === unread[0]?.bulletin.group) ??

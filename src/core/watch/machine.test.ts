@@ -4,7 +4,13 @@ import type { StatusUpdate } from "../../model/bulletin.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, excerptOf, parseBookmark, type KeptHistory } from "./bookmark.ts";
 import { WatchMachine } from "./machine.ts";
-import { watchTimes, type Finding, type HistoryRead, type WatchInput, type Wish } from "./protocol.ts";
+import {
+  watchTimes,
+  type DirectoryLookup,
+  type HistoryRead,
+  type WatchInput,
+  type WatchSubscription,
+} from "./protocol.ts";
 
 const name = "shop/web";
 const id = "0".repeat(32);
@@ -31,11 +37,16 @@ function statusUpdate({ lineage = a, status, ...given }: Given = {}): StatusUpda
   };
 }
 
-function charter(lineage: string, firstEpoch: number, isDeleted: boolean, isMajority = true): Finding {
+function charter(
+  lineage: string,
+  firstEpoch: number,
+  isDeleted: boolean,
+  isMajority = true,
+): DirectoryLookup {
   return { charter: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority };
 }
 
-const unknown: Finding = { charter: undefined, isMajority: true };
+const unknown: DirectoryLookup = { charter: undefined, isMajority: true };
 
 /**
  * A watch machine with one reader, a directory that responds immediately, and members that serve the
@@ -46,12 +57,12 @@ class Harness {
   #now = 0;
   #lines: WatchLine[] = [];
   isSlow = false;
-  finding: Finding = { charter: undefined, isMajority: false };
+  finding: DirectoryLookup = { charter: undefined, isMajority: false };
   readonly histories = new Map<string, KeptHistory>();
   readonly reads: HistoryRead[] = [];
   readonly asked: string[] = [];
 
-  constructor(wish: Partial<Wish> = {}) {
+  constructor(wish: Partial<WatchSubscription> = {}) {
     const usual = { kinds: ["deployment"], namespaces: undefined, have: {}, tail: undefined } as const;
     this.feed({ kind: "open", reader: 1, wish: { ...usual, ...wish } });
     this.feed({ kind: "census", names: [] });

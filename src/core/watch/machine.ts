@@ -15,10 +15,10 @@ import {
   type WatchInput,
 } from "./protocol.ts";
 import { Reader, type WatchState } from "./reader.ts";
-import { Subject } from "./subject.ts";
+import { WatchedDeployment } from "./subject.ts";
 
 /** Maximum number of concurrent directory lookups. */
-const asksMax = 32;
+const lookupsMax = 32;
 /**
  * Maximum number of lookups per heartbeat for names that only readers know. A reader can send any number of
  * such names.
@@ -29,7 +29,7 @@ type Input<Kind> = Extract<WatchInput, { readonly kind: Kind }>;
 
 export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   readonly #readers = new Map<ReaderId, Reader>();
-  readonly #subjects = new Map<DeploymentName, Subject>();
+  readonly #subjects = new Map<DeploymentName, WatchedDeployment>();
   readonly #names = new Map<DeploymentId, DeploymentName>();
   readonly #open = new Set<DeploymentName>();
   readonly #sources = new Map<NodeId, { readonly stage: SourceStage; readonly since: Instant }>();
@@ -37,7 +37,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   #effects: WatchEffect[] = [];
   #hasCensus = false;
   #haveNamesChanged = false;
-  #asks = 0;
+  #lookups = 0;
   #claims = 0;
   #sweepAt: Instant | undefined;
   #beatAt: Instant;
@@ -57,20 +57,20 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     if (input.kind === "timeout") this.#sweep(now, input.wallMs);
     else if (input.kind === "ready" || input.kind === "excerpt") this.#serve(input, now);
     else {
-      this.#learn(input, now);
+      this.#apply(input, now);
       this.#sweepAt = Math.min(this.#sweepAt ?? Infinity, now + watchTimes.sweepMs);
     }
     return this.#effects;
   }
 
-  #learn(input: Exclude<WatchInput, Input<"timeout" | "ready" | "excerpt">>, now: Instant): void {
+  #apply(input: Exclude<WatchInput, Input<"timeout" | "ready" | "excerpt">>, now: Instant): void {
     switch (input.kind) {
       case "open":
-        return this.#admit(new Reader(input.reader, input.wish, now), now);
+        return this.#addReader(new Reader(input.reader, input.wish, now), now);
       case "close":
-        return this.#dismiss(input.reader);
+        return this.#removeReader(input.reader);
       case "source":
-        return this.#hear(input, now);
+        return this.#receiveSource(input, now);
       case "source-lost":
         this.#sources.delete(input.node);
         for (const name of this.#subjects.keys())
@@ -85,7 +85,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
           });
         return;
       case "found":
-        this.#asks -= 1;
+        this.#lookups -= 1;
         if (!this.#subjects.has(input.name)) return;
         return this.#change(input.name, now, (subject) => subject.found(input.finding, now));
       case "nodes":
@@ -100,7 +100,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     }
   }
 
-  #admit(reader: Reader, now: Instant): void {
+  #addReader(reader: Reader, now: Instant): void {
     this.#readers.set(reader.id, reader);
     for (const name of reader.named) this.#change(name, now, () => false);
     for (const name of this.#subjects.keys()) reader.changed(name);
@@ -109,7 +109,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   /**
    * Removes a reader. Drops the state that no other reader needs, because it would not be kept up to date.
    */
-  #dismiss(reader: ReaderId): void {
+  #removeReader(reader: ReaderId): void {
     this.#readers.delete(reader);
     const others = [...this.#readers.values()];
     const isWanted = (kind: WatchKind): boolean => others.some((other) => other.wants(kind));
@@ -125,12 +125,12 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const known of [this.#subjects, this.#names, this.#open]) known.clear();
   }
 
-  #hear({ node, stage, bulletins: statusUpdates, withdrawn }: Input<"source">, now: Instant): void {
+  #receiveSource({ node, stage, bulletins: statusUpdates, withdrawn }: Input<"source">, now: Instant): void {
     this.#sources.set(node, { stage, since: this.#sources.get(node)?.since ?? now });
     for (const statusUpdate of statusUpdates) {
       const name = deploymentName(statusUpdate.is);
       this.#names.set(statusUpdate.is.id, name);
-      this.#change(name, now, (subject) => subject.sighted({ node, bulletin: statusUpdate }, now));
+      this.#change(name, now, (subject) => subject.receiveUpdate({ node, bulletin: statusUpdate }, now));
     }
     for (const group of withdrawn) {
       const name = this.#names.get(deploymentOf(group));
@@ -139,15 +139,15 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   /** Applies `change` to a deployment's state and notifies the readers, unless `change` returns false. */
-  #change(name: DeploymentName, now: Instant, change: (subject: Subject) => boolean | void): void {
-    const subject = this.#subjects.get(name) ?? new Subject(now);
+  #change(name: DeploymentName, now: Instant, change: (subject: WatchedDeployment) => boolean | void): void {
+    const subject = this.#subjects.get(name) ?? new WatchedDeployment(now);
     this.#subjects.set(name, subject);
     const existed = subject.exists;
-    const isNews = change(subject) !== false;
-    if (subject.isOpen) this.#open.add(name);
+    const hasChanged = change(subject) !== false;
+    if (subject.isUnconfirmed) this.#open.add(name);
     else this.#open.delete(name);
     if (subject.exists !== existed) this.#haveNamesChanged = true;
-    if (isNews) for (const reader of this.#readers.values()) reader.changed(name);
+    if (hasChanged) for (const reader of this.#readers.values()) reader.changed(name);
   }
 
   #serve(input: Input<"ready" | "excerpt">, now: Instant): void {
@@ -155,10 +155,10 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     if (reader === undefined) return;
     if (input.kind === "ready") reader.isWaiting = true;
     else {
-      const sightings = this.#subjects.get(input.read.name)?.sightings ?? [];
-      reader.fetched.push(...(reader.events?.took(input.read, input.excerpt, sightings) ?? []));
+      const sightings = this.#subjects.get(input.read.name)?.updates ?? [];
+      reader.fetched.push(...(reader.events?.applyExcerpt(input.read, input.excerpt, sightings) ?? []));
     }
-    this.#tell(reader, now);
+    this.#send(reader, now);
   }
 
   #sweep(now: Instant, wallMs: number): void {
@@ -176,9 +176,9 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const reader of readers) {
       if (!reader.isGathered && this.#hasGathered(reader, areSourcesHeard, now)) reader.gathered();
       reader.mayBeUnsureOtherwise = true;
-      this.#tell(reader, now);
+      this.#send(reader, now);
     }
-    if (areSourcesHeard) this.#ask(readers, now);
+    if (areSourcesHeard) this.#startLookups(readers, now);
     if (this.#haveNamesChanged) this.#effects.push({ kind: "names-changed" });
     this.#haveNamesChanged = false;
     const isGathering = readers.some(({ isGathered }) => !isGathered);
@@ -196,7 +196,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     return areSourcesHeard && this.#hasCensus && [...this.#open].every(wasAsked);
   }
 
-  #ask(readers: readonly Reader[], now: Instant): void {
+  #startLookups(readers: readonly Reader[], now: Instant): void {
     if (!readers.some(({ wantsDeployments }) => wantsDeployments)) return;
     const heldBack = readers.flatMap(({ states }) => [...(states?.heldBack ?? [])]);
     const isClaim = (name: DeploymentName): boolean => this.#subjects.get(name)?.isClaim === true;
@@ -204,11 +204,11 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       isClaim(name) ? "claimed" : "known",
     );
     for (const name of [...known, ...claimed]) {
-      if (this.#asks >= asksMax || (isClaim(name) && this.#claims >= claimsMax)) return;
+      if (this.#lookups >= lookupsMax || (isClaim(name) && this.#claims >= claimsMax)) return;
       const subject = this.#subjects.get(name);
-      if (subject?.beginsAsking(now) !== true) continue;
+      if (subject?.startLookup(now) !== true) continue;
       if (subject.isClaim) this.#claims += 1;
-      this.#asks += 1;
+      this.#lookups += 1;
       this.#effects.push({ kind: "ask", name });
     }
   }
@@ -229,7 +229,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
    * Sends a reader its next lines. W6: nothing is built or fetched until the reader has consumed its previous
    * lines.
    */
-  #tell(reader: Reader, now: Instant): void {
+  #send(reader: Reader, now: Instant): void {
     if (!reader.isWaiting) return;
     // Wait for the sources, so that a deleted deployment's last lines precede the first lines of its
     // successor.

@@ -50,7 +50,7 @@ export function comparePositions(a: Position, b: Position): number {
  * W3: returns true if the tombstone applies to this cohort. It never applies to a deployment that was created
  * later. `one` is undefined if the position is unknown.
  */
-export function isBuried(one: Origin | undefined, tombstone: Tombstone): boolean {
+export function isCoveredByTombstone(one: Origin | undefined, tombstone: Tombstone): boolean {
   if (one === undefined) return tombstone.isMajority;
   if (one.lineage === tombstone.lineage || one.firstEpoch < tombstone.firstEpoch) return true;
   return one.firstEpoch === tombstone.firstEpoch && tombstone.isMajority;

@@ -30,7 +30,7 @@ export const watchTimes = {
 
 export type ReaderId = number;
 
-export interface Wish {
+export interface WatchSubscription {
   readonly kinds: readonly WatchKind[];
   /** The namespaces to watch. Undefined means all. */
   readonly namespaces: readonly string[] | undefined;
@@ -39,13 +39,13 @@ export interface Wish {
 }
 
 /** A status update and the member that sent it. */
-export interface Sighting {
+export interface MemberUpdate {
   readonly node: NodeId;
   readonly bulletin: StatusUpdate;
 }
 
 /** The result of a directory lookup for one name. */
-export interface Finding {
+export interface DirectoryLookup {
   readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
   /** True if at least half of the directory nodes responded. */
   readonly isMajority: boolean;
@@ -69,7 +69,7 @@ export type SourceStage = "awaited" | "telling" | "whole";
 export interface HistoryRead {
   readonly reader: ReaderId;
   readonly name: DeploymentName;
-  readonly sighting: Sighting;
+  readonly sighting: MemberUpdate;
   readonly bookmark: Bookmark;
   readonly tail: number | undefined;
 }
@@ -77,7 +77,7 @@ export interface HistoryRead {
 export type WatchInput =
   /** Carries the wall clock for heartbeat lines. */
   | { readonly kind: "timeout"; readonly wallMs: number }
-  | { readonly kind: "open"; readonly reader: ReaderId; readonly wish: Wish }
+  | { readonly kind: "open"; readonly reader: ReaderId; readonly wish: WatchSubscription }
   /** The reader has consumed its previous lines and is waiting for more. */
   | { readonly kind: "ready"; readonly reader: ReaderId }
   | { readonly kind: "close"; readonly reader: ReaderId }
@@ -94,7 +94,7 @@ export type WatchInput =
   /** The deployments that the directory lists. */
   | { readonly kind: "census"; readonly names: readonly DeploymentName[] }
   /** The response to `ask`, sent exactly once. */
-  | { readonly kind: "found"; readonly name: DeploymentName; readonly finding: Finding }
+  | { readonly kind: "found"; readonly name: DeploymentName; readonly finding: DirectoryLookup }
   /** The response to `read`, sent exactly once. `excerpt` is undefined if the member did not respond. */
   | { readonly kind: "excerpt"; readonly read: HistoryRead; readonly excerpt: Excerpt | undefined }
   | { readonly kind: "nodes"; readonly listing: Listing<NodeView> }

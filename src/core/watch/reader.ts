@@ -6,16 +6,16 @@ import type { NodeView } from "../../model/views.ts";
 import type { Versions, WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Instant } from "../machine.ts";
 import { EventFeed } from "./event-feed.ts";
-import { namespaceIn, watchTimes, type Listing, type ReaderId, type Wish } from "./protocol.ts";
+import { namespaceIn, watchTimes, type Listing, type ReaderId, type WatchSubscription } from "./protocol.ts";
 import { StateFeed } from "./state-feed.ts";
-import type { Subject } from "./subject.ts";
+import type { WatchedDeployment } from "./subject.ts";
 
 /** Maximum number of deployment states in one batch. */
 const statesMax = 100;
 
 /** The state that the serving node knows. */
 export interface WatchState {
-  readonly subjects: ReadonlyMap<DeploymentName, Subject>;
+  readonly subjects: ReadonlyMap<DeploymentName, WatchedDeployment>;
   /** Deployments whose state is not confirmed by a leader's stream. */
   readonly open: ReadonlySet<DeploymentName>;
   readonly nodes: Listing<NodeView> | undefined;
@@ -44,24 +44,26 @@ export class Reader {
   #first: Set<DeploymentName> | undefined;
   /** The unsure names that were last sent. Undefined before `synced`. */
   #unsure: ReadonlySet<DeploymentName> | undefined;
-  readonly #wish: Wish;
+  readonly #request: WatchSubscription;
   readonly #nodes: Map<string, string>;
   readonly #namespaces: Map<string, string>;
-  #told: Pick<WatchState, "nodes" | "namespaces" | "usage">;
+  #sent: Pick<WatchState, "nodes" | "namespaces" | "usage">;
 
-  constructor(id: ReaderId, wish: Wish, now: Instant) {
+  constructor(id: ReaderId, request: WatchSubscription, now: Instant) {
     this.id = id;
-    this.#wish = wish;
+    this.#request = request;
     this.openedAt = now;
     const own = (kind: WatchKind, versions: Versions = {}) =>
       Object.entries(this.wants(kind) ? versions : {}).filter(([name]) => this.sees(namespaceIn(name)));
-    const [states, events] = [own("deployment", wish.have.deployment), own("event", wish.have.event)];
+    const [states, events] = [own("deployment", request.have.deployment), own("event", request.have.event)];
     this.states = this.wants("deployment") ? new StateFeed(states, now) : undefined;
-    this.events = this.wants("event") ? new EventFeed(id, wish, events) : undefined;
+    this.events = this.wants("event") ? new EventFeed(id, request, events) : undefined;
     this.named = [...states, ...events].map(([name]) => name);
-    this.#nodes = new Map(Object.entries(wish.have.node ?? {}));
-    this.#namespaces = new Map(Object.entries(wish.have.namespace ?? {}).filter(([name]) => this.sees(name)));
-    this.#told = { nodes: undefined, namespaces: undefined, usage: undefined };
+    this.#nodes = new Map(Object.entries(request.have.node ?? {}));
+    this.#namespaces = new Map(
+      Object.entries(request.have.namespace ?? {}).filter(([name]) => this.sees(name)),
+    );
+    this.#sent = { nodes: undefined, namespaces: undefined, usage: undefined };
   }
 
   get isSynced(): boolean {
@@ -77,12 +79,12 @@ export class Reader {
   }
 
   wants(kind: WatchKind): boolean {
-    return this.#wish.kinds.includes(kind);
+    return this.#request.kinds.includes(kind);
   }
 
   /** W7 */
   sees(namespace: string): boolean {
-    return this.#wish.namespaces?.includes(namespace) ?? true;
+    return this.#request.namespaces?.includes(namespace) ?? true;
   }
 
   has(name: DeploymentName): boolean {
@@ -101,7 +103,7 @@ export class Reader {
   }
 
   /** Queues the final lines for a deleted deployment that the node is about to forget. */
-  ended(name: DeploymentName, subject: Subject, now: Instant): void {
+  ended(name: DeploymentName, subject: WatchedDeployment, now: Instant): void {
     const line = this.states?.take(name, subject, now);
     if (line !== undefined) this.fetched.push(line);
     const isPending = this.states?.heldBack.has(name) === true || this.events?.isBusyWith(name) === true;
@@ -117,11 +119,11 @@ export class Reader {
   take(state: WatchState, now: Instant): readonly WatchLine[] {
     const lines = [...this.#listed(state), ...this.fetched.splice(0), ...this.#states(state, now)];
     const { usage } = state;
-    if (this.wants("usage") && usage !== undefined && usage !== this.#told.usage)
+    if (this.wants("usage") && usage !== undefined && usage !== this.#sent.usage)
       lines.push({ usage: this.#usageSeen(usage) });
-    this.#told = { nodes: state.nodes, namespaces: state.namespaces, usage };
+    this.#sent = { nodes: state.nodes, namespaces: state.namespaces, usage };
     // Send a deployment's state before removing its name from the unsure list.
-    if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isFirstTold()) {
+    if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isInitialStateSent()) {
       this.mayBeUnsureOtherwise = false;
       const unsure = this.#unsureNames(state, now);
       if (this.#unsure?.symmetricDifference(unsure).size !== 0)
@@ -133,7 +135,7 @@ export class Reader {
     return lines;
   }
 
-  #isFirstTold(): boolean {
+  #isInitialStateSent(): boolean {
     const { states, events } = this;
     for (const name of this.#first ?? []) {
       if (states?.due.has(name) === true || events?.due.has(name) === true) return false;
@@ -159,10 +161,10 @@ export class Reader {
     const unsure = new Set([...(this.states?.heldBack ?? []), ...(this.events?.failed ?? [])]);
     for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
-      if (subject?.unledSince === undefined || !this.sees(namespaceIn(name))) continue;
+      if (subject?.leaderlessSince === undefined || !this.sees(namespaceIn(name))) continue;
       // The first list has no grace period, because the reader may come from a node that had marked the name
       // as unsure.
-      const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.unledSince + watchTimes.graceMs;
+      const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.leaderlessSince + watchTimes.graceMs;
       if (isDue && (subject.exists || this.has(name))) unsure.add(name);
     }
     return unsure;
@@ -170,20 +172,21 @@ export class Reader {
 
   #listed({ nodes, namespaces, subjects }: WatchState): readonly WatchLine[] {
     const lines: WatchLine[] = [];
-    if (this.wants("node") && nodes !== undefined && nodes !== this.#told.nodes)
-      for (const [node, news] of differences(this.#nodes, nodes, () => true)) lines.push({ node, ...news });
-    if (this.wants("namespace") && namespaces !== undefined && namespaces !== this.#told.namespaces) {
+    if (this.wants("node") && nodes !== undefined && nodes !== this.#sent.nodes)
+      for (const [node, changes] of differences(this.#nodes, nodes, () => true))
+        lines.push({ node, ...changes });
+    if (this.wants("namespace") && namespaces !== undefined && namespaces !== this.#sent.namespaces) {
       const items = new Map([...namespaces.items].filter(([name]) => this.sees(name)));
       const isEmpty = (namespace: string): boolean =>
         ![...subjects].some(([name, { exists }]) => exists && namespaceIn(name) === namespace);
-      for (const [namespace, news] of differences(this.#namespaces, { ...namespaces, items }, isEmpty))
-        lines.push({ namespace, ...news });
+      for (const [namespace, changes] of differences(this.#namespaces, { ...namespaces, items }, isEmpty))
+        lines.push({ namespace, ...changes });
     }
     return lines;
   }
 
   #usageSeen(usage: UsageView): UsageView {
-    if (this.#wish.namespaces === undefined) return usage;
+    if (this.#request.namespaces === undefined) return usage;
     const nodes = usage.nodes.map((node) => ({
       ...node,
       containers: node.containers.filter(({ namespace }) => this.sees(namespace)),
@@ -192,23 +195,23 @@ export class Reader {
   }
 }
 
-type News<View> = { readonly version: string; readonly is: View } | { readonly gone: true };
+type Change<View> = { readonly version: string; readonly is: View } | { readonly gone: true };
 
 /** Updates `has` to match the listing, and returns the changes. */
 function differences<View>(
   has: Map<string, string>,
   { items, isWhole }: Listing<View>,
   mayBeGone: (name: string) => boolean,
-): ReadonlyMap<string, News<View>> {
-  const news = new Map<string, News<View>>();
+): ReadonlyMap<string, Change<View>> {
+  const changes = new Map<string, Change<View>>();
   for (const [name, item] of items) {
-    if (has.get(name) !== item.version) news.set(name, item);
+    if (has.get(name) !== item.version) changes.set(name, item);
     has.set(name, item.version);
   }
   for (const name of has.keys())
     if (isWhole && !items.has(name) && mayBeGone(name)) {
       has.delete(name);
-      news.set(name, { gone: true });
+      changes.set(name, { gone: true });
     }
-  return news;
+  return changes;
 }

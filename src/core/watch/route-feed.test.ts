@@ -10,13 +10,17 @@ test("a reader gets only the newest state of each name, and no version that it a
   feed.set("a/new", state("1"));
   feed.set("a/old", undefined);
   feed.set("a/new", state("2"));
-  expect(feed.took(12)).toBe(false);
+  expect(feed.ack(12)).toBe(false);
   expect(feed.take()).toMatchObject([
     { route: "a/old", n: 11, gone: true },
     { route: "a/new", n: 12, version: "2" },
   ]);
-  expect(feed.took(11)).toBe(true);
-  expect(["a/had", "a/old", "a/new"].map((name) => feed.owed(name))).toEqual([undefined, undefined, 12]);
+  expect(feed.ack(11)).toBe(true);
+  expect(["a/had", "a/old", "a/new"].map((name) => feed.pendingAck(name))).toEqual([
+    undefined,
+    undefined,
+    12,
+  ]);
 });
 
 test("stops wait for a late reader again once it has acked the line that it missed", () => {
@@ -25,7 +29,7 @@ test("stops wait for a late reader again once it has acked the line that it miss
   feed.take();
   feed.missed(1);
   feed.set("a/web", state("2"));
-  expect(feed.owed("a/web")).toBeUndefined();
-  feed.took(1);
-  expect(feed.owed("a/web")).toBe(2);
+  expect(feed.pendingAck("a/web")).toBeUndefined();
+  feed.ack(1);
+  expect(feed.pendingAck("a/web")).toBe(2);
 });

@@ -14,9 +14,9 @@ export class RouteFeed {
   /** The newest unsent line for each name, ordered by line number. */
   readonly #due = new Map<DeploymentName, RouteLine>();
   /** The number of each name's newest line, until the reader acks it. */
-  readonly #owed = new Map<DeploymentName, number>();
+  readonly #pendingAck = new Map<DeploymentName, number>();
   #next: number;
-  #told: number;
+  #lastSent: number;
   /** The line whose ack timed out. Stops do not wait for this reader until it acks that line. */
   #missed: number | undefined;
 
@@ -24,7 +24,7 @@ export class RouteFeed {
   constructor(have: Versions, first: number) {
     this.#versions = new Map(Object.entries(have));
     this.#next = first;
-    this.#told = first - 1;
+    this.#lastSent = first - 1;
   }
 
   /** Queues a route's new state. Undefined means that the route definitely does not exist. */
@@ -35,27 +35,27 @@ export class RouteFeed {
     const n = this.#next++;
     this.#due.delete(route);
     this.#due.set(route, state === undefined ? { route, n, gone: true } : { route, n, ...state });
-    this.#owed.set(route, n);
+    this.#pendingAck.set(route, n);
   }
 
   take(): readonly RouteLine[] {
     const lines = [...this.#due.values()];
     this.#due.clear();
-    this.#told = this.#next - 1;
+    this.#lastSent = this.#next - 1;
     return lines;
   }
 
   /**
    * Returns the line number whose ack a stop in this deployment must wait for, or undefined if there is none.
    */
-  owed(route: DeploymentName): number | undefined {
-    return this.#missed === undefined ? this.#owed.get(route) : undefined;
+  pendingAck(route: DeploymentName): number | undefined {
+    return this.#missed === undefined ? this.#pendingAck.get(route) : undefined;
   }
 
   /** Acks all lines up to `n`. Returns false if line `n` has not been sent. */
-  took(n: number): boolean {
-    if (n > this.#told) return false;
-    for (const [route, owed] of this.#owed) if (owed <= n) this.#owed.delete(route);
+  ack(n: number): boolean {
+    if (n > this.#lastSent) return false;
+    for (const [route, pendingAck] of this.#pendingAck) if (pendingAck <= n) this.#pendingAck.delete(route);
     if (this.#missed !== undefined && this.#missed <= n) this.#missed = undefined;
     return true;
   }

@@ -2,12 +2,12 @@
 import type { DeploymentName } from "../../model/ids.ts";
 import type { DeploymentLine } from "../../model/watch.ts";
 import type { Instant } from "../machine.ts";
-import { isBuried, parseVersion, versionOf } from "./position.ts";
-import { positionOf, type Standpoint, type Subject } from "./subject.ts";
+import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
+import { positionOf, type HeldPosition, type WatchedDeployment } from "./subject.ts";
 
 export class StateFeed {
   /** The reader's version of each deployment. The value is undefined if the version was malformed. */
-  readonly #has = new Map<DeploymentName, (Standpoint & { readonly digest: string }) | undefined>();
+  readonly #has = new Map<DeploymentName, (HeldPosition & { readonly digest: string }) | undefined>();
   /** Names with unsent changes. W6: this set is the only memory that a slow reader costs. */
   readonly due = new Set<DeploymentName>();
   /** Names for which the reader has a newer state than this node. */
@@ -25,18 +25,18 @@ export class StateFeed {
   }
 
   /** Returns the reader's next line for a deployment, if any, and records it as sent. */
-  take(name: DeploymentName, subject: Subject, now: Instant): DeploymentLine | undefined {
+  take(name: DeploymentName, subject: WatchedDeployment, now: Instant): DeploymentLine | undefined {
     this.due.delete(name);
     const wasHeldBack = this.heldBack.delete(name);
     const holdBack = (): undefined => {
-      if (!wasHeldBack) subject.askSoon();
+      if (!wasHeldBack) subject.resetLookupBackoff();
       this.heldBack.add(name);
       return undefined;
     };
     const had = this.#has.get(name);
     const { shown, tombstone } = subject;
     if (tombstone !== undefined && this.#has.has(name)) {
-      if (!isBuried(had?.position, tombstone)) return holdBack();
+      if (!isCoveredByTombstone(had?.position, tombstone)) return holdBack();
       this.#has.delete(name);
       return { deployment: name, gone: true };
     }

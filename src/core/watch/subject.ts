@@ -5,31 +5,37 @@
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { StatusUpdate } from "../../model/bulletin.ts";
 import type { Instant } from "../machine.ts";
-import { comparePositions, isBuried, lineageIn, type Position, type Tombstone } from "./position.ts";
-import { watchTimes, type Sighting, type Finding } from "./protocol.ts";
+import {
+  comparePositions,
+  isCoveredByTombstone,
+  lineageIn,
+  type Position,
+  type Tombstone,
+} from "./position.ts";
+import { watchTimes, type MemberUpdate, type DirectoryLookup } from "./protocol.ts";
 
 export function positionOf({ firstEpoch, epoch, group, index }: StatusUpdate): Position {
   return { firstEpoch, epoch, lineage: lineageIn(group), index };
 }
 
 /** A position held by this node or a reader, and the time since which it has had that lineage. */
-export interface Standpoint {
+export interface HeldPosition {
   readonly position: Position;
   readonly since: Instant;
 }
 
-export class Subject {
-  #streamed: readonly Sighting[] = [];
-  #shown: (Standpoint & { readonly bulletin: StatusUpdate }) | undefined;
+export class WatchedDeployment {
+  #streamed: readonly MemberUpdate[] = [];
+  #shown: (HeldPosition & { readonly bulletin: StatusUpdate }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly askedAt: Instant } | undefined;
   #isListed = false;
   /** The status update that the shown state comes from, if a leader sent it. */
-  #lead: Sighting | undefined;
+  #lead: MemberUpdate | undefined;
   /** True if a leader reports a lineage other than the current one. */
   #isDisputed = false;
-  #unledSince: Instant;
+  #leaderlessSince: Instant;
   #silentSince: Instant;
   #askAt: Instant = -Infinity;
   #askPauseMs: number = watchTimes.firstAskPauseMs;
@@ -39,7 +45,7 @@ export class Subject {
   #wasSighted = false;
 
   constructor(now: Instant) {
-    this.#unledSince = now;
+    this.#leaderlessSince = now;
     this.#silentSince = now;
   }
 
@@ -53,7 +59,7 @@ export class Subject {
   }
 
   /** The members' status updates, oldest first. */
-  get sightings(): readonly Sighting[] {
+  get updates(): readonly MemberUpdate[] {
     return this.#streamed.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
   }
 
@@ -66,7 +72,7 @@ export class Subject {
   }
 
   /** True if no leader's stream confirms the deployment's state. */
-  get isOpen(): boolean {
+  get isUnconfirmed(): boolean {
     if (this.#isDisputed) return true;
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
@@ -89,8 +95,8 @@ export class Subject {
    * W4: the time since which no leader reports on the deployment. Undefined while a leader does, and after
    * deletion.
    */
-  get unledSince(): Instant | undefined {
-    return this.#tombstone === undefined && this.#lead === undefined ? this.#unledSince : undefined;
+  get leaderlessSince(): Instant | undefined {
+    return this.#tombstone === undefined && this.#lead === undefined ? this.#leaderlessSince : undefined;
   }
 
   /**
@@ -107,13 +113,13 @@ export class Subject {
    * W2: returns true if `next` may replace `had`. It must not be older, unless a majority of the directory
    * nodes has since confirmed its lineage.
    */
-  mayFollow(next: Position, had: Standpoint): boolean {
+  mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
     if (next.lineage === had.position.lineage) return order >= 0;
     return order > 0 || (this.#named?.lineage === next.lineage && this.#named.askedAt >= had.since);
   }
 
-  sighted(sighting: Sighting, now: Instant): void {
+  receiveUpdate(sighting: MemberUpdate, now: Instant): void {
     const others = this.#without(sighting.node, sighting.bulletin.group);
     this.#streamed = [...others, sighting];
     this.#decide(now);
@@ -134,26 +140,26 @@ export class Subject {
 
   listed(now: Instant): void {
     if (!this.#isListed && this.#shown === undefined) {
-      this.#unledSince = now;
-      this.askSoon();
+      this.#leaderlessSince = now;
+      this.resetLookupBackoff();
     }
     this.#isListed = true;
   }
 
   /** Resets the lookup backoff, because a new doubt has arisen. */
-  askSoon(): void {
+  resetLookupBackoff(): void {
     this.#askAt = -Infinity;
     this.#askPauseMs = watchTimes.firstAskPauseMs;
   }
 
   /** Returns true if a directory lookup is due, and marks it as in flight. */
-  beginsAsking(now: Instant): boolean {
+  startLookup(now: Instant): boolean {
     if (this.#askedAt !== undefined || now < this.#askAt) return false;
     this.#askedAt = now;
     return true;
   }
 
-  found({ charter, isMajority }: Finding, now: Instant): void {
+  found({ charter, isMajority }: DirectoryLookup, now: Instant): void {
     const askedAt = this.#askedAt ?? -Infinity;
     this.#askedAt = undefined;
     this.#wasAsked = true;
@@ -164,10 +170,10 @@ export class Subject {
     this.#named = isLiving && isMajority ? { lineage: charter.lineage, askedAt } : undefined;
     const old = this.#tombstone;
     if (isLiving && old !== undefined && charter.lineage !== old.lineage)
-      if (isMajority || !isBuried(charter, old)) this.#tombstone = undefined;
+      if (isMajority || !isCoveredByTombstone(charter, old)) this.#tombstone = undefined;
     this.#decide(now);
-    if (charter?.isDeleted === true) this.#bury({ ...charter, isMajority }, now);
-    if (charter !== undefined || !isMajority || this.sightings.length > 0) return;
+    if (charter?.isDeleted === true) this.#applyTombstone({ ...charter, isMajority }, now);
+    if (charter !== undefined || !isMajority || this.updates.length > 0) return;
     // No member and no directory node knows the deployment. Readers that have it keep it as unsure, and other
     // readers do not get it.
     this.#shown = undefined;
@@ -178,10 +184,10 @@ export class Subject {
    * W3: applies a tombstone, unless a leader still reports. The tombstone is written before the containers
    * stop, and until then the leader reports the deletion's progress.
    */
-  #bury(tombstone: Tombstone, now: Instant): void {
+  #applyTombstone(tombstone: Tombstone, now: Instant): void {
     if (this.#lead !== undefined) return;
     const old = this.#tombstone;
-    if (this.#shown !== undefined && !isBuried(this.#shown.position, tombstone)) return;
+    if (this.#shown !== undefined && !isCoveredByTombstone(this.#shown.position, tombstone)) return;
     if (old !== undefined && (tombstone.firstEpoch < old.firstEpoch || !tombstone.isMajority)) return;
     if (old === undefined) this.#silentSince = now;
     this.#tombstone = tombstone;
@@ -192,10 +198,10 @@ export class Subject {
   #decide(now: Instant): void {
     const [wasLed, wasDisputed] = [this.#lead !== undefined, this.#isDisputed];
     const wasDeleted = this.shown?.is.status === "deleted";
-    const { sightings } = this;
-    this.#wasSighted ||= sightings.length > 0;
-    const leads = ({ bulletin: statusUpdate }: Sighting): boolean => statusUpdate.isSteward;
-    const newer = sightings.filter(({ bulletin: statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
+    const { updates } = this;
+    this.#wasSighted ||= updates.length > 0;
+    const leads = ({ bulletin: statusUpdate }: MemberUpdate): boolean => statusUpdate.isSteward;
+    const newer = updates.filter(({ bulletin: statusUpdate }) => this.#mayShow(positionOf(statusUpdate)));
     // Prefer a lineage that has a leader. Within it, take the newest update, because any member may be ahead
     // of a deposed leader.
     const group = (newer.findLast(leads) ?? newer.at(-1))?.bulletin.group;
@@ -203,19 +209,19 @@ export class Subject {
     if (best !== undefined) this.#show(best.bulletin, now);
     this.#lead = best !== undefined && leads(best) ? best : undefined;
     const counts = this.#shown?.position.lineage ?? this.#tombstone?.lineage;
-    this.#isDisputed = sightings.some((one) => leads(one) && lineageIn(one.bulletin.group) !== counts);
+    this.#isDisputed = updates.some((one) => leads(one) && lineageIn(one.bulletin.group) !== counts);
     if (wasLed && this.#lead === undefined) {
-      this.#unledSince = now;
-      this.askSoon();
+      this.#leaderlessSince = now;
+      this.resetLookupBackoff();
       // Delay the lookup, because an election usually resolves this.
       this.#askAt = now + watchTimes.electionMs;
     }
     const isDeleted = this.shown?.is.status === "deleted";
-    if ((isDeleted && !wasDeleted) || (this.#isDisputed && !wasDisputed)) this.askSoon();
+    if ((isDeleted && !wasDeleted) || (this.#isDisputed && !wasDisputed)) this.resetLookupBackoff();
   }
 
   #mayShow(position: Position): boolean {
-    if (this.#tombstone !== undefined) return !isBuried(position, this.#tombstone);
+    if (this.#tombstone !== undefined) return !isCoveredByTombstone(position, this.#tombstone);
     return this.#shown === undefined || this.mayFollow(position, this.#shown);
   }
 
@@ -233,7 +239,7 @@ export class Subject {
     return order || isNamed(a) - isNamed(b) || Number(a.isSteward) - Number(b.isSteward);
   }
 
-  #without(node: NodeId, group: GroupId | undefined): readonly Sighting[] {
+  #without(node: NodeId, group: GroupId | undefined): readonly MemberUpdate[] {
     return this.#streamed.filter(
       (one) => one.node !== node || (group !== undefined && one.bulletin.group !== group),
     );

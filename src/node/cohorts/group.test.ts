@@ -1,5 +1,5 @@
 import { describe, expect, spyOn, test } from "bun:test";
-import { foundingState } from "../../core/cohort/founding.ts";
+import { initialCohortState } from "../../core/cohort/founding.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import { bootstrapState, joiningState } from "../../core/consensus/bootstrap.ts";
 import type { Message } from "../../core/consensus/message.ts";
@@ -55,7 +55,7 @@ function foundedState(by: readonly string[] = voters): StoredState {
   const template = singleContainer({ image: "web" }, { stopTimeoutMs: 0 });
   const spec = { namespace: "default", name: "web", replicas: 0, template };
   const facts = { group, deployment, epoch: 1, founder: candidate, spec, templateHash: "t", voters: by };
-  const state = foundingState({ ...facts, lead: self, requestId: "r1", atMs: 0 });
+  const state = initialCohortState({ ...facts, lead: self, requestId: "r1", atMs: 0 });
   return bootstrapState(by, encode(encodeState(state)), self);
 }
 

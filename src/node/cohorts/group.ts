@@ -22,7 +22,7 @@ import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { ConfState, Entry } from "../../core/consensus/entry.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
 import { firstStanding, standingAfter } from "../../core/founding/standing.ts";
-import type { Standing, StandingNews } from "../../core/founding/standing.ts";
+import type { Standing, StandingEvent } from "../../core/founding/standing.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import { byField } from "../../model/event.ts";
@@ -195,7 +195,7 @@ export class Group {
     return this.#standing;
   }
 
-  learn(news: StandingNews): void {
+  learn(news: StandingEvent): void {
     this.#standing = standingAfter(this.#standing, news);
   }
 
@@ -218,7 +218,7 @@ export class Group {
 
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
   get isAwaitingReports(): boolean {
-    return this.#cohort.isBeingBriefed(this.#ports.clock.now());
+    return this.#cohort.isAwaitingInquiries(this.#ports.clock.now());
   }
 
   /** Undefined on a member that has yet to receive its first snapshot. */
@@ -240,7 +240,7 @@ export class Group {
    */
   remains(): SurvivingState | undefined {
     const isWhole = this.state !== undefined && this.#standing.kind !== "set-aside";
-    return isWhole ? survivingStateOf(this.state, this.#consensus.newest()) : undefined;
+    return isWhole ? survivingStateOf(this.state, this.#consensus.dumpLog()) : undefined;
   }
 
   start(): void {

@@ -4,9 +4,9 @@ import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";
-import { foundingTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/founding.ts";
 import { isUntouched } from "../../core/founding/standing.ts";
-import { isTakenBack } from "../../core/founding/voter.ts";
+import { acceptsRollback } from "../../core/founding/voter.ts";
 import { joiningState } from "../../core/consensus/bootstrap.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { Snapshot } from "../../core/consensus/entry.ts";
@@ -197,8 +197,8 @@ export class Groups {
     const group = this.#groups.get(id);
     if (group === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
     const { standing, steward } = group;
-    const hasVoted = group.status().term > foundingTerm;
-    if (isTakenBack({ isUntouched: isUntouched(standing), hasVoted, steward }, by)) await this.drop(id);
+    const hasVoted = group.status().term > bootstrapTerm;
+    if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, steward }, by)) await this.drop(id);
   }
 
   /** True once the agent is shutting down. */

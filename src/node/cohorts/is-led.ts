@@ -1,5 +1,5 @@
 /** Polls a cohort's voters to learn whether the group has a leader and whether they know it. */
-import type { VoterWord } from "../../core/founding/recovery/protocol.ts";
+import type { VoterResponse } from "../../core/founding/recovery/protocol.ts";
 import { isLedBy } from "../../core/founding/recovery/voter-words.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -20,8 +20,8 @@ export async function pollVoters(
   peers: Peers,
   { group, voters }: { readonly group: GroupId; readonly voters: readonly NodeId[] },
   timeoutMs = pollTimeoutMs,
-): Promise<readonly VoterWord[]> {
-  const results = voters.map(async (node): Promise<VoterWord> => {
+): Promise<readonly VoterResponse[]> {
+  const results = voters.map(async (node): Promise<VoterResponse> => {
     const answer = await requestView(peers, node, { group, what: "cohort" }, timeoutMs).catch(
       () => undefined,
     );

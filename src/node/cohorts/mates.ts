@@ -13,7 +13,7 @@ const leaderTimeoutMs = 5_000;
 
 export interface GroupPeersPorts {
   readonly clock: Clock;
-  readonly consensus: Pick<ConsensusMachine, "isResting">;
+  readonly consensus: Pick<ConsensusMachine, "isQuiesced">;
   readonly lane: () => { feed(input: ConsensusInput): void };
 }
 
@@ -50,7 +50,7 @@ export class GroupPeers {
 
   /** Called after each step of the local member. */
   stepped(): void {
-    const { isResting: isQuiescent } = this.#ports.consensus;
+    const { isQuiesced: isQuiescent } = this.#ports.consensus;
     if (isQuiescent === this.#isQuiescent) return;
     this.#isQuiescent = isQuiescent;
     this.recordLeaderContact();

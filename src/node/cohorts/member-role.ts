@@ -1,9 +1,9 @@
 /** Tracks this member's Raft role, and decides when the cohort state machine starts acting as the leader. */
-import { foundingTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/founding.ts";
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
 import type { ConsensusEffect } from "../../core/consensus/effect.ts";
-import { isConfirmed, type Standing, type StandingNews } from "../../core/founding/standing.ts";
+import { isConfirmed, type Standing, type StandingEvent } from "../../core/founding/standing.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { MemberProgress } from "./member-progress.ts";
 
@@ -11,7 +11,7 @@ export interface MemberRolePorts {
   readonly consensus: Pick<ConsensusMachine, "status">;
   readonly member: {
     readonly standing: Standing;
-    learn(news: StandingNews): void;
+    learn(news: StandingEvent): void;
     feed(input: CohortInput): void;
   };
   /** Asks the directory nodes whether the member may lead. Never rejects. */
@@ -59,7 +59,7 @@ export class MemberRole {
       });
       this.trackProgress();
     };
-    if (!this.#isLeading || term === foundingTerm || isConfirmed(member.standing)) return notifyCohort();
+    if (!this.#isLeading || term === bootstrapTerm || isConfirmed(member.standing)) return notifyCohort();
     void confirm().then((mayLead) => {
       if (mayLead) member.learn("vouched-for");
       if (mayLead && this.#isLeading && consensus.status().term === term) notifyCohort();

@@ -2,9 +2,9 @@
  * A member's surviving cohort state, including uncommitted log entries. Used for recovery after quorum loss.
  */
 import { applyCommand } from "../../core/cohort/apply.ts";
-import { foundingIndex } from "../../core/cohort/founding.ts";
+import { bootstrapIndex } from "../../core/cohort/founding.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { Newest } from "../../core/consensus/consensus-machine.ts";
+import type { LogDump } from "../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-form.ts";
 
@@ -19,7 +19,7 @@ export interface SurvivingState {
 
 export function survivingStateOf(
   applied: CohortState,
-  { term, index, decided, entries }: Newest,
+  { term, index, decided, entries }: LogDump,
 ): SurvivingState {
   let state = applied;
   for (const entry of entries) {
@@ -31,6 +31,6 @@ export function survivingStateOf(
 
 /** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */
 export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
-  if ((snapshot?.index ?? 0) > foundingIndex) return true;
+  if ((snapshot?.index ?? 0) > bootstrapIndex) return true;
   return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);
 }

@@ -1,5 +1,5 @@
 /** API views of a job and its runs. */
-import { isLine, isOpen, runThatIs } from "../../core/cohort/jobs/runs.ts";
+import { isPlaceholder, isOpen, runWithResult } from "../../core/cohort/jobs/runs.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { jobDefaults, type JobView, type RunsView, type RunView } from "../../model/jobs/job.ts";
 import type { JobState, KeptRun } from "../../model/jobs/job-state.ts";
@@ -23,8 +23,8 @@ export function jobView(job: JobState, spec: DeploymentSpec, nameOf: NameOf): Jo
   const { schedule, timeZone = jobDefaults.timeZone } = spec.job ?? {};
   const unmet = unmetRun(job.runs);
   const recent = job.runs.filter((run) => !isOpen(run)).slice(-recentMax);
-  const [working, waiting] = [runThatIs(job, "working"), runThatIs(job, "waiting")];
-  const last = job.runs.findLast((run) => !isOpen(run) && !isLine(run));
+  const [working, waiting] = [runWithResult(job, "working"), runWithResult(job, "waiting")];
+  const last = job.runs.findLast((run) => !isOpen(run) && !isPlaceholder(run));
   return {
     ...(schedule === undefined ? {} : { schedule, timeZone }),
     ...nextDueOf(job),

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { foundingState } from "../../core/cohort/founding.ts";
+import { initialCohortState } from "../../core/cohort/founding.ts";
 import type { CohortState, PromiseRecord } from "../../core/cohort/state.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { GroupStatus } from "./group-status.ts";
@@ -39,7 +39,7 @@ function promise(ordinal: number, changes: Partial<PromiseRecord> = {}): Promise
 
 function stateWith(replicas: number, promises: readonly PromiseRecord[]): CohortState {
   const template = singleContainer({ image: "web" }, { stopTimeoutMs: 0 });
-  const founded = foundingState({
+  const founded = initialCohortState({
     group,
     deployment,
     epoch: 1,

@@ -7,7 +7,7 @@ import type { GroupStatus } from "./group-status.ts";
 import { jobView } from "./run-views.ts";
 import { whyOf } from "./why.ts";
 import { isWantedSlot } from "../../core/cohort/slots.ts";
-import { isWaiting, waitsInVain } from "../../core/cohort/order.ts";
+import { isWaiting, hasFailedDependency } from "../../core/cohort/order.ts";
 import { hasRun } from "../../core/cohort/places/homes.ts";
 import { isSpent } from "../../core/cohort/once.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../../core/cohort/state.ts";
@@ -205,7 +205,7 @@ export function deploymentView(
     ...(state.job === undefined
       ? {}
       : { job: jobView(state.job, state.spec, (node) => nodeNameOf(fleet, node)) }),
-    ...(waitsInVain(state) ? { awaitsInVain: true } : {}),
+    ...(hasFailedDependency(state) ? { awaitsInVain: true } : {}),
     ...scaleField(state, loadPercent),
     freshness,
   };

@@ -4,7 +4,7 @@
  */
 import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../api/configs.ts";
 import type { WriteOptions } from "../../api/writes.ts";
-import { fleetOf, namesBehind } from "../../core/cohort/fleet.ts";
+import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import { advise } from "../../model/advice-words.ts";
 import {
@@ -168,7 +168,7 @@ export class ConfigRequests implements ConfigsApi {
     options: ConfigWriteOptions,
   ): Asked<ConfigAnswer> {
     const { repository: store, clock, deployments, delivery, fleet } = this.#ports;
-    const behind = namesBehind(fleetOf(fleet()), protocolOfCopies([given]));
+    const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
       return refused({

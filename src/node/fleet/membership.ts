@@ -327,7 +327,7 @@ export class Membership {
 
   /** Returns a relay node, if this node cannot reach `id` directly. */
   through(id: NodeId): PeerAddress | undefined {
-    return this.#machine.through(id);
+    return this.#machine.relayFor(id);
   }
 
   /**

@@ -9,7 +9,7 @@
  */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
-import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import { firstEntryOf, toggled, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -167,7 +167,7 @@ export class Namespaces implements NamespacesApi {
       };
     // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
     // stored on this node's disk.
-    this.#publish(turned(firstEntryOf(namespace))).catch((error: unknown) => {
+    this.#publish(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("failed to register a namespace", { namespace, error: String(error) });
     });
     return undefined;
@@ -201,7 +201,7 @@ export class Namespaces implements NamespacesApi {
         return ok(colliding.length === 0 ? answer : { ...answer, alike: colliding });
       }
       // A concurrent change may win, so the next iteration checks the result.
-      await this.#publish(turned(entry));
+      await this.#publish(toggled(entry));
     }
     return refused({
       code: "conflict",

@@ -2,7 +2,7 @@
  * Namespace quotas. They are one record that is replicated to every node, so a change in a namespace without
  * a quota needs no extra RPC.
  */
-import { fleetOf, namesBehind } from "../../core/cohort/fleet.ts";
+import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -75,7 +75,9 @@ export class Quotas {
     const problem = record.unsettled();
     if (problem !== undefined) return refused(problem);
     const behind =
-      quota.wildcards === undefined ? [] : namesBehind(fleetOf(this.#ports.fleet()), wildcardQuotaSince);
+      quota.wildcards === undefined
+        ? []
+        : outdatedNodeNames(fleetOf(this.#ports.fleet()), wildcardQuotaSince);
     if (behind.length > 0) return refused(behindProblem(behind));
     await record.read();
     const known = record.get(name);

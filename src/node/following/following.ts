@@ -6,16 +6,16 @@
  * request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
-import { foundingTerm } from "../../core/cohort/founding.ts";
+import { bootstrapTerm } from "../../core/cohort/founding.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import { FollowingMachine, type Followed } from "../../core/following/machine.ts";
-import { followingDefaults } from "../../core/following/options.ts";
+import { EndpointsMachine, type Followed } from "../../core/following/machine.ts";
+import { endpointsDefaults } from "../../core/following/options.ts";
 import {
-  wholeOf,
-  type FollowingEffect,
-  type FollowingInput,
-  type FollowingMessage,
+  fullUpdateOf,
+  type EndpointsEffect,
+  type EndpointsInput,
+  type EndpointsMessage,
   type Listing,
 } from "../../core/following/protocol.ts";
 import { createRng } from "../../core/rng.ts";
@@ -54,8 +54,8 @@ export interface FollowingPorts {
 export class Following {
   readonly #ports: FollowingPorts;
   readonly #self: NodeId;
-  readonly #machine: FollowingMachine;
-  readonly #lane: MachineLane<FollowingInput, FollowingEffect>;
+  readonly #machine: EndpointsMachine;
+  readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
   readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
   /** The number of local followers of each deployment. */
@@ -76,10 +76,10 @@ export class Following {
     const { clock } = ports;
     this.#ports = ports;
     this.#self = self;
-    this.#machine = new FollowingMachine({ self, rng: createRng(seed) }, followingDefaults);
+    this.#machine = new EndpointsMachine({ self, rng: createRng(seed) }, endpointsDefaults);
     // This machine persists nothing, so it has its own turn and need not wait for disk commits.
     const turn = new Turn(ports);
-    this.#lane = new MachineLane<FollowingInput, FollowingEffect>(
+    this.#lane = new MachineLane<EndpointsInput, EndpointsEffect>(
       { turn, clock },
       { machine: this.#machine, timeout: { kind: "timeout" }, work: (effect) => this.#work(effect) },
     );
@@ -170,12 +170,12 @@ export class Following {
     }
   }
 
-  #drainDirty(): FollowingInput {
+  #drainDirty(): EndpointsInput {
     const states = [...this.#dirty].flatMap((id) => this.#leading.get(id) ?? []);
     this.#dirty.clear();
     const listings = states.map((state) => ({
       ...listingOf(state),
-      isFounded: state.stewardTerm === foundingTerm,
+      isFounded: state.stewardTerm === bootstrapTerm,
     }));
     return { kind: "leading", listings };
   }
@@ -202,15 +202,15 @@ export class Following {
     this.#waits.clear();
   }
 
-  #deliver(from: NodeId, message: FollowingMessage): void {
+  #deliver(from: NodeId, message: EndpointsMessage): void {
     this.#lane.feed({ kind: "message", from, message });
   }
 
-  #work(effect: FollowingEffect): Work {
+  #work(effect: EndpointsEffect): Work {
     return { kind: "do", run: () => this.#execute(effect) };
   }
 
-  #execute(effect: FollowingEffect): void {
+  #execute(effect: EndpointsEffect): void {
     switch (effect.kind) {
       case "send":
         return this.#send(effect.to, effect.message);
@@ -230,7 +230,7 @@ export class Following {
     }
   }
 
-  #send(to: readonly NodeId[], message: FollowingMessage): void {
+  #send(to: readonly NodeId[], message: EndpointsMessage): void {
     if (to.includes(this.#self)) this.#deliver(this.#self, message);
     const others = to.filter((node) => node !== this.#self);
     if (others.length > 0) this.#ports.peers.postEach(others, followingChannel, message);
@@ -256,7 +256,7 @@ export class Following {
     this.#send([to], {
       kind: "hearsay",
       group: id,
-      ...(state === undefined ? {} : { piece: wholeOf(listingOf(state)) }),
+      ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state)) }),
       ...(steward === undefined ? {} : { steward }),
     });
   }

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
-import type { Debt } from "../../core/following/protocol.ts";
+import type { PendingAck } from "../../core/following/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { EndpointListeners } from "./takers.ts";
 
 const web = "d".repeat(32);
-const debtOf = (index: number): Debt => ({ to: "a".repeat(32), group: `${web}.1.00000000`, index });
+const debtOf = (index: number): PendingAck => ({ to: "a".repeat(32), group: `${web}.1.00000000`, index });
 
 function rig() {
   const taken: number[] = [];

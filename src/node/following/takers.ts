@@ -2,7 +2,7 @@
  * Notifies this node's routing components of endpoint changes, one change at a time per deployment, and
  * acknowledges each change once they have applied it.
  */
-import type { Debt } from "../../core/following/protocol.ts";
+import type { PendingAck } from "../../core/following/protocol.ts";
 import type { Followed } from "../../core/following/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -19,7 +19,7 @@ export interface EndpointListenersPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly current: (deployment: DeploymentId) => Followed;
-  readonly taken: (debt: Debt) => void;
+  readonly taken: (debt: PendingAck) => void;
 }
 
 /** Equal to the leader's own timeout, after which withholding the ack achieves nothing. */
@@ -33,7 +33,7 @@ export class EndpointListeners {
    * Deployments with a notification in progress: whether another change has arrived meanwhile, and the acks
    * that are owed for it.
    */
-  readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: Debt[] }>();
+  readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: PendingAck[] }>();
 
   constructor(ports: EndpointListenersPorts) {
     this.#ports = ports;
@@ -52,7 +52,7 @@ export class EndpointListeners {
     this.#last.add(listener);
   }
 
-  changed(deployment: DeploymentId, debts: readonly Debt[]): void {
+  changed(deployment: DeploymentId, debts: readonly PendingAck[]): void {
     const busy = this.#busy.get(deployment);
     if (busy !== undefined) {
       busy.isNews = true;
@@ -65,14 +65,18 @@ export class EndpointListeners {
     else this.#finish(followed, debts);
   }
 
-  #finish(followed: Followed, debts: readonly Debt[]): void {
+  #finish(followed: Followed, debts: readonly PendingAck[]): void {
     const ack = (): void => debts.forEach((debt) => this.#ports.taken(debt));
     const pending = notify(this.#last, followed);
     if (pending.length === 0) ack();
     else void Promise.allSettled(pending).then(ack);
   }
 
-  async #await(followed: Followed, pending: readonly Promise<void>[], debts: readonly Debt[]): Promise<void> {
+  async #await(
+    followed: Followed,
+    pending: readonly Promise<void>[],
+    debts: readonly PendingAck[],
+  ): Promise<void> {
     const { clock, logger } = this.#ports;
     const { deployment } = followed;
     const busy = { isNews: false, debts: [] };

@@ -2,8 +2,8 @@
  * The initial state of a new cohort: the placement of its first replicas, and the snapshot that each voter
  * receives.
  */
-import { foundedAnew } from "../../core/cohort/lineages/founded-anew.ts";
-import { foundingState } from "../../core/cohort/founding.ts";
+import { recoveredState } from "../../core/cohort/lineages/founded-anew.ts";
+import { initialCohortState } from "../../core/cohort/founding.ts";
 import { homesAmong, type Homes } from "../../core/cohort/places/homes.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
@@ -157,7 +157,7 @@ export function initialState(
   const { group, epoch, founder, voters } = charter;
   const state =
     left === undefined
-      ? foundingState({
+      ? initialCohortState({
           ...{ group, deployment, epoch, founder, voters, spec, templateHash, requestId },
           ...{ places, homes, lead, atMs, ...pinsField(pins), ...byField(by) },
           ...(hasBegun === undefined ? {} : { hasBegun }),
@@ -165,7 +165,7 @@ export function initialState(
           ...(store === undefined ? {} : { store }),
           ...(afterVersions === undefined ? {} : { afterVersions }),
         })
-      : foundedAnew(left.state.homes.size > 0 ? left.state : { ...left.state, homes }, {
+      : recoveredState(left.state.homes.size > 0 ? left.state : { ...left.state, homes }, {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
         });
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));

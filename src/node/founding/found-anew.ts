@@ -5,9 +5,14 @@
 import type { WriteAnswer } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
-import { declaredState, reminderOf } from "../../core/cohort/lineages/declared-state.ts";
+import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { Answer, Left, NodeRemains, Question } from "../../core/founding/recovery/protocol.ts";
+import type {
+  RecoveryResponse,
+  SurvivingState,
+  NodeRemains,
+  RecoveryRequest,
+} from "../../core/founding/recovery/protocol.ts";
 import { lacksDeclared } from "../../model/ancestry.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -28,8 +33,8 @@ const queryTimeoutMs = 1_500;
 
 export async function gatherSurvivingState(
   { peers, fleet, logger }: RecoverCohortPorts,
-  { deployment, voters }: Extract<Question, { readonly kind: "gather" }>,
-): Promise<Answer> {
+  { deployment, voters }: Extract<RecoveryRequest, { readonly kind: "gather" }>,
+): Promise<RecoveryResponse> {
   const toAsk = () => fleet().alive.filter(({ id }, at) => at < queriedMax || voters.includes(id));
   const asked = toAsk();
   const calls = peers.callEach(
@@ -58,7 +63,10 @@ export async function gatherSurvivingState(
   return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
 }
 
-export function readNewest({ charter, newest }: Extract<Question, { readonly kind: "read" }>): Answer {
+export function readNewest({
+  charter,
+  newest,
+}: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
   const state = stateIn(newest.state);
   const { spec } = withDeclared(state, charter, newest.node);
   return { kind: "read", known: charterWithDeclaration(state), isExclusive: spec.guarantee === "exclusive" };
@@ -66,7 +74,7 @@ export function readNewest({ charter, newest }: Extract<Question, { readonly kin
 
 export async function recoverCohort(
   ports: RecoverCohortPorts,
-  left: Left,
+  left: SurvivingState,
 ): Promise<Outcome<WriteAnswer, Problem>> {
   const { charter, newest, remains } = left;
   const known =
@@ -91,7 +99,7 @@ function withDeclared(state: CohortState, charter: Charter, node: NodeId): Cohor
   if (!lacksDeclared(state, charter)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
   // No other node applies this entry, so its flag can be set regardless of their release.
-  const reminder = { ...reminderOf(charter, node), ...stamp, comparesSettings: true } as const;
+  const reminder = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, reminder, state.index + 1).state;
 }
 

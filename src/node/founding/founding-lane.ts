@@ -7,8 +7,8 @@
  * in progress.
  */
 import type { Members } from "../../core/cohort/messages.ts";
-import { FoundingMachine } from "../../core/founding/machine.ts";
-import type { FoundingEffect, FoundingInput } from "../../core/founding/protocol.ts";
+import { BootstrapMachine } from "../../core/founding/machine.ts";
+import type { BootstrapEffect, BootstrapInput } from "../../core/founding/protocol.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
@@ -26,7 +26,7 @@ export interface BootstrapDriverPorts extends WitnessPorts {
 
 /** The effects that a bootstrap node and an elected leader execute differently. */
 export type RoleEffect = Exclude<
-  FoundingEffect,
+  BootstrapEffect,
   { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
 >;
 
@@ -50,8 +50,8 @@ const abandonTimeoutMs = 1_500;
 export class BootstrapDriver {
   readonly #ports: BootstrapDriverPorts;
   readonly #options: BootstrapDriverOptions;
-  readonly #machine: FoundingMachine;
-  readonly #effects: FoundingEffect[] = [];
+  readonly #machine: BootstrapMachine;
+  readonly #effects: BootstrapEffect[] = [];
   #isRunning = false;
   #isClosed = false;
   #cancelTimer: (() => void) | undefined;
@@ -60,7 +60,7 @@ export class BootstrapDriver {
   constructor(ports: BootstrapDriverPorts, options: BootstrapDriverOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#machine = new FoundingMachine(ports.peers.self);
+    this.#machine = new BootstrapMachine(ports.peers.self);
   }
 
   /** The error from querying the directory nodes, if any. */
@@ -68,7 +68,7 @@ export class BootstrapDriver {
     return this.#directoryError;
   }
 
-  feed(input: FoundingInput): void {
+  feed(input: BootstrapInput): void {
     if (this.#isClosed) return;
     this.#effects.push(...this.#machine.step(input, this.#ports.clock.now()));
     if (!this.#isRunning) void this.#run();
@@ -104,14 +104,14 @@ export class BootstrapDriver {
         : this.#ports.clock.at(deadline, () => this.#advance({ kind: "timeout" }));
   }
 
-  #advance(input: FoundingInput): void {
+  #advance(input: BootstrapInput): void {
     if (this.#isClosed) return;
     if (this.#options.isOver?.() === true)
       this.#fail(new Error("this node is no longer responsible for creating the cohort"));
     else this.feed(input);
   }
 
-  async #runEffect(effect: FoundingEffect): Promise<void> {
+  async #runEffect(effect: BootstrapEffect): Promise<void> {
     switch (effect.kind) {
       case "search":
         return this.#search();

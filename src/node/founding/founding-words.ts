@@ -1,6 +1,6 @@
 /** User-facing errors and notes about creating a deployment. */
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
-import type { Obstacle } from "../../core/founding/protocol.ts";
+import type { BootstrapFailure } from "../../core/founding/protocol.ts";
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -67,7 +67,10 @@ export function unwitnessedProblem(
 /** Converts a failure reported by the bootstrap state machine into an API error. */
 export function bootstrapProblem(
   spec: DeploymentSpec,
-  obstacle: Exclude<Obstacle, { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }>,
+  obstacle: Exclude<
+    BootstrapFailure,
+    { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }
+  >,
 ): Problem {
   const name = cohortWords(spec);
   const again = "run the command again: it will apply to the existing one";

@@ -4,13 +4,13 @@
  * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteAnswer } from "../../api/writes.ts";
-import { fleetOf, knows } from "../../core/cohort/fleet.ts";
-import { firstAwards, foundingTerm } from "../../core/cohort/founding.ts";
+import { fleetOf, supportsProtocol } from "../../core/cohort/fleet.ts";
+import { firstAwards, bootstrapTerm } from "../../core/cohort/founding.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
-import type { Obstacle } from "../../core/founding/protocol.ts";
+import type { BootstrapFailure } from "../../core/founding/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter, CharterDeclaration } from "../../model/charter.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -172,7 +172,7 @@ class BootstrapNode {
   #withProtocolSupport(nodes: readonly NodeId[]): readonly NodeId[] {
     const { spec, left } = this.#request;
     const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
-    const behind = this.#ports.fleet().alive.filter((node) => !knows(node, version));
+    const behind = this.#ports.fleet().alive.filter((node) => !supportsProtocol(node, version));
     return nodes.filter((node) => !behind.some(({ id }) => id === node));
   }
 
@@ -227,7 +227,7 @@ class BootstrapNode {
     const { group, deployment, epoch, founder, voters } = charter;
     const { place } = state.spec;
     const cohort = {
-      ...{ group, deployment, epoch, founder, term: foundingTerm, voters },
+      ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
       ...(place === undefined ? {} : { place }),
     };
     for (const [node, promises] of firstAwards(state))
@@ -258,7 +258,7 @@ class BootstrapNode {
     return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
   }
 
-  #refuse(obstacle: Obstacle): void {
+  #refuse(obstacle: BootstrapFailure): void {
     this.#lane.close();
     const { directoryError } = this.#lane;
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
@@ -266,7 +266,7 @@ class BootstrapNode {
     this.#result.resolve(refused(this.#problemOf(obstacle)));
   }
 
-  #problemOf(obstacle: Obstacle): Problem {
+  #problemOf(obstacle: BootstrapFailure): Problem {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
     if (obstacle.kind === "unwitnessed")
       return unwitnessedProblem(

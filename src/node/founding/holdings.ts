@@ -6,7 +6,7 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type {
   FleetInput,
-  Here,
+  LocalCohortState,
   LineageState,
   Member,
   Survey,
@@ -24,7 +24,10 @@ export interface HoldingsPorts {
   readonly directory: Directory;
 }
 
-export function localStateOf({ groups, book: promiseTable }: HoldingsPorts, group: GroupId): Here {
+export function localStateOf(
+  { groups, book: promiseTable }: HoldingsPorts,
+  group: GroupId,
+): LocalCohortState {
   const member = groups.get(group);
   const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {

@@ -1,7 +1,12 @@
 /** Executes the recovery state machine's queries, using RPCs, the directory and the local member. */
 import type { UserChange } from "../../core/cohort/commands.ts";
-import { reminderOf } from "../../core/cohort/lineages/declared-state.ts";
-import type { Answer, CohortAddress, Question, StewardReply } from "../../core/founding/recovery/protocol.ts";
+import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
+import type {
+  RecoveryResponse,
+  CohortAddress,
+  RecoveryRequest,
+  StewardReply,
+} from "../../core/founding/recovery/protocol.ts";
 import { branchOf } from "../../model/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
 import { shortId, type GroupId } from "../../model/ids.ts";
@@ -32,8 +37,8 @@ const settlePauseMs = 20;
 export async function runRecoveryQuery(
   ports: RecoveryQueryPorts,
   group: GroupId,
-  question: Exclude<Question, { readonly kind: "found-anew" }>,
-): Promise<Answer> {
+  question: Exclude<RecoveryRequest, { readonly kind: "found-anew" }>,
+): Promise<RecoveryResponse> {
   const { groups, directory, peers } = ports;
   const { kind } = question;
   switch (kind) {
@@ -66,7 +71,7 @@ export async function runRecoveryQuery(
       const { charter, requestId } = question;
       return {
         kind,
-        reply: await proposeTo(ports, charter, { requestId, change: reminderOf(charter, peers.self) }),
+        reply: await proposeTo(ports, charter, { requestId, change: restoreChangeOf(charter, peers.self) }),
       };
     }
     case "ask-steward":

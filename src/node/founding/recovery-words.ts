@@ -1,6 +1,10 @@
 /** Errors and log messages for recovery after quorum loss, and for lineages that merge. */
 import type { Members } from "../../core/cohort/messages.ts";
-import type { Left, RecoveryEvent, RecoveryRefusal } from "../../core/founding/recovery/protocol.ts";
+import type {
+  SurvivingState,
+  RecoveryEvent,
+  RecoveryRefusal,
+} from "../../core/founding/recovery/protocol.ts";
 import { advise } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -57,7 +61,7 @@ export function refusalProblem(
 }
 
 /** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
-export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: Left): string {
+export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): string {
   // Use the responses on which the decision was based, because membership may have changed since.
   const answered = new Set(remains.map(({ node }) => node));
   const dead = lost.filter((node) => !answered.has(node)).map((node) => nodeNameOf(ports.view, node));

@@ -8,8 +8,8 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { RecoveryMachine } from "../../core/founding/recovery/machine.ts";
 import type {
-  Answer,
-  Question,
+  RecoveryResponse,
+  RecoveryRequest,
   RecoveryEffect,
   RecoveryInput,
 } from "../../core/founding/recovery/protocol.ts";
@@ -138,7 +138,8 @@ export class Recovery {
     const survey = surveyOf(this.#ports);
     this.#feed(survey);
     // A10: a member may have applied a change of voters since the last membership change.
-    if (survey.members.some(({ isHeadless }) => isHeadless)) this.fleetChanged(this.#ports.fleet());
+    if (survey.members.some(({ isHeadless: isLeaderless }) => isLeaderless))
+      this.fleetChanged(this.#ports.fleet());
   }
 
   /**
@@ -160,7 +161,7 @@ export class Recovery {
     this.#feed(input);
   }
 
-  async #runQuery(group: GroupId, question: Question): Promise<Answer> {
+  async #runQuery(group: GroupId, question: RecoveryRequest): Promise<RecoveryResponse> {
     if (question.kind !== "found-anew") return runRecoveryQuery(this.#ports, group, question);
     const founding = recoverCohort(this.#ports, question.left);
     if (question.request !== undefined) reply(this.#userRequests, question.request, founding);

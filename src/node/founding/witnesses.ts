@@ -3,7 +3,7 @@
  * core/founding/witnesses.ts evaluates the responses.
  */
 import { nearestIds } from "../../core/directory/guardians.ts";
-import type { Testimony } from "../../core/founding/witnesses.ts";
+import type { WitnessResponse } from "../../core/founding/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { methods } from "../../wire/calls.ts";
@@ -25,10 +25,10 @@ const queriedMax = 256;
 export async function queryWitnesses(
   { peers, membership }: WitnessPorts,
   deployment: DeploymentId,
-): Promise<readonly Testimony[]> {
+): Promise<readonly WitnessResponse[]> {
   const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const asked = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
-  const testimonies = asked.map(async (node): Promise<Testimony> => {
+  const testimonies = asked.map(async (node): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };

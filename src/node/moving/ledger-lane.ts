@@ -1,8 +1,13 @@
 /** Runs the move state machine in this node's turns, and persists its ledger. */
 import * as v from "valibot";
-import { arrivalSteps, departureSteps, emptyLedger, type Ledger } from "../../core/moving/ledger.ts";
+import {
+  arrivalSteps,
+  departureSteps,
+  emptyMoveRecords,
+  type MoveRecords,
+} from "../../core/moving/ledger.ts";
 import { MovingMachine } from "../../core/moving/machine.ts";
-import type { MovingEffect, MovingInput, Standing, StepResult } from "../../core/moving/messages.ts";
+import type { MovingEffect, MovingInput, NodeStatusOf, StepResult } from "../../core/moving/messages.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { encode } from "../../wire/codec.ts";
 import { moveSchema } from "../../wire/moving.ts";
@@ -15,14 +20,14 @@ import type { Work } from "../turn/turn.ts";
 export type StepEffect = Extract<MovingEffect, { readonly kind: "step" }>;
 
 export interface LedgerLanePorts extends LanePorts, PersistedRecordPorts {
-  readonly standing: Standing;
+  readonly standing: NodeStatusOf;
   /** Performs one step. A rejection fails the step. `signal` aborts when the next step of the move begins. */
   readonly perform: (effect: StepEffect, signal: AbortSignal) => Promise<StepResult>;
   readonly stepped: () => void;
 }
 
 const key = "moves";
-const ledgerSchema: Checked<Ledger> = v.object({
+const ledgerSchema: Checked<MoveRecords> = v.object({
   departures: v.array(
     v.object({ move: moveSchema, step: v.picklist(departureSteps), reason: v.exactOptional(v.string()) }),
   ),
@@ -76,7 +81,7 @@ export class LedgerLane {
   #work(effect: MovingEffect): Work {
     if (effect.kind === "step") return { kind: "do", run: () => void this.#perform(effect) };
     const place = { table: "node", key } as const;
-    const isEmpty = JSON.stringify(effect.ledger) === JSON.stringify(emptyLedger);
+    const isEmpty = JSON.stringify(effect.ledger) === JSON.stringify(emptyMoveRecords);
     return {
       kind: "write",
       writes: [

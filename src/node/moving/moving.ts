@@ -4,7 +4,7 @@
  */
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
 import { arrivalSteps, type ArrivalStep } from "../../core/moving/ledger.ts";
-import type { Standing, Step } from "../../core/moving/messages.ts";
+import type { NodeStatusOf, Step } from "../../core/moving/messages.ts";
 import { volumeLabel, type MoveSetVolume, type MoveView } from "../../model/move.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
@@ -123,7 +123,7 @@ export class Moving {
       else if (undertaking.hasBegun === true) undertakings.delete(id);
   }
 
-  #standing(node: string): ReturnType<Standing> {
+  #standing(node: string): ReturnType<NodeStatusOf> {
     if (this.#ports.keyring.isForgotten(node)) return "forgotten";
     const status = this.#ports.view.member(node)?.status;
     return status === "alive" || status === "suspect" ? "up" : "away";

@@ -380,7 +380,7 @@ export class PromiseTableDriver {
    * durable.
    */
   isStill(matches: (terms: PromiseTerms) => boolean): Promise<boolean> {
-    return this.#lane.readDurable(() => this.#machine.isStill(matches));
+    return this.#lane.readDurable(() => this.#machine.isQuiesced(matches));
   }
 
   /** Returns promises to their cohorts, which reschedule the replicas. */

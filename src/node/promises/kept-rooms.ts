@@ -3,7 +3,7 @@
  * Reservations are kept only in memory, because the leader retries for a replica that is still unscheduled.
  */
 import type { Instant } from "../../core/machine.ts";
-import type { PromiseRow, KeptRoom } from "../../core/placement/book.ts";
+import type { PromiseRow, KeptCapacity } from "../../core/placement/book.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -19,7 +19,7 @@ export interface ReservationsPorts {
   readonly changed: () => void;
 }
 
-interface Reservation extends KeptRoom {
+interface Reservation extends KeptCapacity {
   readonly holder: DeploymentName;
   readonly since: Instant;
   readonly displaced: readonly PromiseId[];
@@ -43,7 +43,7 @@ export class Reservations {
     this.#ports = ports;
   }
 
-  get all(): readonly KeptRoom[] {
+  get all(): readonly KeptCapacity[] {
     return [...this.#reservations.values()];
   }
 

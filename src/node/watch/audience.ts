@@ -3,7 +3,13 @@
  * one leaves, and keeps no state afterwards.
  */
 import { WatchMachine } from "../../core/watch/machine.ts";
-import type { Listing, ReaderId, WatchEffect, WatchInput, Wish } from "../../core/watch/protocol.ts";
+import type {
+  Listing,
+  ReaderId,
+  WatchEffect,
+  WatchInput,
+  WatchSubscription,
+} from "../../core/watch/protocol.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -81,7 +87,7 @@ export class WatchDriver {
     return this.#readers.size;
   }
 
-  join(wish: Wish): ReaderId {
+  join(wish: WatchSubscription): ReaderId {
     const reader = this.#nextReader++;
     this.#readers.set(reader, { kinds: wish.kinds, deliver: () => {} });
     this.#feed({ kind: "open", reader, wish });

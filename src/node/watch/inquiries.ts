@@ -1,6 +1,6 @@
 /** The queries that the watch machine sends to the directory and to cohort members. */
 import { originOf } from "../../core/watch/position.ts";
-import { namespaceIn, type Finding, type HistoryRead } from "../../core/watch/protocol.ts";
+import { namespaceIn, type DirectoryLookup, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Excerpt } from "../../model/bulletin.ts";
 import { methods } from "../../wire/calls.ts";
@@ -41,7 +41,7 @@ export class WatchQueries {
   }
 
   /** Looks a deployment up in the directory. Never rejects. */
-  async find(name: DeploymentName): Promise<Finding> {
+  async find(name: DeploymentName): Promise<DirectoryLookup> {
     const { directory, membership } = this.#ports;
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));

@@ -114,7 +114,7 @@ export class Routes {
   ack(n: number, program: DeploymentName | undefined): boolean {
     const reader = this.#readers.get(Math.floor(n / numbersPerStream));
     if (reader === undefined || (program ?? reader.program) !== reader.program) return false;
-    if (!reader.feed.took(n)) return false;
+    if (!reader.feed.ack(n)) return false;
     for (const wait of reader.waits) if (wait.n <= n) wait.end();
     return true;
   }
@@ -151,7 +151,7 @@ export class Routes {
     const machines = this.#machines();
     const waits = [...this.#readers.values()].flatMap((reader) => {
       const name = this.#updateRoute(reader, followed, machines);
-      const n = name === undefined ? undefined : reader.feed.owed(name);
+      const n = name === undefined ? undefined : reader.feed.pendingAck(name);
       return n === undefined ? [] : [this.#waitForAck(reader, n)];
     });
     return waits.length === 0 ? undefined : Promise.all(waits).then(() => {});

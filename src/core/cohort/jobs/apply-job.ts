@@ -13,16 +13,16 @@ import { isWaiting } from "../order.ts";
 import { isServing } from "../state.ts";
 import type { DueChange } from "./commands.ts";
 import {
-  addLine,
+  addPlaceholder,
   amendRun,
   closeRun,
   isOpen,
-  isUnbegun,
+  isUnstarted,
   jobOf,
   promote,
   queueRun,
   revise,
-  runThatIs,
+  runWithResult,
   scheduleKey,
   settingsOf,
 } from "./runs.ts";
@@ -38,7 +38,7 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
     followDeclaration(draft);
     promote(draft);
     if (draft.base.job === undefined) followTries(draft, []);
-  } else rest(draft, idle);
+  } else suspendJob(draft, idle);
   releaseUnbound(draft);
   if (draft.spec.job === undefined) draft.job = undefined;
   else if (draft.rollout?.isUnderWay === true) draft.rollout = { ...draft.rollout, isUnderWay: false };
@@ -56,7 +56,7 @@ function whyIdle(draft: Draft): string | undefined {
  * Ends all open runs. If that ends the run that applying the spec started, the job runs again when it is
  * restarted. Scheduled times that pass in between are not made up.
  */
-function rest(draft: Draft, why: string): void {
+function suspendJob(draft: Draft, why: string): void {
   const open = jobOf(draft).runs.filter(isOpen);
   for (const { number } of open) closeRun(draft, number, "ended", why);
   const { plan, servedHash, ...job } = jobOf(draft);
@@ -73,7 +73,7 @@ function followDeclaration(draft: Draft): void {
     if (settings.schedule === undefined) queueRun(draft, "declared", draft.atMs);
   }
   const job = jobOf(draft);
-  const next = runThatIs(job, "waiting");
+  const next = runWithResult(job, "waiting");
   if (job.work === undefined || next?.cause !== "declared") return;
   // The new template may fix the failure, so wait only for a try that has already started.
   const isBusy = job.work.tasks.some(({ isBegun }) => isBegun === true);
@@ -94,43 +94,43 @@ export function applyDue(draft: Draft, change: DueChange): void {
   const job = jobOf(draft);
   if (change.kind === "too-late") {
     const run = job.runs.find((one) => one.number === change.run && isOpen(one));
-    if (run !== undefined && isUnbegun(job, run))
-      closeRun(draft, run.number, "missed", whyUnbegun(draft, run.result));
+    if (run !== undefined && isUnstarted(job, run))
+      closeRun(draft, run.number, "missed", whyNotStarted(draft, run.result));
     return;
   }
   const { schedule, wasMs, runMs, nextMs, nowMs } = change;
   if (whyIdle(draft) !== undefined || schedule !== scheduleKey(settingsOf(draft))) return;
   if (job.plan === undefined ? wasMs !== undefined : wasMs === undefined || wasMs !== job.plan.nextMs) return;
   const plan = nextMs === undefined ? { schedule } : { schedule, nextMs };
-  const { isInDoubt = false, ...rest } = job;
-  revise(draft, { ...rest, plan, lastDueMs: runMs ?? nowMs });
+  const { isInDoubt = false, ...suspendJob } = job;
+  revise(draft, { ...suspendJob, plan, lastDueMs: runMs ?? nowMs });
   if (wasMs === undefined || runMs === undefined) return;
   const { startWithinMs = Infinity } = settingsOf(draft);
   const reason = isInDoubt
     ? "the cohort was founded anew, and the one before may have run it"
     : "no steward could begin it in time";
   const isMissed = isInDoubt || nowMs - runMs > startWithinMs;
-  if (wasMs < runMs) addLine(draft, { result: "missed", reason, dueMs: wasMs, untilMs: runMs - 1 });
-  if (isMissed) addLine(draft, { result: "missed", reason, dueMs: runMs });
+  if (wasMs < runMs) addPlaceholder(draft, { result: "missed", reason, dueMs: wasMs, untilMs: runMs - 1 });
+  if (isMissed) addPlaceholder(draft, { result: "missed", reason, dueMs: runMs });
   else runOrSkip(draft, runMs);
 }
 
-function whyUnbegun({ unplaced }: Draft, result: string): string {
+function whyNotStarted({ unplaced }: Draft, result: string): string {
   if (result === "waiting") return "the run before it was at work for too long";
   return ["it found no place in time", ...unplaced.reasons].join(": ");
 }
 
 function runOrSkip(draft: Draft, dueMs: number): void {
   const job = jobOf(draft);
-  const working = runThatIs(job, "working");
+  const working = runWithResult(job, "working");
   const { overlap } = settingsOf(draft);
-  if (working?.cause === "schedule" && isUnbegun(job, working))
-    closeRun(draft, working.number, "missed", whyUnbegun(draft, working.result));
+  if (working?.cause === "schedule" && isUnstarted(job, working))
+    closeRun(draft, working.number, "missed", whyNotStarted(draft, working.result));
   else if (working !== undefined && overlap === "replace")
     closeRun(draft, working.number, "ended", `run ${job.nextNumber} took its place`);
-  else if (working !== undefined && (overlap === "skip" || runThatIs(job, "waiting") !== undefined)) {
+  else if (working !== undefined && (overlap === "skip" || runWithResult(job, "waiting") !== undefined)) {
     amendRun(draft, working.number, (run) => ({ ...run, skipped: (run.skipped ?? 0) + 1 }));
-    return addLine(draft, { result: "skipped", reason: `run ${working.number} was at work`, dueMs });
+    return addPlaceholder(draft, { result: "skipped", reason: `run ${working.number} was at work`, dueMs });
   }
   queueRun(draft, "schedule", dueMs);
 }

@@ -10,11 +10,11 @@ import type { Scheduler } from "../places/call-desk.ts";
 import { isOccupying } from "../state.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import type { DueChange } from "./commands.ts";
-import { isOpen, isUnbegun, scheduleKey } from "./runs.ts";
+import { isOpen, isUnstarted, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
 
 /** Longest wait before the time is read again, because wall clocks can be adjusted. */
-const lookMs = 60_000;
+const clockPollMs = 60_000;
 /**
  * If the clocks go back by more than this, they were wrong before and the schedule continues from the
  * present. After a smaller step back, no due time repeats.
@@ -39,7 +39,7 @@ export class JobController {
   advance(
     step: StewardStep,
     job: JobState,
-    { calls, leases }: { readonly calls: Scheduler; readonly leases: Leases },
+    { scheduler, leases }: { readonly scheduler: Scheduler; readonly leases: Leases },
   ): void {
     const { state } = step;
     this.#deadline = undefined;
@@ -48,9 +48,10 @@ export class JobController {
     const templateHash = work?.templateHash ?? state.templateHash;
     const template = state.templates.get(templateHash) ?? state.spec.template;
     const ofRun = { ...step, state: { ...state, templateHash, spec: { ...state.spec, template } } };
-    calls.advance(ofRun, work === undefined ? [] : this.#slotsToFill(step, work));
+    scheduler.advance(ofRun, work === undefined ? [] : this.#slotsToFill(step, work));
     this.#keepSchedule(step, job);
-    for (const part of [calls, leases, this.clock]) this.#deadline = earlier(this.#deadline, part.deadline());
+    for (const part of [scheduler, leases, this.clock])
+      this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
   #slotsToFill({ state, now }: StewardStep, { number, tasks }: Work): readonly number[] {
@@ -74,26 +75,26 @@ export class JobController {
     const { now, state } = step;
     const settings = state.status === "active" && state.spec.replicas > 0 ? state.spec.job : undefined;
     if (settings?.schedule === undefined || step.isInFlight("due") || step.isInFlight("too-late"))
-      return this.clock.rest();
-    const lookAt = (): Instant => {
+      return this.clock.cancel();
+    const nextCheckAt = (): Instant => {
       const { reading } = this.clock;
       if (reading === undefined || job.plan === undefined || isInDoubt(job)) return now;
-      const times = [job.plan.nextMs ?? Infinity, ...lastChances(job, settings).map(({ atMs }) => atMs)];
-      return Math.min(reading.at + lookMs, Math.min(...times) - reading.offsetMs);
+      const times = [job.plan.nextMs ?? Infinity, ...startDeadlines(job, settings).map(({ atMs }) => atMs)];
+      return Math.min(reading.at + clockPollMs, Math.min(...times) - reading.offsetMs);
     };
-    if (now >= lookAt() || this.clock.deadline() !== undefined) {
+    if (now >= nextCheckAt() || this.clock.deadline() !== undefined) {
       const nowMs = this.clock.read(step);
       if (nowMs === undefined) return;
       const change = this.#due(job, settings, nowMs);
       if (change !== undefined) return step.propose(change);
     }
-    this.#deadline = earlier(this.#deadline, Math.max(lookAt(), now + 1));
+    this.#deadline = earlier(this.#deadline, Math.max(nextCheckAt(), now + 1));
   }
 
   #due(job: JobState, settings: JobSpec, nowMs: number): DueChange | undefined {
     const [{ schedule: times, timeZone }, schedule] = [settings, scheduleKey(settings)];
     if (times === undefined || schedule === undefined) return undefined;
-    const late = lastChances(job, settings).find(({ atMs }) => nowMs >= atMs);
+    const late = startDeadlines(job, settings).find(({ atMs }) => nowMs >= atMs);
     if (late !== undefined) return { kind: "too-late", run: late.run };
     const { plan, lastDueMs = nowMs } = job;
     const isCorrected = lastDueMs - nowMs > correctionMs;
@@ -120,13 +121,13 @@ function isInDoubt(job: JobState): boolean {
 }
 
 /** Returns the start deadline of each scheduled run that has not started. */
-function lastChances(
+function startDeadlines(
   job: JobState,
   { startWithinMs }: JobSpec,
 ): readonly { readonly run: number; readonly atMs: number }[] {
   if (startWithinMs === undefined) return [];
   return job.runs
-    .filter((run) => isOpen(run) && run.cause === "schedule" && isUnbegun(job, run))
+    .filter((run) => isOpen(run) && run.cause === "schedule" && isUnstarted(job, run))
     .map(({ number, dueMs }) => ({ run: number, atMs: dueMs + startWithinMs + 1 }));
 }
 

@@ -8,9 +8,9 @@ import { charterWithDeclaration } from "../charter.ts";
 import type { StewardChange, UserChange } from "../commands.ts";
 import { endpointsOf } from "../endpoints.ts";
 import { termsOf } from "../errands.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import { declaredState } from "../lineages/declared-state.ts";
-import { foundedAnew } from "../lineages/founded-anew.ts";
+import { recoveredState } from "../lineages/founded-anew.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { isServing, type CohortState } from "../state.ts";
 import { specOf } from "../testing/bench.ts";
@@ -21,7 +21,7 @@ class Log {
   constructor(settings: Partial<JobSpec>) {
     const spec = { ...specOf(1), job: { ...jobDefaults, ...settings } };
     const names = { group: "g", deployment: "d", epoch: 1, founder: "a", voters: ["a"], requestId: "r" };
-    this.state = foundingState({ ...names, spec, templateHash: "h1", atMs: 0 });
+    this.state = initialCohortState({ ...names, spec, templateHash: "h1", atMs: 0 });
   }
 
   get results(): readonly string[] {
@@ -181,7 +181,7 @@ test("after recovery from the directory record, a finished job stays finished, a
   const [once, timed] = [new Log({}), scheduled({ tries: 1 })];
   once.attempt(0);
   for (const log of [once, timed]) {
-    log.state = foundedAnew(defined(declaredState(charterWithDeclaration(log.state)), "a state"), anew);
+    log.state = recoveredState(defined(declaredState(charterWithDeclaration(log.state)), "a state"), anew);
     log.due(100);
   }
   expect([once.results, timed.results]).toEqual([["ok"], ["missed"]]);
@@ -189,7 +189,7 @@ test("after recovery from the directory record, a finished job stays finished, a
 
 test("the runs of both sides of a partition are listed once after the merge", () => {
   const [one, other] = [scheduled(), scheduled()];
-  one.state = foundedAnew(one.state, anew);
+  one.state = recoveredState(one.state, anew);
   for (const log of [one, other]) log.due(100);
   one.attempt(0);
   other.award();
@@ -203,7 +203,7 @@ test.each([0, 86_400_000])(
   "J3: the recovering node's clock (%d) does not decide which times may have run",
   (atMs) => {
     const log = scheduled({ tries: 1 });
-    log.state = foundedAnew(log.state, { ...anew, atMs });
+    log.state = recoveredState(log.state, { ...anew, atMs });
     for (const wasMs of [100, 200]) log.due(wasMs);
     expect(log.results).toEqual(["missed", "working"]);
   },
@@ -211,7 +211,7 @@ test.each([0, 86_400_000])(
 
 test("J3: a yielding side whose clock was ahead does not delay the schedule", () => {
   const [one, other] = [scheduled(), scheduled()];
-  other.state = foundedAnew(other.state, anew);
+  other.state = recoveredState(other.state, anew);
   other.due(100, 86_400_000);
   one.meet(other);
   expect(one.state.job?.plan?.nextMs).toBe(100);
@@ -220,7 +220,7 @@ test("J3: a yielding side whose clock was ahead does not delay the schedule", ()
 test("a due time that ran on three sides is listed three times", () => {
   const [one, ...others] = [scheduled(), scheduled(), scheduled()];
   for (const [at, other] of others.entries())
-    other.state = foundedAnew(other.state, { ...anew, group: `side${at}` });
+    other.state = recoveredState(other.state, { ...anew, group: `side${at}` });
   for (const [at, log] of [one, ...others].entries()) {
     log.due(100);
     for (let awards = 0; awards < 2 * at; awards++) log.award();
@@ -232,7 +232,7 @@ test("a due time that ran on three sides is listed three times", () => {
 
 test("a try that the yielding side awarded is listed, even if neither side saw it start", () => {
   const [one, other] = [scheduled(), scheduled()];
-  other.state = foundedAnew(other.state, anew);
+  other.state = recoveredState(other.state, anew);
   for (const log of [one, other]) log.due(100);
   other.award();
   one.meet(other);
@@ -250,7 +250,7 @@ test.each([
       log.due(100);
       log.attempt();
     }
-    other.state = foundedAnew(other.state, anew);
+    other.state = recoveredState(other.state, anew);
     for (const log of hasTried ? [one, other] : [one]) {
       log.report(1);
       log.attempt();

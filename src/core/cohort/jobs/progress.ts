@@ -1,16 +1,16 @@
 /** A job's progress, for the deployments and clients that wait for it. */
 import type { JobState, KeptRun } from "../../../model/jobs/job-state.ts";
 import type { Progress } from "../../../model/order.ts";
-import { isLine, runThatIs } from "./runs.ts";
+import { isPlaceholder, runWithResult } from "./runs.ts";
 
 /** Returns the latest run of this template. Runs of earlier templates are irrelevant. */
 export function runOfTemplate({ runs }: JobState, templateHash: string): KeptRun | undefined {
-  return runs.findLast((run) => run.templateHash === templateHash && !isLine(run));
+  return runs.findLast((run) => run.templateHash === templateHash && !isPlaceholder(run));
 }
 
 export function progressOfJob(job: JobState, templateHash: string): { readonly progress?: Progress } {
   const run = runOfTemplate(job, templateHash);
-  if (run === undefined || runThatIs(job, "waiting")?.cause === "declared") return {};
+  if (run === undefined || runWithResult(job, "waiting")?.cause === "declared") return {};
   if (run.result === "working") return run.tries > 0 ? { progress: "started" } : {};
   return { progress: run.result === "ok" ? "ended" : "failed" };
 }

@@ -26,11 +26,11 @@ export function isOpen({ result }: Run): boolean {
 }
 
 /** Returns whether the entry is a placeholder for due times that had no run. */
-export function isLine({ result }: Run): boolean {
+export function isPlaceholder({ result }: Run): boolean {
   return result === "skipped" || result === "missed";
 }
 
-export function runThatIs({ runs }: JobState, result: "waiting" | "working"): KeptRun | undefined {
+export function runWithResult({ runs }: JobState, result: "waiting" | "working"): KeptRun | undefined {
   return runs.find((run) => run.result === result);
 }
 
@@ -75,7 +75,7 @@ export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
  * Records due times that had no run. Consecutive times with the same reason share one entry, so that they do
  * not push real runs out of the list.
  */
-export function addLine(
+export function addPlaceholder(
   draft: Draft,
   line: {
     readonly result: "skipped" | "missed";
@@ -99,7 +99,7 @@ export function addLine(
  * Queues a run, replacing any run that was already queued. `promote` starts it once no other run is active.
  */
 export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
-  const waiting = runThatIs(jobOf(draft), "waiting");
+  const waiting = runWithResult(jobOf(draft), "waiting");
   if (waiting !== undefined)
     closeRun(draft, waiting.number, "skipped", `run ${jobOf(draft).nextNumber} took its place`);
   return addRun(draft, {
@@ -111,7 +111,7 @@ export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
 }
 
 export function promote(draft: Draft): void {
-  const waiting = runThatIs(jobOf(draft), "waiting");
+  const waiting = runWithResult(jobOf(draft), "waiting");
   if (waiting === undefined || jobOf(draft).work !== undefined) return;
   const { number } = waiting;
   const { templateHash } = draft;
@@ -143,6 +143,6 @@ export function closeRun(draft: Draft, number: number, result: RunResult, why?: 
 }
 
 /** Returns whether no try of the run has been awarded to a node. */
-export function isUnbegun({ work }: JobState, { number, tries }: Run): boolean {
+export function isUnstarted({ work }: JobState, { number, tries }: Run): boolean {
   return tries === 0 && (work?.number !== number || work.tasks.every(({ promise }) => promise === undefined));
 }

@@ -8,7 +8,7 @@ import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/j
 import { hashAlone } from "../../../model/spec-version.ts";
 import type { Draft } from "../draft.ts";
 import type { CohortState } from "../state.ts";
-import { bounded, isLine, isOpen, revise } from "./runs.ts";
+import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
 
 /**
  * If the other side's latest due time is further ahead of this side's clock than this, its clock was wrong.
@@ -25,7 +25,7 @@ function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
  * Returns the job's state after recovery from quorum loss. The surviving state may lack the last entries, so
  * a job that must not run twice starts nothing that those entries may have started.
  */
-export function jobFoundedAnew({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
+export function jobRecovered({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
   if (job === undefined) return undefined;
   const sharedBelow = job.runs.find(isOpen)?.number ?? job.nextNumber;
   if (spec.guarantee === undefined && spec.job?.tries !== 1) return { ...job, sharedBelow };
@@ -55,7 +55,7 @@ export function jobRestored(last: Run, templateHash: string, atMs: number): JobS
 }
 
 /** Merges the runs of a yielding lineage into the list. Work that it has done is not repeated here. */
-export function meetJob(draft: Draft, from: Branch, other: JobState | undefined): void {
+export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined): void {
   const { job } = draft;
   if (job === undefined || other === undefined) return;
   const isOlder = draft.relations?.line.some(({ group }) => group === from.group) === true;
@@ -67,7 +67,7 @@ export function meetJob(draft: Draft, from: Branch, other: JobState | undefined)
   const isSameOfOther = (one: Run, run: Run): boolean =>
     isSame(one, run) &&
     (one.begunMs === run.begunMs ||
-      (one.begunMs === undefined && !isLine(one)) ||
+      (one.begunMs === undefined && !isPlaceholder(one)) ||
       (run.begunMs === undefined && isOpen(run)));
   // An awarded try may have started, even if its leader never received a report.
   const isForeign = ({ promise }: Task): boolean =>
@@ -104,7 +104,7 @@ export function meetJob(draft: Draft, from: Branch, other: JobState | undefined)
     plan.schedule === job.plan?.schedule &&
     (plan.nextMs ?? 0) > (job.plan.nextMs ?? Infinity);
   const isServed = other.runs.some(
-    (run) => run.templateHash === draft.templateHash && !isOpen(run) && !isLine(run),
+    (run) => run.templateHash === draft.templateHash && !isOpen(run) && !isPlaceholder(run),
   );
   revise(draft, {
     ...job,

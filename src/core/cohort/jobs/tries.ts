@@ -14,7 +14,7 @@ import {
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/spec.ts";
 import type { Draft } from "../draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { amendRun, closeRun, jobOf, runThatIs } from "./runs.ts";
+import { amendRun, closeRun, jobOf, runWithResult } from "./runs.ts";
 
 /** Maximum number of nodes recorded for a run. The most recent ones are kept. */
 const nodesMax = 32;
@@ -92,7 +92,7 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
   if (wrong !== undefined)
     return { result: "failed", reason: wrong.message ?? "it cannot be started", isFinal: true };
   if (phase !== "completed") return undefined;
-  const bad = containers.find((one) => !hasEndedWell(one));
+  const bad = containers.find((one) => !hasSucceeded(one));
   if (bad === undefined) return { result: "ok" };
   const reason = bad.lastEnd ?? message ?? "it has ended";
   if (bad.exitCode === undefined) return { result: "lost", reason: `may have run halfway: ${reason}` };
@@ -103,7 +103,7 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
  * Returns whether the container succeeded. A container that its node stopped has not, whatever its exit code,
  * unless it is a sidecar.
  */
-function hasEndedWell({ exitCode, lastEnd = "exited with 0" }: ContainerReport): boolean {
+function hasSucceeded({ exitCode, lastEnd = "exited with 0" }: ContainerReport): boolean {
   return exitCode === 0 && (lastEnd === "exited with 0" || lastEnd === sidecarStopCause);
 }
 
@@ -143,14 +143,14 @@ export function termsOfTry(
   template: ReplicaTemplate,
 ): Partial<Pick<PromiseTerms, "run" | "template">> {
   const task = job?.work?.tasks.find(({ promise }) => promise === id);
-  const working = job === undefined ? undefined : runThatIs(job, "working");
+  const working = job === undefined ? undefined : runWithResult(job, "working");
   if (task === undefined || working === undefined) return {};
   const timeLimitMs = job?.work?.settings.timeLimitMs;
   const run = {
     ...{ number: working.number, dueMs: working.dueMs, completion: task.completion, try: task.failed + 1 },
     ...(timeLimitMs === undefined ? {} : { timeLimitMs }),
   };
-  const told = (one: ContainerTemplate): ContainerTemplate => ({
+  const withRunVariables = (one: ContainerTemplate): ContainerTemplate => ({
     ...one,
     env: { ...one.env, ...runVariables(run) },
   });
@@ -160,8 +160,8 @@ export function termsOfTry(
     template: {
       ...template,
       restart: "never",
-      initContainers: initContainers.map(told),
-      containers: containers.map(told),
+      initContainers: initContainers.map(withRunVariables),
+      containers: containers.map(withRunVariables),
     },
   };
 }

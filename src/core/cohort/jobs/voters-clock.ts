@@ -7,7 +7,7 @@ import type { Instant } from "../../machine.ts";
 import type { StewardStep } from "../steward-step.ts";
 
 /** Timeout for responses from live voters, and also the time for which a reading stays valid. */
-const answerMs = 1_000;
+const responseTimeoutMs = 1_000;
 
 export class VotersClock {
   /** Adding one of the `offsets` to an Instant gives that voter's wall clock. */
@@ -26,11 +26,11 @@ export class VotersClock {
   }
 
   /** Records a voter's time. Network delay makes the reading slightly late, never early. */
-  heard(ask: number, node: NodeId, wallMs: number, now: Instant): void {
+  record(ask: number, node: NodeId, wallMs: number, now: Instant): void {
     if (this.#round?.id === ask) this.#round.offsets.set(node, wallMs - now);
   }
 
-  rest(): void {
+  cancel(): void {
     this.#round = undefined;
   }
 
@@ -39,18 +39,18 @@ export class VotersClock {
     const round = this.#round;
     if (round !== undefined) {
       const offsets = voters.flatMap((voter) => round.offsets.get(voter) ?? []).toSorted((a, b) => a - b);
-      const isWhole = voters.every((voter) => round.offsets.has(voter) || !fleet.alive.has(voter));
+      const isComplete = voters.every((voter) => round.offsets.has(voter) || !fleet.alive.has(voter));
       // With two middle values, use the earlier one: a late run can be made up, but an early run cannot be
       // undone.
       const offsetMs = 2 * offsets.length > voters.length ? offsets[(offsets.length - 1) >> 1] : undefined;
-      if (now < round.until && (!isWhole || offsetMs === undefined)) return undefined;
+      if (now < round.until && (!isComplete || offsetMs === undefined)) return undefined;
       this.#round = undefined;
       if (offsetMs !== undefined) this.#reading = { at: now, offsetMs };
     }
-    if (this.#reading !== undefined && now < this.#reading.at + answerMs)
+    if (this.#reading !== undefined && now < this.#reading.at + responseTimeoutMs)
       return Math.round(now + this.#reading.offsetMs);
     const ask = this.#nextId++;
-    this.#round = { id: ask, until: now + answerMs, offsets: new Map() };
+    this.#round = { id: ask, until: now + responseTimeoutMs, offsets: new Map() };
     for (const to of voters) emit({ kind: "ask-clock", to, ask });
     return undefined;
   }

@@ -12,7 +12,7 @@ import { isSameVersion } from "../../../model/spec-version.ts";
 import { imageWords, keepsData } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
 import { note, slotsWithout, type Draft } from "../draft.ts";
-import { meetJob } from "../jobs/succession.ts";
+import { mergeJob } from "../jobs/succession.ts";
 import { isWantedSlot } from "../slots.ts";
 import { beginDeletion, changeSpec, firstRollout } from "../spec-change.ts";
 import { isOccupying, isRunning, isServing, type PromiseRecord } from "../state.ts";
@@ -49,7 +49,7 @@ export function applyMet(
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
     const settings = comparesSettings === true ? changesBeside(draft.spec, declared.spec) : [];
-    takeIn(draft, declared, { isOnlyThere, where, node, settings });
+    adoptDeclaration(draft, declared, { isOnlyThere, where, node, settings });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
   const known: Ancestor = {
@@ -57,9 +57,9 @@ export function applyMet(
     specVersion: declared === undefined ? taken : Math.max(taken, from.specVersion),
   };
   if (from.group !== draft.base.group) draft.relations = hasMet(draft.relations, known);
-  meetJob(draft, from, declared?.job);
+  mergeJob(draft, from, declared?.job);
   // A job's tries are not adopted, because each belongs to a run of its own lineage.
-  if (draft.spec.job === undefined) for (const one of held) takeOver(draft, node, one);
+  if (draft.spec.job === undefined) for (const one of held) adoptReplica(draft, node, one);
 }
 
 /**
@@ -79,7 +79,7 @@ export function applyHeld(draft: Draft, { epoch }: Change<"hold">): boolean {
   return true;
 }
 
-interface Meeting {
+interface MergeContext {
   readonly isOnlyThere: boolean;
   readonly where: string;
   readonly node: NodeId;
@@ -91,10 +91,10 @@ interface Meeting {
  * Adopts the other lineage's spec. If both sides changed the spec, records a conflict and keeps the other
  * spec as a version to roll back to, so that no change is lost silently.
  */
-function takeIn(
+function adoptDeclaration(
   draft: Draft,
   declared: OtherDeclaration,
-  { isOnlyThere, where, node, settings }: Meeting,
+  { isOnlyThere, where, node, settings }: MergeContext,
 ): void {
   const { spec, templateHash, isDeleted } = declared;
   const isSame = isSameVersion(
@@ -108,7 +108,7 @@ function takeIn(
   // The same version replaces no replica, and a running replica cannot change its guarantee.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
   if (!isOnlyThere || isOtherGuarantee) {
-    const helps = waysBack(draft, declared, settings.length > 0);
+    const helps = restoreCommands(draft, declared, settings.length > 0);
     const why = isOnlyThere ? "its replicas here have another guarantee" : "changed here as well";
     const commands = helps
       .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
@@ -132,14 +132,14 @@ function takeIn(
  * Returns the commands that restore the other lineage's spec. Adds its template to the version history if
  * necessary.
  */
-function waysBack(
+function restoreCommands(
   draft: Draft,
   { spec, templateHash, isDeleted }: OtherDeclaration,
   hasOtherSettings: boolean,
 ): readonly Advice[] {
   const deployment = deploymentName(spec);
   if (isDeleted) return [{ kind: "delete", deployment }];
-  const ways: Advice[] = [];
+  const commands: Advice[] = [];
   if (templateHash !== draft.templateHash) {
     draft.specVersion += 1;
     const rollout = draft.rollout ?? firstRollout(draft);
@@ -151,20 +151,20 @@ function waysBack(
     };
     const former = rollout.former.filter((one) => one.templateHash !== templateHash);
     draft.rollout = { ...rollout, former: boundedVersions([...former, other]) };
-    ways.push({ kind: "undo", deployment, version });
+    commands.push({ kind: "undo", deployment, version });
   }
   if (hasOtherSettings || scaleWords(spec.scale) !== scaleWords(draft.spec.scale))
     return [{ kind: "apply", deployment }];
   if (spec.replicas !== draft.spec.replicas && !(followsLoad(spec) && followsLoad(draft.spec)))
-    ways.push({ kind: "scale", deployment, replicas: spec.replicas });
-  return ways.length > 0 ? ways : [{ kind: "apply", deployment }];
+    commands.push({ kind: "scale", deployment, replicas: spec.replicas });
+  return commands.length > 0 ? commands : [{ kind: "apply", deployment }];
 }
 
 /**
  * Adopts a running replica of the other lineage if it matches the spec and no older replica has its slot. The
  * node removes any replica that is not adopted.
  */
-function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }: HeldInstance): void {
+function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, report }: HeldInstance): void {
   const known = draft.promises.get(report.promise);
   if (draft.status !== "active" || (known !== undefined && isOccupying(known))) return;
   if (templateHash !== draft.templateHash || !isWantedSlot(draft, replica)) return;
@@ -174,7 +174,7 @@ function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }:
   if (phase === "stopping" || phase === "stopped") return;
   const rival = [...draft.promises.values()].find((one) => one.replica === replica && isOccupying(one));
   if (rival !== undefined) {
-    if (!givesWay(draft, rival, report)) return;
+    if (!yieldsSlot(draft, rival, report)) return;
     // Reinsert the promise at the end of the map, like every broken promise.
     draft.promises.delete(rival.id);
     draft.promises.set(rival.id, { ...rival, stage: "broken", sinceMs: draft.atMs });
@@ -196,7 +196,11 @@ function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }:
  * Returns whether `rival` yields its slot to the reported replica, which wins if it has served longer.
  * Usually the older replica predates the partition and the newer one replaced it.
  */
-function givesWay({ spec }: Draft, rival: PromiseRecord, { phase, ready, sinceMs }: InstanceReport): boolean {
+function yieldsSlot(
+  { spec }: Draft,
+  rival: PromiseRecord,
+  { phase, ready, sinceMs }: InstanceReport,
+): boolean {
   // An exclusive replica never yields: it may have written data with its newer fencing token.
   if (spec.guarantee === "exclusive" || phase !== "running" || !ready) return false;
   return !isRunning(rival) || sinceMs < rival.sinceMs;

@@ -4,7 +4,7 @@ import type { Charter, Fallback } from "../../../model/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { UserChange } from "../commands.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import type { CohortState } from "../state.ts";
 
 /** Returns the state that the directory record preserves, or undefined if the record has no declaration. */
@@ -12,7 +12,7 @@ export function declaredState(charter: Charter): CohortState | undefined {
   const { group, deployment, epoch, founder, voters, declaration, ancestry } = charter;
   if (declaration === undefined) return undefined;
   const { spec, templateHash, specVersion, declaredMs } = declaration;
-  const state = foundingState({
+  const state = initialCohortState({
     ...{ group, deployment, epoch, founder, voters, spec, templateHash, ...pinsField(declaration.pins) },
     ...{ requestId: "declared", atMs: declaredMs, hasBegun: true },
   });
@@ -38,7 +38,7 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
 /**
  * Returns the change that restores the directory record's spec to a state for which `lacksDeclared` is true.
  */
-export function reminderOf(charter: Charter, node: NodeId): UserChange {
+export function restoreChangeOf(charter: Charter, node: NodeId): UserChange {
   const { group, deleted } = charter;
   if (deleted) return { kind: "delete" };
   const declaration = defined(charter.declaration, "the declaration in the directory record");

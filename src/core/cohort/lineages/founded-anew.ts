@@ -6,12 +6,12 @@
 import type { Ancestry } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/spec.ts";
-import { foundingIndex, foundingTerm } from "../founding.ts";
-import { jobFoundedAnew } from "../jobs/succession.ts";
+import { bootstrapIndex, bootstrapTerm } from "../founding.ts";
+import { jobRecovered } from "../jobs/succession.ts";
 import type { CohortState } from "../state.ts";
 import { lineAfter } from "../../../model/ancestry.ts";
 
-export interface FoundingAnew {
+export interface RecoveryParams {
   readonly group: GroupId;
   readonly epoch: number;
   readonly founder: NodeId;
@@ -32,22 +32,22 @@ export function ancestryAfter(left: CohortState): Required<Ancestry> {
   };
 }
 
-export function foundedAnew(left: CohortState, founding: FoundingAnew): CohortState {
-  const { group, epoch, founder, voters, lead, atMs, cause } = founding;
+export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {
+  const { group, epoch, founder, voters, lead, atMs, cause } = params;
   const founded = {
-    ...{ deployment: deploymentName(left.spec), index: foundingIndex, epoch, atMs },
+    ...{ deployment: deploymentName(left.spec), index: bootstrapIndex, epoch, atMs },
     ...({ kind: "founded", actor: founder, cause } as const),
   };
   return {
     ...left,
-    ...{ group, epoch, founder, voters: [...voters], steward: lead, stewardTerm: foundingTerm },
-    index: foundingIndex,
+    ...{ group, epoch, founder, voters: [...voters], steward: lead, stewardTerm: bootstrapTerm },
+    index: bootstrapIndex,
     charterVersion: 1,
     nextOrdinal: 1,
-    job: jobFoundedAnew(left, atMs),
+    job: jobRecovered(left, atMs),
     relations: { ...ancestryAfter(left), met: left.relations?.met ?? [] },
     // Indexes refer to one Raft log, and the new cohort starts a new log.
-    history: [...left.history.map((event) => ({ ...event, index: foundingIndex })), founded],
+    history: [...left.history.map((event) => ({ ...event, index: bootstrapIndex })), founded],
     historyCount: left.historyCount + 1,
   };
 }

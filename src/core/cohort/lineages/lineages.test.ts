@@ -7,17 +7,17 @@ import { applyCommand } from "../apply.ts";
 import { asLogged } from "../as-logged.ts";
 import type { RequestStamp, UserChange } from "../commands.ts";
 import { fleetOf, type KnownFleet } from "../fleet.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
 import { specOf } from "../testing/bench.ts";
 import { branchOf, commonVersion } from "../../../model/ancestry.ts";
-import { foundedAnew } from "./founded-anew.ts";
+import { recoveredState } from "./founded-anew.ts";
 
 const deployment = "d".repeat(32);
 
 function state(): CohortState {
-  return foundingState({
+  return initialCohortState({
     ...{ group: "old", deployment, epoch: 1, founder: "a", voters: ["a", "b", "c"], lead: "a" },
     ...{ spec: specOf(2), templateHash: "web:1", places: ["a", "c"], requestId: "founding", atMs: 0 },
   });
@@ -38,7 +38,13 @@ const scaled = (before: CohortState, replicas: number): CohortState =>
 
 function anew(left: CohortState, group = "new"): CohortState {
   const voters = { founder: "c", voters: ["c", "d"], lead: "c" };
-  return foundedAnew(left, { group, epoch: left.epoch + 1, ...voters, atMs: 9, cause: "a and b were lost" });
+  return recoveredState(left, {
+    group,
+    epoch: left.epoch + 1,
+    ...voters,
+    atMs: 9,
+    cause: "a and b were lost",
+  });
 }
 
 /** Returns a fleet whose oldest machine knows the protocol up to this version. */

@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
-import { calmMs, decide, type Look, type Wishes } from "./decide.ts";
+import { stabilizationWindowMs, decide, type LoadSample, type Recommendations } from "./decide.ts";
 
 const scale = { min: 2, max: 10, cpuPercent: 60 };
 
 /** Returns the replica count after each poll. Polls are 10 s apart. */
-function numbers(first: number, looks: number, see: (replicas: number, at: number) => Partial<Look>) {
-  let [replicas, wishes]: [number, Wishes] = [first, []];
+function numbers(first: number, looks: number, see: (replicas: number, at: number) => Partial<LoadSample>) {
+  let [replicas, wishes]: [number, Recommendations] = [first, []];
   return Array.from({ length: looks }, (_, at) => {
     const look = { scale, replicas, percents: [], unmeasured: 0, isUpdating: false, ...see(replicas, at) };
     ({ replicas, wishes } = decide(look, wishes, at * 10_000));
@@ -19,7 +19,7 @@ const spread = (load: number, replicas: number) => ({
   percents: Array.from({ length: replicas }, () => load / replicas),
 });
 
-test.each<[string, number, Partial<Look>, number, number]>([
+test.each<[string, number, Partial<LoadSample>, number, number]>([
   ["busy", 2, { percents: [93, 93] }, 4, 4],
   ["within the tolerance", 2, { percents: [66, 66] }, 2, 2],
   ["beyond max", 2, { percents: [900, 900] }, 10, 10],
@@ -42,7 +42,7 @@ test("scales down to the highest recommendation of the last five minutes", () =>
 
 test("a leader that has not polled for a long time restarts the stabilization window", () => {
   const look = { scale, replicas: 6, ...spread(6, 6), unmeasured: 0, isUpdating: false };
-  expect(decide(look, [{ at: 0, replicas: 2 }], calmMs).replicas).toBe(6);
+  expect(decide(look, [{ at: 0, replicas: 2 }], stabilizationWindowMs).replicas).toBe(6);
 });
 
 test("a constant load causes at most one step, to a count that can handle it", () => {

@@ -9,12 +9,12 @@ import type { Instant } from "../../machine.ts";
 /** A load within this percentage of the target changes nothing. */
 const tolerancePercent = 10;
 /** Stabilization window: scaling down goes to the highest count recommended within this time. */
-export const calmMs = 5 * 60_000;
+export const stabilizationWindowMs = 5 * 60_000;
 /** A poll covers one minute, so a longer gap between polls leaves a period of unknown load. */
 const gapMs = 60_000;
 
 /** The leader's observations in one poll. */
-export interface Look {
+export interface LoadSample {
   readonly scale: Scale;
   /** The current desired replica count. */
   readonly replicas: number;
@@ -31,8 +31,8 @@ export interface Look {
   readonly isUpdating: boolean;
 }
 
-/** The recommendations of the last `calmMs`, oldest first. Empty until the leader has polled. */
-export type Wishes = readonly { readonly at: Instant; readonly replicas: number }[];
+/** The recommendations of the last `stabilizationWindowMs`, oldest first. Empty until the leader has polled. */
+export type Recommendations = readonly { readonly at: Instant; readonly replicas: number }[];
 
 export interface Decision {
   readonly replicas: number;
@@ -41,20 +41,23 @@ export interface Decision {
   /** Undefined means unchanged. */
   readonly isOverloaded: boolean | undefined;
   /** Input for the next poll. */
-  readonly wishes: Wishes;
+  readonly wishes: Recommendations;
 }
 
-export function decide(look: Look, before: Wishes, now: Instant): Decision {
-  const { scale, replicas, percents } = look;
-  const asked = askedBy(look);
+export function decide(sample: LoadSample, before: Recommendations, now: Instant): Decision {
+  const { scale, replicas, percents } = sample;
+  const asked = recommendedBy(sample);
   const isUnbroken = now - (before.at(-1)?.at ?? -Infinity) <= gapMs;
-  const wish = withinRange(scale, isUnbroken ? asked : Math.max(asked, replicas));
-  const wishes = [...before.filter(({ at }) => now - at < calmMs), { at: now, replicas: wish }];
+  const recommendation = withinRange(scale, isUnbroken ? asked : Math.max(asked, replicas));
+  const wishes = [
+    ...before.filter(({ at }) => now - at < stabilizationWindowMs),
+    { at: now, replicas: recommendation },
+  ];
   const highest = Math.max(...wishes.map((one) => one.replicas));
   const mean = percents.length === 0 ? undefined : sumOf(percents) / percents.length;
   const isRelieved = mean !== undefined && mean <= scale.cpuPercent;
   return {
-    replicas: wish > replicas ? wish : Math.min(replicas, highest),
+    replicas: recommendation > replicas ? recommendation : Math.min(replicas, highest),
     loadPercent: mean === undefined ? undefined : Math.round(mean),
     isOverloaded: asked > scale.max ? true : isRelieved ? false : undefined,
     wishes,
@@ -65,13 +68,19 @@ export function decide(look: Look, before: Wishes, now: Instant): Decision {
  * Returns the recommended count, ignoring `min` and `max`. Unmeasured replicas count against a change: as
  * idle when scaling up, and as busy when scaling down.
  */
-function askedBy({ scale: { cpuPercent }, replicas, percents, unmeasured, isUpdating }: Look): number {
+function recommendedBy({
+  scale: { cpuPercent },
+  replicas,
+  percents,
+  unmeasured,
+  isUpdating,
+}: LoadSample): number {
   if (percents.length === 0) return replicas;
-  const room = replicas * cpuPercent;
+  const capacity = replicas * cpuPercent;
   const least = sumOf(percents);
-  if (100 * least > (100 + tolerancePercent) * room) return Math.ceil(least / cpuPercent);
+  if (100 * least > (100 + tolerancePercent) * capacity) return Math.ceil(least / cpuPercent);
   const most = least + unmeasured * Math.max(cpuPercent, least / percents.length);
-  const isIdle = 100 * most < (100 - tolerancePercent) * room;
+  const isIdle = 100 * most < (100 - tolerancePercent) * capacity;
   return isIdle && !isUpdating ? Math.ceil(most / cpuPercent) : replicas;
 }
 

@@ -8,23 +8,23 @@ import { followsLoad, reservedCpuOf, type Scale } from "../../../model/scale.ts"
 import type { Instant } from "../../machine.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
-import { decide, type Wishes } from "./decide.ts";
+import { decide, type Recommendations } from "./decide.ts";
 
 /** Number of samples in one minute. */
 const steps = 6;
 /** Minimum number of samples. One late reading on a busy machine loses two. */
-const figuresMin = steps - 2;
+const samplesMin = steps - 2;
 
 export class Autoscaler {
   #nextAt: Instant | undefined;
   /** Responses to the current poll, by queried node. */
-  #answers: Map<NodeId, readonly ContainerPast[] | undefined> | undefined;
+  #responses: Map<NodeId, readonly ContainerPast[] | undefined> | undefined;
   /**
    * The time since which each replica has been ready in its current run. CPU usage during startup does not
    * count as load.
    */
   #ready = new Map<PromiseId, { readonly since: Instant; readonly restarts: number }>();
-  #wishes: Wishes = [];
+  #wishes: Recommendations = [];
   #specVersion = 0;
   #loadPercent: number | undefined;
 
@@ -37,26 +37,26 @@ export class Autoscaler {
   }
 
   answer(node: NodeId, containers: readonly ContainerPast[]): void {
-    if (this.#answers?.has(node) === true) this.#answers.set(node, containers);
+    if (this.#responses?.has(node) === true) this.#responses.set(node, containers);
   }
 
   advance(step: StewardStep): void {
     const { state, now } = step;
     const { spec } = state;
     if (state.status !== "active" || !followsLoad(spec)) {
-      this.#nextAt = this.#answers = this.#loadPercent = undefined;
+      this.#nextAt = this.#responses = this.#loadPercent = undefined;
       return;
     }
     const isDue = now >= (this.#nextAt ?? now);
-    const answers = this.#answers;
-    if (answers !== undefined && (isDue || answers.values().every((one) => one !== undefined))) {
-      this.#answers = undefined;
-      this.#conclude(step, spec.scale, answers);
+    const responses = this.#responses;
+    if (responses !== undefined && (isDue || responses.values().every((one) => one !== undefined))) {
+      this.#responses = undefined;
+      this.#conclude(step, spec.scale, responses);
     }
-    if (isDue) this.#ask(step);
+    if (isDue) this.#poll(step);
   }
 
-  #ask({ state, now, emit }: StewardStep): void {
+  #poll({ state, now, emit }: StewardStep): void {
     // For replicas that were ready before the first poll, only their nodes' samples show how long they have
     // run.
     const since = this.#nextAt === undefined ? -Infinity : now;
@@ -70,11 +70,11 @@ export class Autoscaler {
       }),
     );
     this.#nextAt = now + pastStepMs;
-    this.#answers = new Map(
+    this.#responses = new Map(
       promises.filter((one) => this.#isMeasured(one)).map(({ node }) => [node, undefined]),
     );
     const { namespace, name } = state.spec;
-    for (const to of this.#answers.keys()) emit({ kind: "ask-load", to, namespace, name, steps });
+    for (const to of this.#responses.keys()) emit({ kind: "ask-load", to, namespace, name, steps });
   }
 
   /** A replica counts once it has been ready in its present run: under load it may be too busy for its readiness probe. */
@@ -85,7 +85,7 @@ export class Autoscaler {
   #conclude(
     step: StewardStep,
     scale: Scale,
-    answers: ReadonlyMap<NodeId, readonly ContainerPast[] | undefined>,
+    responses: ReadonlyMap<NodeId, readonly ContainerPast[] | undefined>,
   ): void {
     const { state, now } = step;
     const { replicas, template } = state.spec;
@@ -95,7 +95,7 @@ export class Autoscaler {
     const percents = counted.flatMap((promise) => {
       const seen = this.#ready.get(promise.id);
       const isWarm = seen?.restarts === promise.restarts && now >= seen.since + steps * pastStepMs;
-      const millis = isWarm ? usedBy(state, promise, answers.get(promise.node) ?? []) : undefined;
+      const millis = isWarm ? usedBy(state, promise, responses.get(promise.node) ?? []) : undefined;
       return millis === undefined || reserved === 0 ? [] : [(100 * millis) / reserved];
     });
     const unmeasured = counted.length - percents.length;
@@ -148,15 +148,15 @@ function hasServed({ history }: CohortState, promise: PromiseRecord): boolean {
 function usedBy(
   { templates }: CohortState,
   { replica, templateHash }: PromiseRecord,
-  told: readonly ContainerPast[],
+  reported: readonly ContainerPast[],
 ): number | undefined {
   const containers = templates.get(templateHash)?.containers;
   if (containers === undefined) return undefined;
   let millis = 0;
   for (const { name } of containers) {
-    const past = told.find((one) => one.replica === replica && one.container === name);
+    const past = reported.find((one) => one.replica === replica && one.container === name);
     const figures = past?.cpuMillis.filter((figure) => figure !== null) ?? [];
-    if (figures.length < figuresMin) return undefined;
+    if (figures.length < samplesMin) return undefined;
     millis += figures.reduce((sum, figure) => sum + figure, 0) / figures.length;
   }
   return millis;

@@ -15,15 +15,15 @@ export interface LockView {
 }
 
 /** Time for which a waiter keeps its position in the queue after its last request. */
-const placeMs = 2 * lockBeatMs;
+const waiterTimeoutMs = 2 * lockBeatMs;
 
 export class LockManager {
   /** Waiters by claim ID, in order of their first request. */
   readonly #waiters = new Map<string, { readonly claim: Claim; readonly until: Instant }>();
   /** By fencing token, the time by which the holder has certainly stopped. */
-  readonly #overAt = new Map<number, Instant>();
+  readonly #expiresAt = new Map<number, Instant>();
   /** Fencing tokens whose release has been proposed. Their leases are never renewed. */
-  readonly #givenUp = new Set<number>();
+  readonly #releasing = new Set<number>();
   /** Clients that have left, by claim ID. One of their requests may still be in flight. */
   readonly #left = new Map<string, Instant>();
   #epoch: number | undefined;
@@ -39,13 +39,13 @@ export class LockManager {
    * since the request arrived.
    */
   claim(view: LockView, claim: Claim): ClaimAnswer {
-    this.#look(view);
+    this.#refresh(view);
     const { now, state } = view;
     if (state.status !== "active" || this.#left.has(claim.id)) return { kind: "over" };
     const held = state.locks?.held ?? [];
     const holder = held.find(({ lock }) => lock === claim.lock);
-    if (holder?.id === claim.id && !this.#givenUp.has(holder.fence)) {
-      this.#overAt.set(holder.fence, now + leaseWaitMs);
+    if (holder?.id === claim.id && !this.#releasing.has(holder.fence)) {
+      this.#expiresAt.set(holder.fence, now + leaseWaitMs);
       return { kind: "held", fence: holder.fence };
     }
     if (!this.#waiters.has(claim.id)) {
@@ -54,8 +54,8 @@ export class LockManager {
       if (holder === undefined && new Set(claims.map(({ lock }) => lock)).size > locksMax)
         return { kind: "full", of: "locks" };
     }
-    this.#waiters.set(claim.id, { claim, until: now + placeMs });
-    const isFree = holder === undefined || this.#givenUp.has(holder.fence) || this.#left.has(holder.id);
+    this.#waiters.set(claim.id, { claim, until: now + waiterTimeoutMs });
+    const isFree = holder === undefined || this.#releasing.has(holder.fence) || this.#left.has(holder.id);
     return { kind: "waiting", ...(isFree ? {} : { by: holder.by }) };
   }
 
@@ -67,7 +67,7 @@ export class LockManager {
         : state.locks?.held.find(({ lock, fence }) => lock === leaving.lock && fence === leaving.fence)?.id;
     if (id === undefined) return;
     this.#waiters.delete(id);
-    this.#left.set(id, now + placeMs);
+    this.#left.set(id, now + waiterTimeoutMs);
     // Evict the oldest entry. At worst, its lock is then blocked for one lease period.
     if (this.#left.size > waitersMax) this.#left.delete(this.#left.keys().next().value ?? id);
   }
@@ -77,7 +77,7 @@ export class LockManager {
    * everything that happened in between.
    */
   advance(view: LockView, isInFlight: boolean): LocksChange | undefined {
-    const opensAt = this.#look(view);
+    const opensAt = this.#refresh(view);
     const { now, state } = view;
     this.#deadline = undefined;
     if (isInFlight || state.status !== "active") return undefined;
@@ -89,13 +89,13 @@ export class LockManager {
     const freed: Holding[] = [];
     const busy = new Set<string>();
     for (const { lock, id, fence } of state.locks?.held ?? []) {
-      const overAt = this.#overAt.get(fence) ?? now;
-      if (now >= overAt || this.#left.has(id) || this.#givenUp.has(fence)) {
-        this.#givenUp.add(fence);
+      const expiresAt = this.#expiresAt.get(fence) ?? now;
+      if (now >= expiresAt || this.#left.has(id) || this.#releasing.has(fence)) {
+        this.#releasing.add(fence);
         freed.push({ lock, fence });
       } else {
         busy.add(lock);
-        this.#deadline = earlier(this.#deadline, overAt);
+        this.#deadline = earlier(this.#deadline, expiresAt);
       }
     }
     const taken: Claim[] = [];
@@ -108,27 +108,27 @@ export class LockManager {
   }
 
   /** Updates the in-memory view from the state, and returns the time from which locks may be granted. */
-  #look({ now, state }: LockView): Instant {
+  #refresh({ now, state }: LockView): Instant {
     const isFirst = this.#epoch !== state.epoch;
     this.#epoch = state.epoch;
     // A previous cohort may have granted locks in entries that this cohort lacks.
-    const isHeir = state.epoch > 1 && state.locks?.epoch !== state.epoch;
-    if (isFirst) this.#opensAt = isHeir ? now + leaseWaitMs : now;
+    const isSuccessor = state.epoch > 1 && state.locks?.epoch !== state.epoch;
+    if (isFirst) this.#opensAt = isSuccessor ? now + leaseWaitMs : now;
     const held = state.locks?.held ?? [];
     for (const { id, fence } of held) {
       // Even a holder that this cohort knows may since have lost the lock to another.
-      if (isHeir) this.#givenUp.add(fence);
-      if (this.#overAt.has(fence)) continue;
+      if (isSuccessor) this.#releasing.add(fence);
+      if (this.#expiresAt.has(fence)) continue;
       // A previous leader may have renewed the lease until now. If this leader granted the lock, the client
       // does not know that until its next request.
-      this.#overAt.set(fence, now + (isFirst ? leaseWaitMs : placeMs));
+      this.#expiresAt.set(fence, now + (isFirst ? leaseWaitMs : waiterTimeoutMs));
       this.#waiters.delete(id);
     }
     const fences = new Set(held.map(({ fence }) => fence));
-    for (const fence of this.#overAt.keys()) {
+    for (const fence of this.#expiresAt.keys()) {
       if (fences.has(fence)) continue;
-      this.#overAt.delete(fence);
-      this.#givenUp.delete(fence);
+      this.#expiresAt.delete(fence);
+      this.#releasing.delete(fence);
     }
     for (const [id, { until }] of this.#waiters) if (now >= until) this.#waiters.delete(id);
     for (const [id, until] of this.#left) if (now >= until) this.#left.delete(id);

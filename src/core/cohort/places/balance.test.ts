@@ -8,7 +8,7 @@ const turn = 3.5 * options.balanceMs;
 const longest = 5 * options.balanceMs;
 
 function holderAnswers(harness: Harness, hasData: boolean): Harness {
-  for (const { promise } of harness.took("ask-unnamed-data"))
+  for (const { promise } of harness.takeEffects("ask-unnamed-data"))
     harness.feed({ kind: "unnamed-data-answer", promise, hasData });
   return harness;
 }
@@ -17,7 +17,7 @@ test("a replica moves to a less busy node, starts there first, and then stays", 
   const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
   expect(harness.pass(options.balanceMs - 1).places()).toEqual(whole);
   expect(holderAnswers(harness.pass(turn), false).places()).toEqual([...whole, "g/3 2@a awarded"]);
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
   harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3" }] });
   harness.report("a", "g/3", 1, "running").report("c", "g/2", 2, "stopped");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
@@ -43,7 +43,7 @@ test("a replica stays while its node is unresponsive, and permanently if it has 
   const harness = running().members({ promises: { a: 0, b: 2, c: 9 } });
   expect(harness.pass(longest).places()).toEqual(whole);
   expect(holderAnswers(harness, true).pass(longest).places()).toEqual(whole);
-  expect(harness.took("ask-unnamed-data")).toEqual([]);
+  expect(harness.takeEffects("ask-unnamed-data")).toEqual([]);
 });
 
 test("a node that refuses the move is avoided, and the replica stays", () => {

@@ -31,7 +31,7 @@ export interface Move {
 const surplusMin = 3;
 const surplusShare = 0.2;
 /** Time to wait for a response from the replica's node before retrying. */
-const askAgainMs = 10_000;
+const retryMs = 10_000;
 
 export class Balance {
   #unevenSince: Instant | undefined;
@@ -40,13 +40,13 @@ export class Balance {
   readonly #avoided = new Set<NodeId>();
   /** Promises with unnamed data. */
   readonly #pinned = new Set<PromiseId>();
-  #question: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
+  #query: { readonly promise: PromiseId; readonly againAt: Instant; readonly isFree: boolean } | undefined;
   #deadline: Instant | undefined;
 
   answer(promise: PromiseId, hasUnnamedData: boolean): void {
-    if (this.#question?.promise !== promise) return;
+    if (this.#query?.promise !== promise) return;
     if (hasUnnamedData) this.#pinned.add(promise);
-    else this.#question = { ...this.#question, isFree: true };
+    else this.#query = { ...this.#query, isFree: true };
   }
 
   deadline(): Instant | undefined {
@@ -59,7 +59,7 @@ export class Balance {
   }
 
   /** Returns the current move, from when it is decided until the old replica has gone. */
-  look(step: StewardStep): Move | undefined {
+  check(step: StewardStep): Move | undefined {
     const { state, fleet, now, options } = step;
     this.#deadline = undefined;
     if (this.#move !== undefined) {
@@ -70,21 +70,21 @@ export class Balance {
     }
     const open = [...fleet.alive.values()].filter(({ id }) => !this.#avoided.has(id));
     for (const id of this.#pinned) if (!state.promises.has(id)) this.#pinned.delete(id);
-    const move = isCalm(state) ? bestMove(step, open, this.#pinned) : undefined;
+    const move = isSteady(state) ? bestMove(step, open, this.#pinned) : undefined;
     if (move === undefined) {
       this.#unevenSince = undefined;
-      this.#question = undefined;
+      this.#query = undefined;
       return undefined;
     }
     this.#unevenSince ??= now;
-    const dueAt = this.#unevenSince + options.balanceMs * (1 + turnOf(state.deployment));
+    const dueAt = this.#unevenSince + options.balanceMs * (1 + staggerOf(state.deployment));
     if (now < dueAt) {
       this.#deadline = dueAt;
       return undefined;
     }
     if (!this.#isFree(step, move)) return undefined;
     this.#unevenSince = undefined;
-    this.#question = undefined;
+    this.#query = undefined;
     this.#move = move;
     return move;
   }
@@ -94,12 +94,12 @@ export class Balance {
    * node otherwise.
    */
   #isFree({ now, emit }: StewardStep, { promise, from }: Move): boolean {
-    if (this.#question?.promise === promise && this.#question.isFree) return true;
-    if (this.#question?.promise !== promise || now >= this.#question.againAt) {
-      this.#question = { promise, againAt: now + askAgainMs, isFree: false };
+    if (this.#query?.promise === promise && this.#query.isFree) return true;
+    if (this.#query?.promise !== promise || now >= this.#query.againAt) {
+      this.#query = { promise, againAt: now + retryMs, isFree: false };
       emit({ kind: "ask-unnamed-data", to: from, promise });
     }
-    this.#deadline = this.#question.againAt;
+    this.#deadline = this.#query.againAt;
     return false;
   }
 }
@@ -117,7 +117,7 @@ function isUnderWay({ promises, replacements, status }: CohortState, { promise, 
 }
 
 /** Returns whether all replicas run as specified and a replica may overlap with its replacement. */
-function isCalm(state: CohortState): boolean {
+function isSteady(state: CohortState): boolean {
   const { status, spec, promises, replacements, templateHash, unplaced } = state;
   if (status !== "active" || replacements.size > 0 || unplaced.key !== "") return false;
   // Only a node itself knows whether it runs a replica of another deployment.
@@ -179,6 +179,6 @@ function highestOfEachNode(promises: Iterable<PromiseRecord>): Iterable<PromiseR
 }
 
 /** Returns a stable number from 0 to 4 for the deployment, which is used to stagger delays. */
-export function turnOf(deployment: string): number {
+export function staggerOf(deployment: string): number {
   return (Number.parseInt(deployment.slice(0, 6), 16) / 0xff_ff_ff) * 4;
 }

@@ -16,11 +16,11 @@ import {
   type Refusal,
 } from "../../../model/placement.ts";
 import type { Instant } from "../../machine.ts";
-import { CallRound } from "./call-round.ts";
+import { OfferRound } from "./call-round.ts";
 import { DataNodeScheduler } from "./home-desk.ts";
 import { hasRun, slotsByHome, type BoundSlot } from "./homes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
-import { hintsImproved, knows, nodeName, type KnownFleet } from "../fleet.ts";
+import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
 import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
@@ -49,7 +49,7 @@ export class Scheduler {
   readonly #options: CohortOptions;
   readonly #homes: DataNodeScheduler;
   #nextCallId = 1;
-  #round: CallRound | undefined;
+  #round: OfferRound | undefined;
   #spare: Spare | undefined;
   readonly #backoffs = new Map<NodeId, Backoff>();
   /** Set while a slot cannot be scheduled: the time of the next round, and the number of failed rounds. */
@@ -58,7 +58,7 @@ export class Scheduler {
   /** By slot, the node that is prepared to run the next replica once the old one has stopped. */
   readonly #expected = new Map<number, NodeId>();
   /** By slot, the node that is to preempt replicas of lower priority. */
-  readonly #pressing = new Map<number, NodeId>();
+  readonly #preempting = new Map<number, NodeId>();
   /** The reasons why the last round failed. */
   #refused: Reasons | undefined;
   #deadline: Instant | undefined;
@@ -79,9 +79,9 @@ export class Scheduler {
   }
 
   /** Clears the backoff of a node that accepted its award. */
-  awardKept(node: NodeId): void {
+  awardAccepted(node: NodeId): void {
     this.#backoffs.delete(node);
-    this.#homes.awardKept(node);
+    this.#homes.awardAccepted(node);
   }
 
   awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
@@ -124,7 +124,7 @@ export class Scheduler {
   }
 
   /** Whether the last round found too few placements. */
-  get isInVain(): boolean {
+  get hasFailed(): boolean {
     return this.#refused !== undefined;
   }
 
@@ -146,7 +146,7 @@ export class Scheduler {
    * or the data.
    */
   makesRoom({ homes }: CohortState, { replica, node }: PromiseRecord): boolean {
-    return this.#pressing.get(replica) === node || homes.get(replica) === node;
+    return this.#preempting.get(replica) === node || homes.get(replica) === node;
   }
 
   /** Advances the scheduling of the missing slots by one step. */
@@ -161,9 +161,9 @@ export class Scheduler {
         return callId;
       },
     });
-    if (free.length === 0) this.#rest();
+    if (free.length === 0) this.#reset();
     else if (!step.isInFlight("award")) this.#search(step, free);
-    this.#tell(step, missing, joined(home.reasons, update));
+    this.#logReasons(step, missing, joined(home.reasons, update));
     // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
     this.#deadline = step.isInFlight("award")
       ? undefined
@@ -189,7 +189,7 @@ export class Scheduler {
   }
 
   /** Logs once why slots cannot be scheduled, and once when all are scheduled. */
-  #tell(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
+  #logReasons(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
     const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
     const { key: before, obstacles: logged } = step.state.unplaced;
     if (key !== "" && !step.isInFlight("unplaceable")) {
@@ -213,7 +213,7 @@ export class Scheduler {
     this.#follow(step, missing);
   }
 
-  #rest(): void {
+  #reset(): void {
     this.#round = undefined;
     this.#retry = undefined;
     this.#refused = undefined;
@@ -222,22 +222,22 @@ export class Scheduler {
   #open(step: StewardStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && step.now < this.#retry.at) return;
     const request = requestFor(step.state, missing.length);
-    const { first, rest } = this.#policy.sample(this.#candidates(step), request);
-    this.#round = new CallRound(
+    const { first, rest: reset } = this.#policy.sample(this.#candidates(step), request);
+    this.#round = new OfferRound(
       {
         id: this.#nextCallId,
         request,
         templateHash: step.state.templateHash,
         first,
-        rest,
+        rest: reset,
       },
       step.now + this.#timeoutMs(),
     );
     this.#nextCallId += 1;
-    this.#ask(step, this.#round, first);
+    this.#requestOffers(step, this.#round, first);
   }
 
-  #ask(step: StewardStep, round: CallRound, nodes: readonly NodeId[]): void {
+  #requestOffers(step: StewardStep, round: OfferRound, nodes: readonly NodeId[]): void {
     for (const to of nodes) step.emit({ kind: "call", callId: round.id, to, request: round.request });
   }
 
@@ -245,7 +245,7 @@ export class Scheduler {
     const round = this.#round;
     if (round === undefined) return;
     const verdict = round.verdict(step.now);
-    if (verdict === "widen") this.#ask(step, round, round.widen(step.now + this.#timeoutMs()));
+    if (verdict === "widen") this.#requestOffers(step, round, round.widen(step.now + this.#timeoutMs()));
     if (verdict !== "close") return;
     this.#round = undefined;
     this.#lastClosedAt = step.now;
@@ -258,21 +258,21 @@ export class Scheduler {
     });
     const left = missing.slice(countOf(taken));
     if (left.length === 0 || this.#displace(step, left, round)) this.#retry = undefined;
-    else this.#sayUnplaced(step, round);
+    else this.#recordFailure(step, round);
   }
 
   /**
    * Tries preemption when all nodes have responded and none has capacity. Any remaining slots go into another
    * round.
    */
-  #displace(step: StewardStep, missing: readonly number[], round: CallRound): boolean {
+  #displace(step: StewardStep, missing: readonly number[], round: OfferRound): boolean {
     const refusals = round.refusals();
     if (this.#retry === undefined && refusals.some(({ reason }) => reason === "unreachable")) return false;
     // Nodes in backoff were not queried, and may have capacity by now.
-    const isUnheard = ([node, { until, refusal }]: readonly [NodeId, Backoff]): boolean =>
+    const isUnqueried = ([node, { until, refusal }]: readonly [NodeId, Backoff]): boolean =>
       until > step.now && refusal.free !== undefined && step.fleet.alive.has(node);
-    if ([...this.#backoffs].some(isUnheard)) return false;
-    const slots = missing.filter((slot) => !isServedStill(step, slot));
+    if ([...this.#backoffs].some(isUnqueried)) return false;
+    const slots = missing.filter((slot) => !isStillServed(step, slot));
     const nodes =
       slots.length === 0 ? [] : this.#policy.displace(refusals, requestFor(step.state, slots.length));
     if (nodes.length === 0) return false;
@@ -280,13 +280,13 @@ export class Scheduler {
       replica: defined(slots[position], "a missing slot for each node"),
       node,
     }));
-    for (const { replica, node } of awards) this.#pressing.set(replica, node);
+    for (const { replica, node } of awards) this.#preempting.set(replica, node);
     const { templateHash } = round;
     step.propose({ kind: "award", templateHash, awards, reason: "less important replicas make room" });
     return true;
   }
 
-  #sayUnplaced(step: StewardStep, round: CallRound): void {
+  #recordFailure(step: StewardStep, round: OfferRound): void {
     const attempt = (this.#retry?.attempt ?? -1) + 1;
     const refusals = [...round.refusals()];
     const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
@@ -306,7 +306,7 @@ export class Scheduler {
           detail: "must first stop replicas that were replaced while it was down",
         });
     for (const node of step.fleet.alive.values())
-      if (!knows(node, protocolOfReplica(step.state.spec)))
+      if (!supportsProtocol(node, protocolOfReplica(step.state.spec)))
         refusals.push({
           node: node.id,
           reason: "policy",
@@ -372,7 +372,7 @@ export class Scheduler {
         replica: defined(missing[position], "a missing slot for each award"),
         node,
       }));
-      for (const { replica } of awards) this.#pressing.delete(replica);
+      for (const { replica } of awards) this.#preempting.delete(replica);
       const { templateHash, reason } = from;
       step.propose({ kind: "award", templateHash, awards, reason });
       this.#spare = { ...from, offers: leftOf(from.offers, taken) };
@@ -391,7 +391,7 @@ export class Scheduler {
       (node) =>
         node.isLeaving !== true &&
         node.isClosed !== true &&
-        knows(node, protocol) &&
+        supportsProtocol(node, protocol) &&
         !tainted.has(node.id) &&
         !this.#isBackedOff(node.id, step),
     );
@@ -436,7 +436,7 @@ function awaited({ state, fleet, isLost }: StewardStep): Reasons {
 /**
  * Returns whether the slot replaces a replica that can keep serving. Such a slot does not justify preemption.
  */
-function isServedStill({ state, fleet }: StewardStep, successor: number): boolean {
+function isStillServed({ state, fleet }: StewardStep, successor: number): boolean {
   const old = [...state.promises.values()].find(
     (one) => isServing(one) && state.replacements.get(one.replica) === successor,
   );

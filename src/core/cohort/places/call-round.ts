@@ -6,7 +6,7 @@ import type { Instant } from "../../machine.ts";
 /** Number of extra responses to wait for. With fewer, the nearest nodes would win every award. */
 const choiceMin = 2;
 
-export class CallRound {
+export class OfferRound {
   readonly id: number;
   readonly request: PlacementRequest;
   readonly templateHash: string;
@@ -84,14 +84,14 @@ export class CallRound {
 
   /** Returns the refusals, including one for each node that did not respond. */
   refusals(): readonly Refusal[] {
-    const silent: Refusal[] = [];
+    const unresponsive: Refusal[] = [];
     for (const node of this.#asked)
       if (!this.#offers.has(node) && !this.#refusals.has(node))
-        silent.push({
+        unresponsive.push({
           node,
           reason: "unreachable",
           detail: "did not respond to the request for offers",
         });
-    return [...this.#refusals.values(), ...silent];
+    return [...this.#refusals.values(), ...unresponsive];
   }
 }

@@ -20,7 +20,7 @@ test("a node gets a replica once it is known to match, and its slot is removed w
   expect(harness.places()).toContain("g/3 2@c promised");
   harness.members({ marks, dead: ["b"] });
   expect(harness.places()).toEqual(["g/1 0@a promised", "g/3 2@c promised", "g/2 1@b broken"]);
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
   expect(harness.machine.state?.spec.replicas).toBe(2);
 });
 
@@ -38,7 +38,7 @@ test("scaling to 0 stops the deployment, and other counts are refused", () => {
   const harness = onTwo();
   const scale = (requestId: string, replicas: number): Harness =>
     harness.feed({ kind: "request", requestId, change: { kind: "scale", replicas } });
-  expect(scale("r1", 5).took("reply")[0]?.outcome).toMatchObject({
+  expect(scale("r1", 5).takeEffects("reply")[0]?.outcome).toMatchObject({
     ok: false,
     error: { code: "invalid-request" },
   });

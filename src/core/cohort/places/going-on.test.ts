@@ -24,7 +24,7 @@ test("H6: a replica whose slot is still free is reinstated with the status that 
   const harness = answer(back(), "running");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c promised"]);
   expect(harness.machine.state?.promises.get("g/2")).toMatchObject({ ready: false, restarts: 1, sinceMs: 7 });
-  expect(harness.pass(5_000).took("release")).toEqual([]);
+  expect(harness.pass(5_000).takeEffects("release")).toEqual([]);
 });
 
 test("a replica with data is reinstated even on a draining node", () => {
@@ -34,28 +34,28 @@ test("a replica with data is reinstated even on a draining node", () => {
   harness.effects = [];
   answer(harness.members({ alive: ["c"], leaving: ["c"] }), "running");
   expect(harness.places()).toContain("g/2 1@c promised");
-  expect(harness.took("release")).toEqual([]);
+  expect(harness.takeEffects("release")).toEqual([]);
 });
 
 test("a replica that is gone or stopping is not reinstated", () => {
   expect(answer(back(), "nothing").places()).toEqual(["g/1 0@b promised"]);
-  expect(answer(back(), "stopping").took("release")).toMatchObject([{ promises: ["g/2"] }]);
+  expect(answer(back(), "stopping").takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 
 test("an unresponsive node does not block rescheduling, and its replica is then released", () => {
   const harness = back().offers({ a: 1, b: 0 });
   expect(harness.places()).toContain("g/3 1@a awarded");
-  expect(harness.took("release")).toMatchObject([{ promises: ["g/2"] }]);
+  expect(harness.takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 
 test("a replica whose slot was scaled away is released immediately", () => {
   const harness = running().members({ dead: ["c"] });
   harness.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 1 } });
-  expect(harness.members({ alive: ["c"] }).took("release")).toMatchObject([{ promises: ["g/2"] }]);
+  expect(harness.members({ alive: ["c"] }).takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
 
 test("an exclusive replica is not reinstated, because it stopped when its lease expired", () => {
   const harness = running({ ...specOf(2), guarantee: "exclusive" });
   harness.members({ dead: ["c"] }).pass(20_000);
-  expect(harness.members({ alive: ["c"] }).took("release")).toMatchObject([{ promises: ["g/2"] }]);
+  expect(harness.members({ alive: ["c"] }).takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });

@@ -18,7 +18,7 @@ type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | 
  * Returns whether the promise is broken, its slot is empty, and the slot could be awarded to the same node
  * with the same version.
  */
-export function mayGoOn(state: State, promise: PromiseRecord): boolean {
+export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   const { node, replica, templateHash } = promise;
   // A job's run has already counted the try as lost.
   if (state.spec.job !== undefined) return false;
@@ -31,20 +31,20 @@ export function mayGoOn(state: State, promise: PromiseRecord): boolean {
   );
 }
 
-export class GoingOn {
+export class Reinstatement {
   /**
    * The nodes' reports on broken promises, from inquiries. Undefined means that the replica is gone or
    * stopping.
    */
-  readonly #heard = new Map<PromiseId, InstanceReport | undefined>();
+  readonly #reported = new Map<PromiseId, InstanceReport | undefined>();
 
   /** Records the response to an inquiry. `reports` lists everything that the node has. */
-  heard({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
+  reported({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
     for (const promise of promises.values()) {
       if (promise.node !== node || isOccupying(promise)) continue;
       const report = reports.find((one) => one.promise === promise.id);
       const isGoing = report?.phase === "stopping" || report?.phase === "stopped";
-      this.#heard.set(promise.id, isGoing ? undefined : report);
+      this.#reported.set(promise.id, isGoing ? undefined : report);
     }
   }
 
@@ -52,14 +52,14 @@ export class GoingOn {
    * Returns the broken promises to reinstate unless their nodes report them gone. They are not released in
    * the meantime.
    */
-  look({ state, fleet }: StewardStep): readonly PromiseRecord[] {
-    for (const id of this.#heard.keys())
-      if (state.promises.get(id)?.stage !== "broken") this.#heard.delete(id);
+  candidates({ state, fleet }: StewardStep): readonly PromiseRecord[] {
+    for (const id of this.#reported.keys())
+      if (state.promises.get(id)?.stage !== "broken") this.#reported.delete(id);
     const { place, replicas } = state.spec;
     return [...state.promises.values()].filter((promise) => {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
       if (node === undefined) return false;
-      if (this.#heard.has(promise.id) && this.#heard.get(promise.id) === undefined) return false;
+      if (this.#reported.has(promise.id) && this.#reported.get(promise.id) === undefined) return false;
       // With `everywhere`, the slot was removed with the node and is added again for it, unless the node is
       // draining.
       const isWanted = isEverywhere(place)
@@ -67,13 +67,13 @@ export class GoingOn {
           node.isLeaving !== true &&
           !state.promises.values().some((one) => one.node === node.id && isOccupying(one))
         : isWantedSlot(state, promise.replica);
-      return isWanted && mayGoOn(state, promise);
+      return isWanted && mayReinstate(state, promise);
     });
   }
 
   /** Returns the nodes that have not yet reported on these promises. */
-  unheard(back: readonly PromiseRecord[]): readonly NodeId[] {
-    return back.filter(({ id }) => !this.#heard.has(id)).map(({ node }) => node);
+  unreported(back: readonly PromiseRecord[]): readonly NodeId[] {
+    return back.filter(({ id }) => !this.#reported.has(id)).map(({ node }) => node);
   }
 
   /**
@@ -81,13 +81,15 @@ export class GoingOn {
    * being rescheduled.
    */
   advance(step: StewardStep, back: readonly PromiseRecord[]): ReadonlySet<number> {
-    const going = back.filter(({ id, replica }) => this.#heard.has(id) && isWantedSlot(step.state, replica));
+    const going = back.filter(
+      ({ id, replica }) => this.#reported.has(id) && isWantedSlot(step.state, replica),
+    );
     if (!step.isInFlight("gone-on"))
       for (const [node, promises] of Map.groupBy(going, (promise) => promise.node))
         step.propose({
           kind: "gone-on",
           node,
-          reports: promises.flatMap(({ id }) => this.#heard.get(id) ?? []),
+          reports: promises.flatMap(({ id }) => this.#reported.get(id) ?? []),
         });
     return new Set(going.map(({ replica }) => replica));
   }

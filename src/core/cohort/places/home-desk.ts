@@ -35,7 +35,7 @@ export class DataNodeScheduler {
     this.#options = options;
   }
 
-  awardKept(node: NodeId): void {
+  awardAccepted(node: NodeId): void {
     this.#refused.delete(node);
   }
 
@@ -74,7 +74,7 @@ export class DataNodeScheduler {
     let againAt: Instant | undefined;
     const there = bound.filter(({ node }) => !step.isLost(node));
     for (const [node, slots] of Map.groupBy(there, (slot) => slot.node)) {
-      const refused = this.#look(step, node, () => call(node, slots.length));
+      const refused = this.#poll(step, node, () => call(node, slots.length));
       if (refused !== undefined) {
         const replicas = slots.map(({ replica }) => replica);
         const told = refusedData(step, { node, replicas, refusal: refused.refusal });
@@ -90,7 +90,7 @@ export class DataNodeScheduler {
     return { reasons: joined(waitingReasons(away, step.fleet, deploymentName(spec)), ...reasons), againAt };
   }
 
-  #look({ now }: StewardStep, node: NodeId, call: () => number): Refused | undefined {
+  #poll({ now }: StewardStep, node: NodeId, call: () => number): Refused | undefined {
     const refused = this.#refused.get(node);
     if (refused === undefined || refused.dueAt > now || refused.callId !== undefined) return refused;
     const asked = { ...refused, callId: call(), dueAt: now + this.#options.callTimeoutMaxMs };
@@ -103,7 +103,7 @@ export class DataNodeScheduler {
  * Returns whether the node would refuse an award again. A node that makes no offer still accepts an award if
  * it is only cordoned or can preempt other replicas.
  */
-function refusesAward(said: Refusal, before: Refusal): boolean {
-  const isSame = said.reason === before.reason && said.home === before.home;
-  return isSame && said.displaces === undefined && said.isClosed !== true;
+function refusesAward(latest: Refusal, before: Refusal): boolean {
+  const isSame = latest.reason === before.reason && latest.home === before.home;
+  return isSame && latest.displaces === undefined && latest.isClosed !== true;
 }

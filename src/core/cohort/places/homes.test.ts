@@ -48,7 +48,7 @@ describe("a slot with data", () => {
     const harness = written()
       .members({ dead: ["b"] })
       .pass(60_000);
-    expect(harness.took("call")).toEqual([]);
+    expect(harness.takeEffects("call")).toEqual([]);
     expect(harness.places()).toEqual(["g/1 0@b broken"]);
     expect(reasons(harness)).toEqual([
       "replica 0 waits for node-b, which has the data; start node-b again, or give the data up: muster volume forget shop/web node-b",
@@ -74,7 +74,7 @@ describe("a slot with data", () => {
     expect(harness.places()).toEqual([]);
     ask({ kind: "scale", replicas: 1 });
     expect(harness.places()).toEqual(["g/2 0@b awarded"]);
-    expect(harness.took("call")).toEqual([]);
+    expect(harness.takeEffects("call")).toEqual([]);
   });
 
   const taken: Refusal = { node: "b", reason: "port-taken", detail: "port 80/tcp is taken by nginx" };
@@ -83,11 +83,11 @@ describe("a slot with data", () => {
       .members({ dead: ["b"] })
       .members({ alive: ["b"] });
     harness.report("b", "g/1", 2, "stopped");
-    const promise = defined(harness.took("award")[0]?.promises[0]?.id, "a promise");
+    const promise = defined(harness.takeEffects("award")[0]?.promises[0]?.id, "a promise");
     return harness.feed({ kind: "award-answer", node: "b", results: [{ promise, refusal }] });
   };
   const refuseCalls = (harness: Harness, refusal: Refusal): void => {
-    for (const { callId, to } of harness.took("call"))
+    for (const { callId, to } of harness.takeEffects("call"))
       harness.feed({ kind: "call-answer", callId, node: to, answer: { kind: "refusal", refusal } });
   };
 
@@ -140,7 +140,7 @@ describe("a slot with data", () => {
     const forget = (): unknown => {
       const change = { kind: "forget-data", node: "b" } as const;
       harness.feed({ kind: "request", requestId: `f${harness.now}`, change });
-      return harness.took("reply")[0]?.outcome;
+      return harness.takeEffects("reply")[0]?.outcome;
     };
     expect(forget()).toMatchObject({ ok: true, value: { changed: false } });
     harness.members({ dead: ["b"] }).pass(10);
@@ -170,7 +170,7 @@ describe("a slot with data", () => {
       harness.offers({ a: 0, b: 1, c: 0 });
       harness.effects = [];
       harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal: elsewhere }] });
-      expect(harness.took("call")).toEqual([]);
+      expect(harness.takeEffects("call")).toEqual([]);
       expect(harness.places()).toEqual(["g/2 0@c awarded"]);
     });
 

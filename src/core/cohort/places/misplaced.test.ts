@@ -11,13 +11,13 @@ function unplaced(place: { readonly on: readonly string[] }): Harness {
     .members({ marks: { b: marks("hdd") } });
   for (let calls = 0; calls < 6; calls += 1) harness.offers({ a: 0, b: 0 }).pass(options.backoffMaxMs / 4);
   harness.offers({ a: 0, b: 0 });
-  expect(harness.pass(10).took("call")).toEqual([]);
+  expect(harness.pass(10).takeEffects("call")).toEqual([]);
   return harness;
 }
 
 test("scheduling is retried immediately when a node's labels change", () => {
   const harness = unplaced({ on: ["disk=ssd"] }).members({ marks: { b: marks("ssd") } });
-  expect(harness.took("call").map(({ to }) => to)).toContain("b");
+  expect(harness.takeEffects("call").map(({ to }) => to)).toContain("b");
 });
 
 test("a deployment with an affinity rule retries when a node starts another replica", () => {
@@ -26,12 +26,12 @@ test("a deployment with an affinity rule retries when a node starts another repl
     unplaced({ on: ["runs=shop/db"] })
       .members(started)
       .pass(options.hintPauseMs)
-      .took("call"),
+      .takeEffects("call"),
   ).toHaveLength(2);
   expect(
     unplaced({ on: ["disk=ssd"] })
       .members(started)
       .pass(options.hintPauseMs)
-      .took("call"),
+      .takeEffects("call"),
   ).toEqual([]);
 });

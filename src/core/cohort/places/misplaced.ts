@@ -67,7 +67,7 @@ export function heldInZones(
  * Decides which replicas must leave their nodes, and why: immediately on a draining node, and after a grace
  * period if the labels do not match.
  */
-export class Departures {
+export class Evictions {
   #unfitSince: ReadonlyMap<PromiseId, Instant> = new Map();
   #deadline: Instant | undefined;
 
@@ -75,7 +75,7 @@ export class Departures {
     return this.#deadline;
   }
 
-  look(step: StewardStep): ReadonlyMap<PromiseId, string> {
+  check(step: StewardStep): ReadonlyMap<PromiseId, string> {
     const { state, fleet, now, options } = step;
     const unfit = misplaced(state, fleet);
     this.#unfitSince = new Map([...unfit.keys()].map((id) => [id, this.#unfitSince.get(id) ?? now]));

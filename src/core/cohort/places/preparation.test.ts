@@ -18,7 +18,7 @@ function updated(): Harness {
 }
 
 function answers(harness: Harness, answer: PreparationAnswer): readonly string[] {
-  const asked = harness.took("prepare");
+  const asked = harness.takeEffects("prepare");
   for (const { to, replaces } of asked) harness.feed({ kind: "prepare-answer", node: to, replaces, answer });
   return asked.map(({ to }) => to);
 }
@@ -42,7 +42,7 @@ test("no replica stops until a node is prepared, and the replacement starts ther
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
   harness.report("c", "g/2", 2, "stopped");
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 1@c awarded"]);
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
 });
 
 test("an image that cannot be pulled is reported and stops no replica", () => {
@@ -73,10 +73,10 @@ test("another node is asked if the preparing node dies", () => {
   const harness = updated();
   answers(harness, { kind: "refusal", refusal: full });
   harness.feed({ kind: "timeout" }).pass(options.resendMs);
-  const [asked = ""] = harness.took("prepare").map(({ to }) => to);
+  const [asked = ""] = harness.takeEffects("prepare").map(({ to }) => to);
   expect(asked).not.toBe("c");
   harness.members({ dead: [asked] }).pass(options.resendMs);
-  expect(harness.took("prepare").map(({ to }) => to)).not.toContain(asked);
+  expect(harness.takeEffects("prepare").map(({ to }) => to)).not.toContain(asked);
 });
 
 test("if a node lacks capacity, another node is asked and gets the replica", () => {

@@ -23,7 +23,7 @@ import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-interface Question {
+interface PrepareRequest {
   readonly promise: PromiseId;
   readonly replica: number;
   readonly templateHash: string;
@@ -40,64 +40,64 @@ interface Question {
 const nodesMax = 5;
 
 export class Preparation {
-  #question: Question | undefined;
+  #request: PrepareRequest | undefined;
   #answer: PreparationAnswer | undefined;
 
   /** Cancels the preparation, because no replica needs replacing. */
-  rest(): void {
-    this.#question = undefined;
+  cancel(): void {
+    this.#request = undefined;
   }
 
   answer(node: NodeId, replaces: PromiseId, answer: PreparationAnswer): void {
-    const question = this.#question;
-    if (question?.node === node && question.promise === replaces) this.#answer = answer;
+    const request = this.#request;
+    if (request?.node === node && request.promise === replaces) this.#answer = answer;
   }
 
   /** Asks the node again immediately, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
-    if (this.#question !== undefined) this.#question = { ...this.#question, isDoubted: true, askAt: now };
+    if (this.#request !== undefined) this.#request = { ...this.#request, isDoubted: true, askAt: now };
   }
 
   deadline(): Instant | undefined {
-    return this.#question?.askAt;
+    return this.#request?.askAt;
   }
 
   /**
    * Returns the node that is prepared to run this replica's replacement, or undefined if there is none yet.
    */
-  look(step: StewardStep, outdated: PromiseRecord): NodeId | undefined {
+  check(step: StewardStep, outdated: PromiseRecord): NodeId | undefined {
     const { id, node, replica } = outdated;
     const { state, fleet, now, options } = step;
     const { templateHash } = state;
-    const before = this.#question;
+    const before = this.#request;
     const isThere = before !== undefined && (before.node === node || fleet.alive.has(before.node));
     const isSame = isThere && before.promise === id && before.templateHash === templateHash;
-    let question: Question = isSame
+    let request: PrepareRequest = isSame
       ? before
       : { promise: id, replica, templateHash, node: first(step, outdated), refusedBy: new Map(), askAt: now };
     const answer = isSame ? this.#answer : undefined;
     this.#answer = undefined;
     if (answer?.kind === "ready") {
-      this.#question = undefined;
-      return question.node;
+      this.#request = undefined;
+      return request.node;
     }
     if (answer?.kind === "fault")
-      question = { ...question, fault: answer, isDoubted: false, askAt: now + options.backoffMaxMs };
+      request = { ...request, fault: answer, isDoubted: false, askAt: now + options.backoffMaxMs };
     if (answer?.kind === "refusal") {
-      const refusedBy = new Map([...question.refusedBy, [question.node, answer.refusal]]);
+      const refusedBy = new Map([...request.refusedBy, [request.node, answer.refusal]]);
       const next = homeOf(step, refusedBy, answer.refusal) ?? nextOf(step, outdated, refusedBy);
-      question = { ...question, fault: undefined };
-      question =
+      request = { ...request, fault: undefined };
+      request =
         next === undefined
-          ? { ...question, node, refusedBy, isDoubted: false, askAt: now + options.backoffMaxMs }
-          : { ...question, node: next, refusedBy, askAt: now };
+          ? { ...request, node, refusedBy, isDoubted: false, askAt: now + options.backoffMaxMs }
+          : { ...request, node: next, refusedBy, askAt: now };
     }
-    if (question.askAt <= now) {
-      question = { ...question, askAt: now + options.resendMs };
+    if (request.askAt <= now) {
+      request = { ...request, askAt: now + options.resendMs };
       const { deployment, spec } = state;
       const volumes = sharedVolumesOf(spec);
       step.emit({
-        ...{ kind: "prepare", to: question.node, replaces: id, deployment },
+        ...{ kind: "prepare", to: request.node, replaces: id, deployment },
         template: spec.template,
         ...pinsField(state.pins.get(templateHash)),
         ...(volumes.length === 0 ? {} : { volumes }),
@@ -105,21 +105,19 @@ export class Preparation {
         ...(spec.place === undefined ? {} : { place: spec.place }),
       });
     }
-    this.#question = question;
+    this.#request = request;
     return undefined;
   }
 
   /** Returns the reasons why the update is blocked. */
   reasons(step: StewardStep): Reasons {
-    const question = this.#question;
-    const reasons = question === undefined ? noReasons : reasonsOf(step, question);
-    return question?.isDoubted === true && reasons.key !== ""
-      ? { ...reasons, obstacles: undefined }
-      : reasons;
+    const request = this.#request;
+    const reasons = request === undefined ? noReasons : reasonsOf(step, request);
+    return request?.isDoubted === true && reasons.key !== "" ? { ...reasons, obstacles: undefined } : reasons;
   }
 }
 
-function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: Question): Reasons {
+function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: PrepareRequest): Reasons {
   const { fleet, state } = step;
   if (fault !== undefined) {
     const { kind: _kind, ...what } = fault;

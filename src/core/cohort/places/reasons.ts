@@ -64,15 +64,15 @@ export function refusedData(
 }
 
 /**
- * Returns the reasons for a round without offers. `said` has the IDs of the nodes that refused. The failure
+ * Returns the reasons for a round without offers. `commonRefusals` has the IDs of the nodes that refused. The failure
  * is not permanent while a node is down, because that node's labels are unknown.
  */
 export function noPlace(
   { state, fleet }: StewardStep,
   { key, lines, helps }: Omit<Reasons, "obstacles">,
-  said: readonly CommonRefusal[] = [],
+  commonRefusals: readonly CommonRefusal[] = [],
 ): Reasons {
-  const refusals = said.map(({ nodes, ...refusal }) => ({
+  const refusals = commonRefusals.map(({ nodes, ...refusal }) => ({
     ...refusal,
     nodes: [...new Set(nodes)]
       .map((node) => nodeName(fleet, node))

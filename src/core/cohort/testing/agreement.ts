@@ -1,13 +1,13 @@
 import { defined } from "../../../model/assert.ts";
 import { encodeState } from "../state-codec.ts";
 import { isOccupying } from "../state.ts";
-import type { PlayedNode } from "./played-node.ts";
+import type { SimulatedNode } from "./played-node.ts";
 
 /** Checks the invariants H1 and H2 at every log index on every member. */
 export class Agreement {
   readonly #statesAt = new Map<number, string>();
 
-  check(node: PlayedNode): void {
+  check(node: SimulatedNode): void {
     const state = defined(node.machine?.state, "a state");
     if (state.index !== node.applied + 1) return;
     const slots = new Set<number>();

@@ -9,7 +9,7 @@ import { mainContainer, singleContainer } from "../../../model/template.ts";
 import type { Instant } from "../../machine.ts";
 import { createSpreadPolicy } from "../../placement/policy.ts";
 import { createRng } from "../../rng.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import { CohortMachine } from "../machine.ts";
 import type { CohortEffect, CohortInput } from "../messages.ts";
 import { defaultCohortOptions as options } from "../options.ts";
@@ -44,7 +44,7 @@ export class Harness {
     this.machine = new CohortMachine(
       { self: "a", policy: createSpreadPolicy(createRng(1)), wallOffsetMs: 1_000_000 },
       options,
-      foundingState({
+      initialCohortState({
         group: "g",
         deployment: "d".repeat(32),
         epoch,
@@ -110,7 +110,7 @@ export class Harness {
   }
 
   /** Returns the recorded effects of one kind, and clears all recorded effects. */
-  took<K extends Kind>(kind: K): Effect<K>[] {
+  takeEffects<K extends Kind>(kind: K): Effect<K>[] {
     const found = this.effects.filter((effect): effect is Effect<K> => effect.kind === kind);
     this.effects = [];
     return found;
@@ -154,7 +154,7 @@ export class Harness {
   }
 
   offers(slots: Record<NodeId, number>): this {
-    const calls = this.took("call");
+    const calls = this.takeEffects("call");
     for (const { callId, to, request } of calls) {
       const count = slots[to];
       if (count === undefined) continue;
@@ -176,7 +176,7 @@ export class Harness {
   }
 
   promiseAll(): this {
-    for (const { to, promises } of this.took("award"))
+    for (const { to, promises } of this.takeEffects("award"))
       this.feed({ kind: "award-answer", node: to, results: promises.map(({ id }) => ({ promise: id })) });
     return this;
   }

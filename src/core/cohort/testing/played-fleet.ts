@@ -12,7 +12,7 @@ import { createSpreadPolicy } from "../../placement/policy.ts";
 import { admit, quote } from "../../placement/quote.ts";
 import { createRng, type Rng } from "../../rng.ts";
 import type { CohortCommand, UserChange } from "../commands.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import { CohortMachine } from "../machine.ts";
 import type { CohortEffect, CohortInput, VoterChange } from "../messages.ts";
 import { defaultCohortOptions } from "../options.ts";
@@ -23,14 +23,14 @@ import {
   isBad,
   keptOf,
   membersOf,
-  playedNode,
+  simulatedNode,
   reportOf,
   runningOn,
   summaryOf,
   type Kept,
-  type PlayedNode as Node,
+  type SimulatedNode as Node,
 } from "./played-node.ts";
-import { Timeline } from "./timeline.ts";
+import { EventQueue } from "./timeline.ts";
 
 interface Entry {
   readonly term: number;
@@ -50,7 +50,7 @@ export class World {
   replies = new Map<string, boolean>();
   retired = 0;
   readonly trace: string[] = [];
-  readonly #timeline = new Timeline();
+  readonly #timeline = new EventQueue();
   readonly log: Entry[] = [];
   #term = 0;
   #leader: Node | undefined;
@@ -65,10 +65,10 @@ export class World {
 
   constructor(seed: number, nodeCount: number, spec: DeploymentSpec) {
     this.rng = createRng(seed);
-    for (let index = 0; index < nodeCount; index++) this.nodes.push(playedNode(`${index}`.repeat(32)));
+    for (let index = 0; index < nodeCount; index++) this.nodes.push(simulatedNode(`${index}`.repeat(32)));
     this.voters = this.nodes.slice(0, nodeCount >= 3 ? 3 : 1).map((node) => node.id);
     const founder = defined(this.voters[0], "a founder");
-    const state = foundingState({
+    const state = initialCohortState({
       group: groupIdOf(deployment, 1, founder),
       deployment,
       epoch: 1,
@@ -83,7 +83,7 @@ export class World {
     this.elect();
   }
 
-  #join(node: Node, state: ReturnType<typeof foundingState> | undefined): void {
+  #join(node: Node, state: ReturnType<typeof initialCohortState> | undefined): void {
     node.machine = new CohortMachine(
       { self: node.id, policy: createSpreadPolicy(createRng(this.rng.int(1e9))), wallOffsetMs: 0 },
       defaultCohortOptions,
@@ -125,7 +125,7 @@ export class World {
     return { kind: "config", voters: this.voters, learners: this.learners, joint: false };
   }
 
-  tellAll(input: CohortInput): void {
+  feedAll(input: CohortInput): void {
     for (const node of this.nodes) if (node.isUp) this.feed(node, input);
   }
 
@@ -140,7 +140,7 @@ export class World {
     const live = named.length > 0 ? named : able;
     const leader = able.length > this.voters.length / 2 ? live[this.rng.int(live.length)] : undefined;
     this.#leader = leader;
-    this.#tellProgress(this.learners);
+    this.#reportProgress(this.learners);
     for (const node of this.nodes) {
       if (!node.isUp || node.machine === undefined) continue;
       if (node === leader) this.feed(node, { kind: "role", role: "steward", term });
@@ -361,12 +361,12 @@ export class World {
       this.#join(learner, undefined);
       this.#applyAt(learner);
     }
-    this.tellAll(this.config());
-    this.#tellProgress(change.addLearners);
+    this.feedAll(this.config());
+    this.#reportProgress(change.addLearners);
     if (leaves(from.id)) this.at(1, () => this.elect());
   }
 
-  #tellProgress(learners: readonly NodeId[]): void {
+  #reportProgress(learners: readonly NodeId[]): void {
     for (const id of learners)
       this.at(30, () => {
         if (this.#leader !== undefined)
@@ -379,7 +379,7 @@ export class World {
     node.isUp = false;
     node.life += 1;
     this.at(300 + this.rng.int(700), () => {
-      this.tellAll(this.members());
+      this.feedAll(this.members());
       if (this.#leader === node) this.elect();
     });
   }
@@ -387,10 +387,10 @@ export class World {
   /** Marks a working node as dead for a while. */
   misjudge(node: Node): void {
     node.isMisjudged = true;
-    this.tellAll(this.members());
+    this.feedAll(this.members());
     this.at(500 + this.rng.int(3000), () => {
       node.isMisjudged = false;
-      this.tellAll(this.members());
+      this.feedAll(this.members());
     });
   }
 
@@ -398,7 +398,7 @@ export class World {
   drain(node: Node, isLeaving: boolean): void {
     if (node.isLeaving === isLeaving) return;
     node.isLeaving = isLeaving;
-    this.tellAll(this.members());
+    this.feedAll(this.members());
   }
 
   /** Restarts the agent so quickly that the membership protocol does not notice. */
@@ -424,7 +424,7 @@ export class World {
       else this.#report(node, kept);
     }
     this.at(100, () => {
-      this.tellAll(this.members());
+      this.feedAll(this.members());
       this.#applyAt(node);
       if (this.#leader === undefined || !this.#leader.isUp) this.elect();
       else if (this.#leader !== node) this.feed(node, { kind: "role", role: "follower", term: this.#term });
@@ -437,13 +437,13 @@ export class World {
   /** Retries the request against the current leader, with the same request ID, until it succeeds. */
   request(requestId: string, change: UserChange): void {
     this.#openReplies.add(requestId);
-    this.#ask(requestId, change);
+    this.#sendRequest(requestId, change);
   }
 
-  #ask(requestId: string, change: UserChange): void {
+  #sendRequest(requestId: string, change: UserChange): void {
     if (this.replies.get(requestId) === true) return;
     if (this.#leader !== undefined) this.feed(this.#leader, { kind: "request", requestId, change });
-    this.at(500, () => this.#ask(requestId, change));
+    this.at(500, () => this.#sendRequest(requestId, change));
   }
 
   running(): Map<number, Kept[]> {

@@ -49,7 +49,7 @@ export interface Kept {
   isReleased: boolean;
 }
 
-export interface PlayedNode {
+export interface SimulatedNode {
   readonly id: NodeId;
   isUp: boolean;
   /** The node works, but the membership protocol considers it dead. */
@@ -65,7 +65,7 @@ export interface PlayedNode {
 }
 
 /** Returns the summary of the node's promise table that placement uses. */
-export function summaryOf(node: PlayedNode): PromiseTableSummary {
+export function summaryOf(node: SimulatedNode): PromiseTableSummary {
   const lines = [...node.book.values()]
     .filter((kept) => kept.phase !== "stopped")
     .map(({ terms }) => ({
@@ -86,16 +86,16 @@ export function summaryOf(node: PlayedNode): PromiseTableSummary {
 }
 
 export function reportOf(kept: Kept, now: Instant): InstanceReport {
-  const said = {
+  const status = {
     phase: kept.phase,
     ready: kept.phase === "running",
     restarts: kept.restarts,
     containers: [],
   };
-  return { promise: kept.terms.id, seq: kept.seq, ...said, sinceMs: now };
+  return { promise: kept.terms.id, seq: kept.seq, ...status, sinceMs: now };
 }
 
-export function playedNode(id: NodeId): PlayedNode {
+export function simulatedNode(id: NodeId): SimulatedNode {
   const how = { isUp: true, isMisjudged: false, isLeaving: false, life: 0, applied: 0, timer: 0 };
   return { id, ...how, book: new Map(), tombstones: new Set(), machine: undefined };
 }
@@ -105,7 +105,7 @@ export function keptOf(terms: PromiseTerms): Kept {
   return { terms, phase: "admitted", restarts: 0, seq: 0, ackedSeq: 0, isReleased: false };
 }
 
-export function membersOf(nodes: readonly PlayedNode[]): CohortInput {
+export function membersOf(nodes: readonly SimulatedNode[]): CohortInput {
   const of = (isUp: boolean) =>
     nodes
       .filter((node) => (node.isUp && !node.isMisjudged) === isUp)
@@ -119,7 +119,7 @@ export function membersOf(nodes: readonly PlayedNode[]): CohortInput {
 }
 
 /** Returns the promises that run on powered nodes, by slot. */
-export function runningOn(nodes: readonly PlayedNode[]): Map<number, Kept[]> {
+export function runningOn(nodes: readonly SimulatedNode[]): Map<number, Kept[]> {
   const bySlot = new Map<number, Kept[]>();
   for (const node of nodes) {
     if (!node.isUp) continue;

@@ -2,7 +2,7 @@
 import { assert } from "../../../model/assert.ts";
 import type { Instant } from "../../machine.ts";
 
-export class Timeline {
+export class EventQueue {
   now: Instant = 0;
   readonly #queue: { readonly at: Instant; readonly order: number; readonly run: () => void }[] = [];
   #order = 0;

@@ -102,8 +102,8 @@ test("a first start waits for the awaited version or a later one, and reports it
   hear(harness, 5, { templateHash: "m1" });
   hear(harness, 9, { templateHash: "m1", failure });
   expect(endpointsOf(stateOf(harness)).version?.failure?.cause).toEndWith("its new version has failed");
-  expect(harness.took("call")).toEqual([]);
-  expect(hear(harness, 12, { templateHash: "m3" }).took("call")).not.toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
+  expect(hear(harness, 12, { templateHash: "m3" }).takeEffects("call")).not.toEqual([]);
 });
 
 test("H30: an autoscaling step leaves the update held, and the update keeps the new count", () => {

@@ -76,7 +76,7 @@ export function applyAwaited(
   const update = waitingUpdate(draft);
   if (update === undefined || !areSame(versions, draft.awaitedVersions)) return undefined;
   if (failure !== undefined) {
-    takeBack(draft, update, failure);
+    cancelUpdate(draft, update, failure);
     return undefined;
   }
   const seen = Object.entries(heldFor(draft)).filter(([name]) => reached.includes(name));
@@ -97,7 +97,7 @@ function areSame(some: AwaitedVersions, others: AwaitedVersions): boolean {
 }
 
 /** Cancels a held update. The current version's rollout may still be in progress and is not affected. */
-export function takeBack(draft: Draft, update: HeldUpdate, cause: string): void {
+export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: string): void {
   const { templateHash, declaredMs, spec, pins } = update;
   const rollout = draft.rollout ?? firstRollout(draft);
   draft.specVersion += 1;

@@ -21,7 +21,7 @@ export class HeldUpdateController {
   /** Proposes the progress of the awaited versions, and returns the time of the next check. */
   advance(
     step: StewardStep,
-    heard: ReadonlyMap<DeploymentName, HeardVersion | "missing">,
+    reported: ReadonlyMap<DeploymentName, HeardVersion | "missing">,
   ): Instant | undefined {
     const { state, now } = step;
     const before = this.#missingSince;
@@ -36,7 +36,7 @@ export class HeldUpdateController {
     for (const [name, milestone] of Object.entries(heldFor(state))) {
       const awaited = versions[name];
       if (awaited === undefined) continue;
-      let verdict = verdictOn(awaited, milestone, heard.get(name));
+      let verdict = verdictOn(awaited, milestone, reported.get(name));
       if (verdict.kind === "missing") {
         // Each new spec restarts the timeout.
         const key = `${name} ${update.declaredMs}`;
@@ -44,13 +44,13 @@ export class HeldUpdateController {
         this.#missingSince.set(key, since);
         const dueAt = [since + missingMs, since + goneMs].find((at) => at > now);
         againAt = earlier(againAt, dueAt);
-        verdict = ofMissing(awaited.templateHash !== "", since, now);
+        verdict = verdictOnMissing(awaited.templateHash !== "", since, now);
       }
       // Omit the cause for another namespace, because it may contain details that this namespace must not
       // read.
-      const isNear = name.startsWith(`${state.spec.namespace}/`);
+      const isSameNamespace = name.startsWith(`${state.spec.namespace}/`);
       if (verdict.kind === "failed")
-        failure ??= `${name} ${verdict.words}${isNear && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
+        failure ??= `${name} ${verdict.words}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
       else if (verdict.kind !== "waiting") reached.push(name);
       else reasons.push([waitingWords(name, milestone), verdict.hindrance ?? []].flat().join(": "));
     }
@@ -67,7 +67,7 @@ export class HeldUpdateController {
   }
 }
 
-function ofMissing(wasDeclared: boolean, since: Instant, now: Instant): Verdict {
+function verdictOnMissing(wasDeclared: boolean, since: Instant, now: Instant): Verdict {
   if (now >= since + goneMs)
     return { kind: "failed", words: wasDeclared ? "was deleted" : "was not declared" };
   if (now < since + missingMs) return { kind: "waiting" };

@@ -26,7 +26,7 @@ export function portWaitOf(
   if (!isUpdate && ![...replacements.values()].includes(replica)) return {};
   // Skip the wait if it has already timed out for another replica of this version.
   for (const other of promises.values())
-    if (other.templateHash === templateHash && isSilent(other)) return {};
+    if (other.templateHash === templateHash && hasClosedPort(other)) return {};
   // Wait for at most half of `readyWithin`, so that a closed port does not fail the version.
   const halfMs = Math.floor((spec.update?.readyWithinMs ?? readyWithinMsDefault) / 2);
   return { portWaitMs: Math.min(portWaitMsMax, halfMs) };
@@ -35,7 +35,7 @@ export function portWaitOf(
 /**
  * Returns whether the port wait timed out. That is the only reason for a ready container to have a message.
  */
-function isSilent(promise: PromiseRecord): boolean {
+function hasClosedPort(promise: PromiseRecord): boolean {
   return (
     isRunning(promise) && promise.containers.some(({ ready, message }) => ready && message !== undefined)
   );

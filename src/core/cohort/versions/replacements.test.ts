@@ -10,7 +10,7 @@ const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
 /** Responds to all pending `prepare` requests with `ready`. */
 function prepare(harness: Harness): Harness {
-  for (const { to, replaces } of harness.took("prepare"))
+  for (const { to, replaces } of harness.takeEffects("prepare"))
     harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
   return harness;
 }
@@ -32,7 +32,7 @@ test("replicas are replaced one by one, and each serves until its replacement ha
   prepare(harness).promiseAll().report("b", "g/4", 1, "running");
   harness.report("b", "g/1", 2, "stopped");
   expect(harness.places()).toEqual(["g/3 2@c promised", "g/4 1@b promised"]);
-  expect(harness.pass(options.backoffMaxMs).took("call")).toEqual([]);
+  expect(harness.pass(options.backoffMaxMs).takeEffects("call")).toEqual([]);
 });
 
 /** Returns a harness with `count` running replicas, each on its own machine. */
@@ -177,7 +177,7 @@ test("no second replacement is scheduled if the old replica's node dies during a
     .promiseAll();
   harness.members({ dead: ["c"] });
   expect(harness.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised", "g/2 1@c broken"]);
-  expect(harness.took("call")).toEqual([]);
+  expect(harness.takeEffects("call")).toEqual([]);
 });
 
 test("two replicas may overlap unless they write to the same location or run only once", () => {

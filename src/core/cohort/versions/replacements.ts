@@ -51,8 +51,8 @@ export function replacementSteps(
     if (!isOccupying(promise) || isLost(promise.node)) continue;
     bySlot.set(promise.replica, promise);
     // A completed replica must not run again on another node.
-    const isResting = !isServing(promise) || promise.phase === "completed";
-    if (isResting || !isGoing(promise) || !canLeave(state, promise)) continue;
+    const isInactive = !isServing(promise) || promise.phase === "completed";
+    if (isInactive || !isGoing(promise) || !canLeave(state, promise)) continue;
     if (!isAvailable(promise) || state.spec.guarantee === "exclusive") steps.idle.push(promise);
     else if (isOwnSlot(state, promise.replica) && !state.replacements.has(promise.replica))
       steps.begin.push(promise);
@@ -99,7 +99,7 @@ export function applyReplaced(draft: Draft, { replicas, reason }: Change<"replac
     if (successor === undefined) continue;
     const old = servingAt(draft, slot);
     draft.closed = closedAfter(draft, slot, successor);
-    giveUp(draft, slot);
+    endReplacement(draft, slot);
     if (old === undefined) continue;
     draft.promises.set(old.id, { ...old, stage: "releasing", sinceMs: draft.atMs });
     note(draft, { kind: "releasing", cause: reason }, old);
@@ -110,13 +110,13 @@ export function applyReplaced(draft: Draft, { replicas, reason }: Change<"replac
 export function applyKept(draft: Draft, { replicas, reason }: Change<"kept">): void {
   for (const slot of replicas) {
     if (!draft.replacements.has(slot)) continue;
-    giveUp(draft, slot);
+    endReplacement(draft, slot);
     const old = servingAt(draft, slot);
     if (old !== undefined) note(draft, { kind: "kept", cause: reason }, old);
   }
 }
 
-function giveUp(draft: Draft, slot: number): void {
+function endReplacement(draft: Draft, slot: number): void {
   draft.replacements = new Map([...draft.replacements].filter(([other]) => other !== slot));
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }

@@ -7,7 +7,7 @@ import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 
-export interface Sighting {
+export interface Observation {
   /** `waiting` means that the replica has not started or has stopped serving. `well` means healthy. */
   readonly standing: "waiting" | "unwell" | "well";
   /**
@@ -21,16 +21,16 @@ export interface Sighting {
   readonly hasRelapsed: boolean;
 }
 
-export type Sightings = ReadonlyMap<PromiseId, Sighting>;
+export type Observations = ReadonlyMap<PromiseId, Observation>;
 
 /** Returns the observations updated from `before`. Empty if no rollout is in progress. */
-export function sightingsOf(state: CohortState, before: Sightings, now: Instant): Sightings {
-  const sightings = new Map<PromiseId, Sighting>();
-  if (state.rollout?.isUnderWay !== true && !isMixed(state)) return sightings;
+export function observationsOf(state: CohortState, before: Observations, now: Instant): Observations {
+  const observations = new Map<PromiseId, Observation>();
+  if (state.rollout?.isUnderWay !== true && !isMixed(state)) return observations;
   for (const promise of state.promises.values())
     if (promise.templateHash === state.templateHash)
-      sightings.set(promise.id, sightingOf(promise, before.get(promise.id), now));
-  return sightings;
+      observations.set(promise.id, observationOf(promise, before.get(promise.id), now));
+  return observations;
 }
 
 /** Returns whether the desired template is serving while replicas of another template remain. */
@@ -40,7 +40,7 @@ export function isMixed({ promises, templateHash }: CohortState): boolean {
   return fresh.length < all.length && fresh.some(isServing);
 }
 
-function sightingOf(promise: PromiseRecord, before: Sighting | undefined, now: Instant): Sighting {
+function observationOf(promise: PromiseRecord, before: Observation | undefined, now: Instant): Observation {
   const { restarts, phase } = promise;
   const standing = standingOf(promise);
   const hasRelapsed = restarts > (before?.wellAtRestarts ?? restarts);
@@ -53,7 +53,7 @@ function sightingOf(promise: PromiseRecord, before: Sighting | undefined, now: I
   };
 }
 
-function standingOf(promise: PromiseRecord): Sighting["standing"] {
+function standingOf(promise: PromiseRecord): Observation["standing"] {
   if (isAvailable(promise)) return "well";
   return isServing(promise) && hasBegun(promise) ? "unwell" : "waiting";
 }

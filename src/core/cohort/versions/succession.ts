@@ -6,9 +6,9 @@ import { replacementSteps } from "./replacements.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-export class Succession {
+export class ReplacementController {
   /** The template hash for which no node had capacity for an extra replica. */
-  #crampedHash: string | undefined;
+  #noCapacityHash: string | undefined;
 
   /** Returns whether an outdated replica may keep serving until its successor does. */
   canBegin({ state }: StewardStep, { templateHash }: PromiseRecord): boolean {
@@ -16,7 +16,7 @@ export class Succession {
     const order = state.spec.update?.order;
     return (
       state.spec.guarantee === undefined &&
-      this.#crampedHash !== state.templateHash &&
+      this.#noCapacityHash !== state.templateHash &&
       old !== undefined &&
       canUpdateBeside(old, order) &&
       canUpdateBeside(state.spec.template, order)
@@ -44,13 +44,13 @@ export class Succession {
         step.propose({ kind: "release", promises: promises.map(({ id }) => id), reason });
     if (done.length > 0 && !step.isInFlight("replaced"))
       step.propose({ kind: "replaced", replicas: done, reason: "another replica serves in its place" });
-    const cramped = isInVain ? crampedUpdates(state, isGoing) : [];
-    if (cramped.length > 0) this.#crampedHash = state.templateHash;
-    if (kept.length + cramped.length > 0 && !step.isInFlight("kept"))
+    const blocked = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
+    if (blocked.length > 0) this.#noCapacityHash = state.templateHash;
+    if (kept.length + blocked.length > 0 && !step.isInFlight("kept"))
       step.propose({
         kind: "kept",
-        replicas: [...kept, ...cramped],
-        reason: cramped.length > 0 ? "there is no room for another one beside it" : "it may stay",
+        replicas: [...kept, ...blocked],
+        reason: blocked.length > 0 ? "there is no room for another one beside it" : "it may stay",
       });
   }
 }
@@ -61,7 +61,7 @@ export class Succession {
  * stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it keeps
  * serving.
  */
-function crampedUpdates(
+function updatesWithoutCapacity(
   { replacements, promises, templateHash, spec }: CohortState,
   isGoing: (promise: PromiseRecord) => boolean,
 ): readonly number[] {

@@ -2,9 +2,9 @@ import { expect, test } from "bun:test";
 import type { InstancePhase } from "../../../model/promise.ts";
 import type { Probes } from "../../../model/container/probe.ts";
 import { singleContainer } from "../../../model/template.ts";
-import { foundingState } from "../founding.ts";
+import { initialCohortState } from "../founding.ts";
 import type { CohortState } from "../state.ts";
-import { sightingsOf, type Sightings } from "./sightings.ts";
+import { observationsOf, type Observations } from "./sightings.ts";
 import { Trial, type Verdict } from "./trial.ts";
 
 const trialMs = 3_000;
@@ -15,7 +15,7 @@ function stateOf(
   probes: Probes = {},
 ): CohortState {
   const template = singleContainer({ image: "web", probes });
-  const base = foundingState({
+  const base = initialCohortState({
     group: "g",
     deployment: "d".repeat(32),
     epoch: 1,
@@ -58,11 +58,11 @@ const begun = (phase: InstancePhase, restarts = 0, probes: Probes = {}) =>
 /** Returns a `Trial` together with the observations that a leader keeps for it. */
 function watchedTrial(): { look(state: CohortState, now: number): Verdict } {
   const trial = new Trial(trialMs);
-  let sightings: Sightings = new Map();
+  let sightings: Observations = new Map();
   return {
     look(state, now) {
-      sightings = sightingsOf(state, sightings, now);
-      return trial.look(state, sightings, now);
+      sightings = observationsOf(state, sightings, now);
+      return trial.check(state, sightings, now);
     },
   };
 }

@@ -9,7 +9,7 @@
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
-import { isMixed, type Sightings } from "./sightings.ts";
+import { isMixed, type Observations } from "./sightings.ts";
 import { isReturn } from "./versions.ts";
 
 export interface Verdict {
@@ -35,7 +35,7 @@ export class Trial {
     this.#trialMs = trialMs;
   }
 
-  look(state: CohortState, sightings: Sightings, now: Instant): Verdict {
+  check(state: CohortState, observations: Observations, now: Instant): Verdict {
     // The first replica is replaced without proof, because it is the trial.
     if (!isMixed(state)) {
       this.#hasFailed = false;
@@ -44,11 +44,11 @@ export class Trial {
     // A rollback needs no trial: the version has run before, and the rollback should be fast.
     if (isReturn(state.rollout, state.templateHash))
       return { isOver: true, isProven: true, isWatched: isAlwaysWatched };
-    if ([...sightings.values()].some(({ hasRelapsed }) => hasRelapsed)) {
+    if ([...observations.values()].some(({ hasRelapsed }) => hasRelapsed)) {
       this.#hasFailed = true;
       this.#provenHash = undefined;
     }
-    const runs = runsOf(state, sightings);
+    const runs = runsOf(state, observations);
     const watchMs = state.spec.update?.watchMs;
     const watch = watchOf(runs, watchMs ?? 0, now);
     if (this.#provenHash === state.templateHash) return { isOver: true, isProven: true, ...watch };
@@ -67,9 +67,9 @@ export class Trial {
  * Returns the time since which each healthy replica has run. A completed replica counts as having run
  * forever.
  */
-function runsOf({ promises }: CohortState, sightings: Sightings): ReadonlyMap<PromiseId, Instant> {
+function runsOf({ promises }: CohortState, observations: Observations): ReadonlyMap<PromiseId, Instant> {
   const runs = new Map<PromiseId, Instant>();
-  for (const [id, { standing, since }] of sightings)
+  for (const [id, { standing, since }] of observations)
     if (promises.get(id)?.phase === "completed") runs.set(id, -Infinity);
     else if (standing === "well") runs.set(id, since);
   return runs;

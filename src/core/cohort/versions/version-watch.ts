@@ -15,20 +15,20 @@ import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import { outageLimitMs } from "./outage.ts";
-import type { Sightings } from "./sightings.ts";
+import type { Observations } from "./sightings.ts";
 import { mayFail } from "./versions.ts";
 
 /** A replica that exits again after this many restarts has failed. A single exit may be chance. */
 const restartsMax = 3;
 
 /** Proposes the rollout's outcome once it is known, and returns the time of the next check. */
-export function watchVersion(step: StewardStep, sightings: Sightings): Instant | undefined {
+export function watchVersion(step: StewardStep, observations: Observations): Instant | undefined {
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
   const { templateHash, spec } = state;
   const serving = [...state.promises.values()].filter((one) => isServing(one) && !step.isLost(one.node));
   const fresh = serving.filter((promise) => promise.templateHash === templateHash);
-  const failure = mayFail(state.rollout) ? failureOf(step, fresh, sightings) : {};
+  const failure = mayFail(state.rollout) ? failureOf(step, fresh, observations) : {};
   if (failure.cause !== undefined) {
     if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
     return undefined;
@@ -37,7 +37,7 @@ export function watchVersion(step: StewardStep, sightings: Sightings): Instant |
   const isFull = fresh.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
   if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
   const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
-  const settledAt = Math.max(now, ...fresh.map(({ id }) => (sightings.get(id)?.since ?? now) + watchMs));
+  const settledAt = Math.max(now, ...fresh.map(({ id }) => (observations.get(id)?.since ?? now) + watchMs));
   if (settledAt > now) return earlier(failure.dueAt, settledAt);
   if (!step.isInFlight("settled")) step.propose({ kind: "settled", templateHash });
   return undefined;
@@ -46,7 +46,7 @@ export function watchVersion(step: StewardStep, sightings: Sightings): Instant |
 function failureOf(
   step: StewardStep,
   fresh: readonly PromiseRecord[],
-  sightings: Sightings,
+  observations: Observations,
 ): { readonly cause?: string; readonly dueAt?: Instant } {
   const {
     state: { spec },
@@ -61,7 +61,7 @@ function failureOf(
     const name = `${deploymentName(spec)}/${promise.replica}`;
     const how = endOf(promise);
     if (how !== undefined) return { cause: `${name} ${how}` };
-    const seen = sightings.get(promise.id);
+    const seen = observations.get(promise.id);
     if (seen?.standing !== "unwell") continue;
     const waitMs = Math.min(readyWithinMs, outageLimitMs(step, promise) ?? Infinity);
     const lateAt = seen.since + startupMs + waitMs;

@@ -28,7 +28,7 @@ function declare(harness: Harness, image: string, more: Partial<DeploymentSpec> 
 }
 
 function prepare(harness: Harness): Harness {
-  for (const { to, replaces } of harness.took("prepare"))
+  for (const { to, replaces } of harness.takeEffects("prepare"))
     harness.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
   return harness.promiseAll();
 }
@@ -174,7 +174,7 @@ test("while an update is paused, no replica gets the new version, and a lost one
   expect(stateOf(harness).templates.get("web:1")).toEqual(specOf(2).template);
   harness.report("a", "g/4", 1, "running");
   ask(harness, { kind: "resume" });
-  expect(harness.took("prepare").map(({ replaces }) => replaces)).toEqual(["g/4"]);
+  expect(harness.takeEffects("prepare").map(({ replaces }) => replaces)).toEqual(["g/4"]);
 });
 
 test("undo returns to the last version that ran, or to the given version", () => {

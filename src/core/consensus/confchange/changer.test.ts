@@ -11,7 +11,7 @@ import { expect } from "bun:test";
 import { join } from "node:path";
 import { testTranscripts } from "../../../../test/datadriven/rewritten.ts";
 import type { ConfState } from "../entry.ts";
-import { parseChange, writeConf } from "../testing/group-notation.ts";
+import { parseChange, formatConf } from "../testing/group-notation.ts";
 import { emptyGroupConfig } from "../tracker/tracker.ts";
 import { type ChangeResult, changeSimply, enterJoint, leaveJoint, type Membership } from "./changer.ts";
 import { restoreMembership } from "./restore.ts";
@@ -40,7 +40,7 @@ function describe({ config, progress }: Membership): string {
   // The configuration must survive a round trip through its stored form.
   expect(restoreMembership(conf, { lastIndex: 1, flow }).config).toEqual(config);
   const from = [...progress].toSorted().map(([member, { next }]) => `${member}:${next}`);
-  return `${writeConf(conf)} (${from.join(" ")})`;
+  return `${formatConf(conf)} (${from.join(" ")})`;
 }
 
 testTranscripts(join(import.meta.dir, "testdata"), () => {

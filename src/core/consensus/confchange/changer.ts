@@ -77,7 +77,7 @@ export function enterJoint(
 export function leaveJoint(before: Membership, context: ChangeContext): ChangeResult {
   if (before.config.outgoing.size === 0) return { ok: false, error: "not-joint" };
   const draft = new Draft(before, context);
-  draft.dissolveOutgoing();
+  draft.dropOutgoing();
   return { ok: true, membership: draft.finish(false) };
 }
 
@@ -117,7 +117,7 @@ class Draft {
     }
   }
 
-  dissolveOutgoing(): void {
+  dropOutgoing(): void {
     for (const member of this.#learnersNext) {
       this.#learners.add(member);
       this.#setLearner(member, true);
@@ -145,7 +145,7 @@ class Draft {
     this.#learners.delete(member);
     this.#learnersNext.delete(member);
     this.incoming.add(member);
-    if (!this.#setLearner(member, false)) this.#introduce(member, false);
+    if (!this.#setLearner(member, false)) this.#initProgress(member, false);
   }
 
   /** An outgoing voter stays a voter until the joint configuration is left, hence `learnersNext`. */
@@ -153,7 +153,7 @@ class Draft {
     const known = this.#progress.get(member);
     if (known === undefined) {
       this.#learners.add(member);
-      this.#introduce(member, true);
+      this.#initProgress(member, true);
       return;
     }
     if (known.isLearner) return;
@@ -179,7 +179,7 @@ class Draft {
     known.isLearner = isLearner;
     // A voter that lost data is being demoted. Reset its progress, so that its old acknowledgements cannot
     // get it promoted again.
-    if (isLearner && known.denials > 0) known.forget();
+    if (isLearner && known.denials > 0) known.resetMatch();
     return true;
   }
 
@@ -187,7 +187,7 @@ class Draft {
    * Adds progress for a new member. The member starts as active, so that a quorum check right after the
    * change does not make the leader step down.
    */
-  #introduce(member: MemberId, isLearner: boolean): void {
+  #initProgress(member: MemberId, isLearner: boolean): void {
     const next = Math.max(this.#context.lastIndex, 1);
     this.#progress.set(
       member,

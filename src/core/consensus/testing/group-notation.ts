@@ -40,14 +40,14 @@ function kindOf(word: string): MemberChange["kind"] | undefined {
   return kinds.find((kind) => word.startsWith(signs[kind]));
 }
 
-export function writeEntry(entry: Entry): string {
+export function formatEntry(entry: Entry): string {
   const place = `${entry.index}@${entry.term}`;
   if (entry.kind === "normal") return entry.data.length === 0 ? place : `${place} ${textOf(entry.data)}`;
   const steps = entry.change.changes.map((one) => signs[one.kind] + one.member);
   return `${place} ${steps.length === 0 ? "leave-joint" : steps.join("")}`;
 }
 
-export function writeConf(conf: ConfState): string {
+export function formatConf(conf: ConfState): string {
   const parts = [`voters ${conf.voters.join(" ")}`];
   if (conf.votersOutgoing.length > 0) parts.push(`leaving ${conf.votersOutgoing.join(" ")}`);
   if (conf.learners.length > 0) parts.push(`learners ${conf.learners.join(" ")}`);
@@ -57,9 +57,9 @@ export function writeConf(conf: ConfState): string {
 }
 
 const writeSnapshot = ({ index, term, data, conf }: Snapshot): string =>
-  `${index}@${term} "${textOf(data)}", ${writeConf(conf)}`;
+  `${index}@${term} "${textOf(data)}", ${formatConf(conf)}`;
 
-export function writeMessage(message: Message): string {
+export function formatMessage(message: Message): string {
   return `${message.from}>${message.to} term ${message.term} ${message.kind}${detailsOf(message)}`;
 }
 
@@ -72,7 +72,7 @@ function detailsOf(message: Message): string {
     case "pre-vote-response":
       return message.rejected ? ` no, committed ${message.commit}@${message.commitTerm}` : " yes";
     case "append": {
-      const entries = message.entries.map(writeEntry).join(", ");
+      const entries = message.entries.map(formatEntry).join(", ");
       return ` after ${message.prevIndex}@${message.prevTerm} [${entries}] committed ${message.commit}`;
     }
     case "append-response":
@@ -90,7 +90,7 @@ function detailsOf(message: Message): string {
 }
 
 /** Formats an event. Returns undefined for events that are evident from the messages. */
-export function writeEvent(event: ConsensusEvent): string | undefined {
+export function formatEvent(event: ConsensusEvent): string | undefined {
   switch (event.kind) {
     case "campaign-started":
     case "vote-answered":
@@ -109,7 +109,7 @@ export function writeEvent(event: ConsensusEvent): string | undefined {
     case "transfer-refused":
       return `does not hand over to ${event.target}: ${event.why}`;
     case "conf-changed":
-      return `is in ${writeConf(event.conf)}`;
+      return `is in ${formatConf(event.conf)}`;
     case "conf-change-void":
       return `finds the change at ${event.index} void: ${event.error}`;
     case "snapshot-refused":
@@ -119,14 +119,14 @@ export function writeEvent(event: ConsensusEvent): string | undefined {
   }
 }
 
-export function writeRole({ role, leader, term }: Pick<RaftStatus, "role" | "leader" | "term">): string {
+export function formatRole({ role, leader, term }: Pick<RaftStatus, "role" | "leader" | "term">): string {
   if (role === "leader") return `leads term ${term}`;
   if (role === "follower")
     return leader === undefined ? `waits in term ${term}` : `follows ${leader} in term ${term}`;
   return `is a ${role} in term ${term}`;
 }
 
-export function writeProgress(member: MemberId, progress: Readonly<Progress>): string {
+export function formatProgress(member: MemberId, progress: Readonly<Progress>): string {
   const { mode, match, next, inflights } = progress;
   const parts = [`${member}: ${mode}, has ${match}, next ${next}`];
   if (progress.isLearner) parts.push("learner");

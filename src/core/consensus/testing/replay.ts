@@ -186,7 +186,7 @@ export class Replay {
       if (entry.kind === "conf-change") node.raw.applyConfChange(entry.change, entry.index);
       else node.state += decodeAscii(entry.data);
       node.raw.applied({ ...ready, committed: [entry] });
-      node.raw.keepSnapshot(encodeAscii(node.state), entry.index, node.raw.confState, 0);
+      node.raw.saveSnapshot(encodeAscii(node.state), entry.index, node.raw.confState, 0);
     }
     this.#inTransit.push(...ready.messages, ...ready.messagesAfterPersist);
     node.raw.persisted(ready);

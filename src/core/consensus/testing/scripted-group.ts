@@ -37,11 +37,11 @@ import {
   bytesOf,
   parseChange,
   textOf,
-  writeEntry,
-  writeEvent,
-  writeMessage,
-  writeProgress,
-  writeRole,
+  formatEntry,
+  formatEvent,
+  formatMessage,
+  formatProgress,
+  formatRole,
 } from "./group-notation.ts";
 
 interface Member {
@@ -133,7 +133,7 @@ export class ScriptedGroup {
     },
     progress: ([id]) => {
       for (const [member, progress] of this.#nodeOf(id).status().progress)
-        this.#lines.push(writeProgress(member, progress));
+        this.#lines.push(formatProgress(member, progress));
     },
   };
 
@@ -190,7 +190,7 @@ export class ScriptedGroup {
     while (node.hasReady) {
       const ready = node.ready();
       this.#writeEvents();
-      if (ready.softState !== undefined) this.#lines.push(`${id} ${writeRole(node.status())}`);
+      if (ready.softState !== undefined) this.#lines.push(`${id} ${formatRole(node.status())}`);
       store(member, ready, node.hardState);
       this.#inTransit.push(...ready.messages, ...ready.messagesAfterPersist);
       node.persisted(ready);
@@ -212,7 +212,7 @@ export class ScriptedGroup {
       else member.state += textOf(entry.data);
     }
     const told = ready.committed.filter((entry) => entry.kind === "normal" && entry.data.length > 0);
-    if (told.length > 0) this.#lines.push(`${id} applies ${told.map(writeEntry).join(", ")}`);
+    if (told.length > 0) this.#lines.push(`${id} applies ${told.map(formatEntry).join(", ")}`);
     node.applied(ready);
     member.stored = { ...member.stored, applied: node.log.applied };
     this.#writeEvents();
@@ -223,7 +223,7 @@ export class ScriptedGroup {
     this.#inTransit = this.#inTransit.filter((message) => !isDue(message));
     for (const message of due) {
       const isLost = this.#cuts.has(`${message.from}>${message.to}`);
-      if (isTold) this.#lines.push(`${isLost ? "lost: " : ""}${writeMessage(message)}`);
+      if (isTold) this.#lines.push(`${isLost ? "lost: " : ""}${formatMessage(message)}`);
       if (!isLost) this.#members.get(message.to)?.node.step(message);
       this.#writeEvents();
     }
@@ -232,7 +232,7 @@ export class ScriptedGroup {
   #compact(member: Member, index: number): void {
     const { node, state } = member;
     const conf: ConfState = node.confState;
-    const snapshot = node.keepSnapshot(bytesOf(state), node.log.applied, conf, index);
+    const snapshot = node.saveSnapshot(bytesOf(state), node.log.applied, conf, index);
     const entries = member.stored.entries.filter((entry) => entry.index > index);
     member.stored = { ...member.stored, snapshot, entries };
   }
@@ -240,7 +240,7 @@ export class ScriptedGroup {
   #writeEvents(): void {
     for (const { id, node } of this.#members.values())
       for (const event of node.takeEvents()) {
-        const text = writeEvent(event);
+        const text = formatEvent(event);
         if (text !== undefined) this.#lines.push(`${id} ${text}`);
       }
   }
@@ -276,8 +276,8 @@ function store(member: Member, ready: Ready, hardState: StoredState["hardState"]
 
 function describe({ id, node, state }: Member): string {
   const { firstIndex, lastIndex, committed } = node.log;
-  const entries = lastIndex < firstIndex ? [] : node.log.slice(firstIndex, lastIndex).map(writeEntry);
+  const entries = lastIndex < firstIndex ? [] : node.log.slice(firstIndex, lastIndex).map(formatEntry);
   const log = `${firstIndex - 1}@${node.log.term(firstIndex - 1)} [${entries.join(", ")}]`;
-  const rest = node.isResting ? " and rests" : "";
-  return `${id} ${writeRole(node.status())}${rest}: log ${log}, committed ${committed}, state "${state}"`;
+  const rest = node.isQuiesced ? " and rests" : "";
+  return `${id} ${formatRole(node.status())}${rest}: log ${log}, committed ${committed}, state "${state}"`;
 }

@@ -35,7 +35,7 @@ const stepMs = 20;
  * Interval of node-level heartbeats, which are independent of groups. A node stops being watched after
  * `watchMs` without one.
  */
-const wordMs = 100;
+const nodeHeartbeatMs = 100;
 const watchMs = 300;
 /**
  * Length of the alternating busy and idle periods. An idle period has no client requests, only node and link
@@ -138,7 +138,7 @@ export class SimulatedGroup {
    * Checks that the idle group quiesces and sends nothing. Then fails the leader without notice, and checks
    * that the group has a leader again within the usual time.
    */
-  rest(): void {
+  checkQuiescence(): void {
     const { conf } = defined(this.#leader()?.machine, "a leader").status();
     const members = [...conf.voters, ...conf.learners].map((id) =>
       defined(this.#members.get(id), "a member"),
@@ -147,7 +147,7 @@ export class SimulatedGroup {
     for (const member of this.#live()) if (!members.includes(member)) this.#crash(member);
     if (members.length === 1) return;
     const isResting = (): boolean =>
-      this.#inTransit.length === 0 && members.every(({ machine }) => machine?.isResting === true);
+      this.#inTransit.length === 0 && members.every(({ machine }) => machine?.isQuiesced === true);
     this.#runUntil("the group quiesces", 10_000, isResting);
     const before = this.#sent;
     const until = this.#now + 10_000;
@@ -224,7 +224,7 @@ export class SimulatedGroup {
 
   /** Simulates the node-level failure detector, and passes each member its set of watched nodes. */
   #watch(): void {
-    if (this.#now % wordMs !== 0) return;
+    if (this.#now % nodeHeartbeatMs !== 0) return;
     for (const from of this.#awake())
       for (const to of this.#live()) {
         const isCut = this.#cutOff.has(from.id) !== this.#cutOff.has(to.id);
@@ -353,9 +353,9 @@ export class SimulatedGroup {
 
   #step(member: Member, input: ConsensusInput): void {
     if (member.machine === undefined) return;
-    const wasResting = member.machine.isResting;
+    const wasResting = member.machine.isQuiesced;
     const effects = member.machine.step(input, this.#now);
-    if (!wasResting && member.machine.isResting && member.machine.status().role === "leader")
+    if (!wasResting && member.machine.isQuiesced && member.machine.status().role === "leader")
       this.counts.rests++;
     this.#checker.observe(member.machine.status());
     this.#mix(effects.length * 31 + member.machine.status().term);
@@ -383,7 +383,7 @@ export class SimulatedGroup {
       case "restore":
         member.applied = decode(effect.snapshot.data);
         member.lastApplied = effect.snapshot.index;
-        this.#answerSnapshot(member.id, true);
+        this.#reportSnapshot(member.id, true);
         return;
       case "apply":
         effect.entries.forEach((entry) => this.#apply(member, entry));
@@ -418,7 +418,7 @@ export class SimulatedGroup {
    * Reports the result of a snapshot transfer, as a transport would. Called when the snapshot is installed or
    * lost.
    */
-  #answerSnapshot(peer: MemberId, ok: boolean): void {
+  #reportSnapshot(peer: MemberId, ok: boolean): void {
     for (const member of this.#live()) this.#step(member, { kind: "snapshot-sent", peer, ok });
   }
 
@@ -426,7 +426,7 @@ export class SimulatedGroup {
     this.#sent++;
     const isCut = this.#cutOff.has(message.from) !== this.#cutOff.has(message.to);
     if (isCut || (this.#isFaulty && this.#rng.int(10) === 0)) {
-      if (message.kind === "snapshot") this.#answerSnapshot(message.to, false);
+      if (message.kind === "snapshot") this.#reportSnapshot(message.to, false);
       return;
     }
     const delay = (): number =>
@@ -439,7 +439,7 @@ export class SimulatedGroup {
   #describe(): string {
     const lines = this.#live().map(({ id, machine }) => {
       const { role, term, leader, commit, lastIndex, conf } = defined(machine, "a running member").status();
-      return `${id} ${role}${machine?.isResting === true ? " rests" : ""} term ${term} leader ${leader} commit ${commit}/${lastIndex} ${JSON.stringify(conf)}`;
+      return `${id} ${role}${machine?.isQuiesced === true ? " rests" : ""} term ${term} leader ${leader} commit ${commit}/${lastIndex} ${JSON.stringify(conf)}`;
     });
     return lines.join("\n");
   }

@@ -26,7 +26,7 @@ export class Progress {
   /** The follower was heard from since the last quorum check. */
   isRecentlyActive: boolean;
   /** The follower's response to the last heartbeat confirmed that it quiesced. */
-  isResting = false;
+  isQuiesced = false;
   /** Appends are paused until the next append response or heartbeat response. */
   isFlowPaused = false;
   /** The index of the snapshot in flight; 0 unless the mode is "snapshot". */
@@ -140,7 +140,7 @@ export class Progress {
   }
 
   /** Resets the progress of a learner that lost its log. Its earlier acknowledgements are discarded. */
-  forget(): void {
+  resetMatch(): void {
     this.match = 0;
     this.denials = 0;
     this.becomeProbe();

@@ -41,7 +41,7 @@ export const access: Kind<AccessEntry> = {
   schema: v.object({ name: accountSchema, changes: v.array(changeSchema) }),
   name: ({ name }) => name,
   merge(a, b) {
-    const changes = lastOfEach([...a.changes, ...b.changes]);
+    const changes = latestPerWriter([...a.changes, ...b.changes]);
     return changes.every((change, at) => change === a.changes[at]) ? a : { name: a.name, changes };
   },
   text: ({ name, changes }) => JSON.stringify([name, ...changes.map(textOf)]),
@@ -51,7 +51,7 @@ export const access: Kind<AccessEntry> = {
 export function changedAccess(known: AccessEntry, writer: string, says: Given | "taken-back"): AccessEntry {
   const count = (known.changes.find((change) => change.writer === writer)?.count ?? 0) + 1;
   const replaced = known.changes.map((change): Change => ({ ...change, says: "replaced" }));
-  return { name: known.name, changes: lastOfEach([...replaced, { writer, count, says }]) };
+  return { name: known.name, changes: latestPerWriter([...replaced, { writer, count, says }]) };
 }
 
 /** Returns the intersection of all changes in effect, or undefined if it allows nothing. */
@@ -59,18 +59,18 @@ export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
   if (changes.some(({ says }) => says === "taken-back")) return undefined;
   const [first, ...others] = changes.flatMap(({ says }) => (typeof says === "string" ? [] : [says]));
   if (others.some(({ token }) => token?.sha256 !== first?.token?.sha256)) return undefined;
-  const given = first && others.reduce(lesserOf, first);
+  const given = first && others.reduce(intersectGrants, first);
   return given === undefined || given.namespaces?.length === 0 ? undefined : { name, ...given };
 }
 
-function lesserOf(a: Given, b: Given): Given {
+function intersectGrants(a: Given, b: Given): Given {
   const { role, sinceMs, by } = roles.indexOf(a.role) <= roles.indexOf(b.role) ? a : b;
   const namespaces = a.namespaces?.filter((one) => b.namespaces?.includes(one) ?? true) ?? b.namespaces;
   const { token } = (a.token?.expiresMs ?? Infinity) <= (b.token?.expiresMs ?? Infinity) ? a : b;
   return { role, ...(namespaces === undefined ? {} : { namespaces }), sinceMs, by, ...(token && { token }) };
 }
 
-function lastOfEach(changes: readonly Change[]): readonly Change[] {
+function latestPerWriter(changes: readonly Change[]): readonly Change[] {
   const byWriter = Map.groupBy(changes, ({ writer }) => writer);
   return Array.from(byWriter.values(), (same) => same.reduce(laterOf)).sort((a, b) =>
     compareText(a.writer, b.writer),

@@ -30,10 +30,10 @@ export interface Kind<Entry> {
    * Identifies the creation that an entry comes from. Only for kinds that are claimed before they are put
    * (D8).
    */
-  readonly founding?: (entry: Entry) => Founding;
+  readonly founding?: (entry: Entry) => Creation;
 }
 
-export interface Founding {
+export interface Creation {
   readonly epoch: number;
   /** Equal in all entries that come from one claim, and in no others of the record. */
   readonly lineage: string;

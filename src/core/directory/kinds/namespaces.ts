@@ -26,7 +26,7 @@ export function firstEntryOf(name: string): NamespaceEntry {
 }
 
 /** Returns an entry that wins over `entry` and toggles the namespace between open and closed. */
-export function turned(entry: NamespaceEntry): NamespaceEntry {
+export function toggled(entry: NamespaceEntry): NamespaceEntry {
   return entry.isOpen
     ? { ...entry, isOpen: false }
     : { ...entry, isOpen: true, reopenings: entry.reopenings + 1 };

@@ -7,19 +7,19 @@ import type { Charter } from "../../../model/charter.ts";
 import type { ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import { deploymentOf, groupIdOf, type DeploymentId, type GroupId, type NodeId } from "../../../model/ids.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { FollowingMachine } from "../machine.ts";
-import { followingDefaults } from "../options.ts";
+import { EndpointsMachine } from "../machine.ts";
+import { endpointsDefaults } from "../options.ts";
 import {
-  wholeOf,
-  type FollowingEffect,
-  type FollowingInput,
-  type FollowingMessage,
+  fullUpdateOf,
+  type EndpointsEffect,
+  type EndpointsInput,
+  type EndpointsMessage,
   type Listing,
 } from "../protocol.ts";
 
 export interface Node {
   readonly id: NodeId;
-  machine: FollowingMachine;
+  machine: EndpointsMachine;
   life: number;
   isUp: boolean;
   /** True if the node is partitioned from all others. */
@@ -82,7 +82,7 @@ export class SimulatedFleet {
     return defined(items[this.rng.int(items.length)], "a random item");
   }
 
-  feed(node: Node, input: FollowingInput): void {
+  feed(node: Node, input: EndpointsInput): void {
     if (!node.isUp) return;
     this.#carryOut(node, node.machine.step(input, this.now));
     this.#arm(node);
@@ -221,8 +221,8 @@ export class SimulatedFleet {
     return { id, machine: this.#machine(id), ...state, wanted: new Set(), routes: new Map() };
   }
 
-  #machine(self: NodeId): FollowingMachine {
-    return new FollowingMachine({ self, rng: createRng(this.rng.int(2 ** 31)) }, followingDefaults);
+  #machine(self: NodeId): EndpointsMachine {
+    return new EndpointsMachine({ self, rng: createRng(this.rng.int(2 ** 31)) }, endpointsDefaults);
   }
 
   #makeCohort(number: number): Cohort {
@@ -261,7 +261,7 @@ export class SimulatedFleet {
     });
   }
 
-  #carryOut(node: Node, effects: readonly FollowingEffect[]): void {
+  #carryOut(node: Node, effects: readonly EndpointsEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "send") for (const to of effect.to) this.#send(node, to, effect.message);
       else if (effect.kind === "find") this.#find(node, effect.deployment);
@@ -271,7 +271,7 @@ export class SimulatedFleet {
     }
   }
 
-  #take(node: Node, { deployment, debt }: Extract<FollowingEffect, { kind: "changed" }>): void {
+  #take(node: Node, { deployment, debt }: Extract<EndpointsEffect, { kind: "changed" }>): void {
     const { life } = node;
     this.after(this.rng.int(5), () => {
       if (life !== node.life) return;
@@ -280,7 +280,7 @@ export class SimulatedFleet {
     });
   }
 
-  #send(from: Node, id: NodeId, message: FollowingMessage): void {
+  #send(from: Node, id: NodeId, message: EndpointsMessage): void {
     const to = defined(
       this.nodes.find((node) => node.id === id),
       "a receiver",
@@ -315,7 +315,7 @@ export class SimulatedFleet {
     this.#send(node, to, {
       kind: "hearsay",
       group,
-      ...(isMember ? { piece: wholeOf(listingOf(cohort)) } : {}),
+      ...(isMember ? { piece: fullUpdateOf(listingOf(cohort)) } : {}),
       ...(isMember && steward !== undefined ? { steward } : {}),
     });
   }

@@ -4,18 +4,25 @@
  */
 import type { GroupId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { Answer, Here, Question, RecoveryEffect, RecoveryEvent, RecoveryInput } from "./protocol.ts";
+import type {
+  RecoveryResponse,
+  LocalCohortState,
+  RecoveryRequest,
+  RecoveryEffect,
+  RecoveryEvent,
+  RecoveryInput,
+} from "./protocol.ts";
 
-type AnswerTo<Asked extends Question> = Extract<Answer, { readonly kind: Asked["kind"] }>;
+type ResponseTo<Asked extends RecoveryRequest> = Extract<RecoveryResponse, { readonly kind: Asked["kind"] }>;
 
 /** Sends a request about one cohort to the driver. `next` runs in the step that delivers the response. */
-export type Ask = <Asked extends Question>(
+export type SendRequest = <Asked extends RecoveryRequest>(
   question: Asked,
-  next: (here: Here, answer: AnswerTo<Asked>) => void,
+  next: (here: LocalCohortState, answer: ResponseTo<Asked>) => void,
 ) => void;
 
 interface Waiting {
-  readonly answered: (here: Here, answer: Answer) => void;
+  readonly answered: (here: LocalCohortState, answer: RecoveryResponse) => void;
   readonly failed: (error: string) => void;
 }
 
@@ -23,7 +30,7 @@ export class RecoveryContext {
   /** The time of the current step. */
   now: Instant = 0;
   readonly #waiting = new Map<number, Waiting>();
-  #pauses: { readonly endsAt: Instant; readonly next: () => void }[] = [];
+  #timers: { readonly endsAt: Instant; readonly next: () => void }[] = [];
   #effects: RecoveryEffect[] = [];
   #tickets = 0;
 
@@ -31,11 +38,11 @@ export class RecoveryContext {
    * Returns a function that sends requests about `group`. If a request fails, `failed` runs instead of
    * `next`.
    */
-  about(group: GroupId, failed: (error: string) => void): Ask {
+  requesterFor(group: GroupId, failed: (error: string) => void): SendRequest {
     return (question, next) => {
       const ticket = ++this.#tickets;
-      const answered = (here: Here, answer: Answer): void =>
-        isAnswerTo(question, answer)
+      const answered = (here: LocalCohortState, answer: RecoveryResponse): void =>
+        isResponseTo(question, answer)
           ? next(here, answer)
           : failed(`unexpected response ${answer.kind} to request ${question.kind}`);
       this.#waiting.set(ticket, { answered, failed });
@@ -44,33 +51,33 @@ export class RecoveryContext {
   }
 
   after(pauseMs: number, next: () => void): void {
-    this.#pauses.push({ endsAt: this.now + pauseMs, next });
+    this.#timers.push({ endsAt: this.now + pauseMs, next });
   }
 
   emit(effect: RecoveryEffect): void {
     this.#effects.push(effect);
   }
 
-  tell(event: RecoveryEvent): void {
+  emitEvent(event: RecoveryEvent): void {
     this.emit({ kind: "event", event });
   }
 
-  hear(input: Extract<RecoveryInput, { readonly ticket: number }>): void {
+  receive(input: Extract<RecoveryInput, { readonly ticket: number }>): void {
     const waiting = this.#waiting.get(input.ticket);
     this.#waiting.delete(input.ticket);
     if (input.kind === "answer") waiting?.answered(input.here, input.answer);
     else waiting?.failed(input.error);
   }
 
-  endPauses(): void {
-    const over = this.#pauses.filter(({ endsAt }) => endsAt <= this.now);
-    this.#pauses = this.#pauses.filter(({ endsAt }) => endsAt > this.now);
+  runDueTimers(): void {
+    const over = this.#timers.filter(({ endsAt }) => endsAt <= this.now);
+    this.#timers = this.#timers.filter(({ endsAt }) => endsAt > this.now);
     for (const { next } of over) next();
   }
 
   /** Returns the time of the earliest timer, or Infinity if there is none. */
   deadline(): Instant {
-    return this.#pauses.reduce((first, { endsAt }) => Math.min(first, endsAt), Infinity);
+    return this.#timers.reduce((first, { endsAt }) => Math.min(first, endsAt), Infinity);
   }
 
   takeEffects(): readonly RecoveryEffect[] {
@@ -80,6 +87,9 @@ export class RecoveryContext {
   }
 }
 
-function isAnswerTo<Asked extends Question>(question: Asked, answer: Answer): answer is AnswerTo<Asked> {
+function isResponseTo<Asked extends RecoveryRequest>(
+  question: Asked,
+  answer: RecoveryResponse,
+): answer is ResponseTo<Asked> {
   return answer.kind === question.kind;
 }

@@ -16,16 +16,22 @@
 import { compareCharters, type Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { Ask, RecoveryContext } from "./desk.ts";
+import type { SendRequest, RecoveryContext } from "./desk.ts";
 import { lostVoters } from "./lost-voters.ts";
 import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
-import type { Configuration, FleetInput, Left, RecoveryInput, RecoveryRefusal } from "./protocol.ts";
+import type {
+  Configuration,
+  FleetInput,
+  SurvivingState,
+  RecoveryInput,
+  RecoveryRefusal,
+} from "./protocol.ts";
 import { isLedBy } from "./voter-words.ts";
 
 type Target = Pick<Charter, "deployment" | "group">;
 
 interface Attempt extends Target {
-  readonly ask: Ask;
+  readonly ask: SendRequest;
   /** A9: true if the cohort has no leader although most voters may be alive. */
   readonly isForgotten: boolean;
   readonly end: () => void;
@@ -34,14 +40,14 @@ interface Attempt extends Target {
 /** The state collected for a recovery. Undefined if a node has not responded, or if no node has any state. */
 type Gathered =
   | {
-      readonly left: Left;
+      readonly left: SurvivingState;
       readonly isExclusive: boolean;
       /** A10: all voters that could lead. Set if `left.voters` comes from this node's Raft configuration. */
       readonly candidates?: readonly NodeId[];
     }
   | undefined;
 
-export class FoundAnew {
+export class QuorumRecovery {
   readonly #context: RecoveryContext;
   readonly #self: NodeId;
   /** Undefined if automatic recovery is disabled. */
@@ -50,7 +56,7 @@ export class FoundAnew {
    * Cohorts for which the reason for waiting has been logged. Avoids repeating it on each retry, every few
    * seconds.
    */
-  readonly #told = new Set<GroupId>();
+  readonly #logged = new Set<GroupId>();
   /** Cohorts with an A9 attempt in progress. */
   readonly #trying = new Set<GroupId>();
   #isLinked = true;
@@ -77,7 +83,8 @@ export class FoundAnew {
   fleetChanged(fleet: FleetInput): void {
     if (this.#watch === undefined) return;
     const cohorts = watchedCohorts(fleet);
-    for (const told of this.#told) if (!cohorts.some(({ group }) => group === told)) this.#told.delete(told);
+    for (const logged of this.#logged)
+      if (!cohorts.some(({ group }) => group === logged)) this.#logged.delete(logged);
     this.#stepWatch({ kind: "fleet", alive: fleet.alive, dead: fleet.dead, cohorts });
   }
 
@@ -85,7 +92,7 @@ export class FoundAnew {
    * Handles a cohort without a leader. Recovers it if so many voters have lost its state that no leader can
    * be elected.
    */
-  forgotten({ deployment, group }: Target): void {
+  recoverIfForgotten({ deployment, group }: Target): void {
     if (this.#watch === undefined || this.#trying.has(group)) return;
     this.#trying.add(group);
     this.#try({ deployment, group }, true, () => this.#trying.delete(group));
@@ -95,10 +102,14 @@ export class FoundAnew {
    * Recovers a deployment at a user's request. The user may know that the lost nodes are not running
    * anything.
    */
-  byWord({ request, charter, mayRunTwice }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
+  recoverManually({
+    request,
+    charter,
+    mayRunTwice,
+  }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
       this.#context.emit({ kind: "refuse", request, charter, refusal });
-    const ask = this.#context.about(charter.group, (error) => refuse({ kind: "failed", error }));
+    const ask = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (gathered === undefined) refuse({ kind: "unanswered" });
       // A8
@@ -119,13 +130,13 @@ export class FoundAnew {
   }
 
   #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
-    const ask = this.#context.about(group, (error) => {
-      this.#context.tell({ kind: "failed", at: "founding", group, error });
+    const ask = this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "founding", group, error });
       end();
     });
     // A5
     ask({ kind: "check-link" }, (_here, { isLinked }) => {
-      if (this.#isLinked && !isLinked) this.#context.tell({ kind: "unlinked" });
+      if (this.#isLinked && !isLinked) this.#context.emitEvent({ kind: "unlinked" });
       this.#isLinked = isLinked;
       if (isLinked) this.#lookUp({ deployment, group, ask, isForgotten, end });
       else end();
@@ -137,11 +148,11 @@ export class FoundAnew {
     ask({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
       // Another node has already recovered the deployment, or it was deleted.
       if (charter === undefined || charter.deleted || charter.group !== group) return end();
-      this.#gather(ask, charter, (gathered) => this.#judge(attempt, gathered));
+      this.#gather(ask, charter, (gathered) => this.#decide(attempt, gathered));
     });
   }
 
-  #judge(attempt: Attempt, gathered: Gathered): void {
+  #decide(attempt: Attempt, gathered: Gathered): void {
     const { ask, group, isForgotten, end } = attempt;
     if (gathered === undefined) return end();
     const { left, candidates } = gathered;
@@ -149,22 +160,22 @@ export class FoundAnew {
     if (!hasLostMajority(left)) return end();
     // A9, A2: if no voter has lost its state, wait for the dead voters as usual.
     if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
-    if (!isForgotten && candidates === undefined) return this.#found(attempt, gathered);
+    if (!isForgotten && candidates === undefined) return this.#recover(attempt, gathered);
     // A9, A10: another member may have applied the end of the change, and lead.
     ask({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { words }) =>
-      isLedBy(words) ? end() : this.#found(attempt, gathered),
+      isLedBy(words) ? end() : this.#recover(attempt, gathered),
     );
   }
 
-  #found({ ask, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
+  #recover({ ask, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
     const { charter } = left;
     // A8
     if (isExclusive) {
-      this.#tellOnce("exclusive-waits", charter);
+      this.#logOnce("exclusive-waits", charter);
       return end();
     }
     ask({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
-      if (refusal !== undefined) this.#context.tell({ kind: "not-founded", charter, reason: refusal });
+      if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", charter, reason: refusal });
       end();
     });
   }
@@ -173,7 +184,7 @@ export class FoundAnew {
    * Collects the newest surviving log, by term and index of its last entry, and determines which voters are
    * lost.
    */
-  #gather(ask: Ask, charter: Charter, next: (gathered: Gathered) => void): void {
+  #gather(ask: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
     const { deployment, group, declaration } = charter;
     ask({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
       // A6
@@ -182,7 +193,7 @@ export class FoundAnew {
       const [newest] = [...logs]
         .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
         .toSorted((a, b) => b.term - a.term || b.index - a.index);
-      const leftOf = (voters: readonly NodeId[]): Left => {
+      const leftOf = (voters: readonly NodeId[]): SurvivingState => {
         const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
         return { charter, newest, remains, voters, lost };
       };
@@ -204,18 +215,18 @@ export class FoundAnew {
           left: leftOf(charter.voters),
           isExclusive: declaration.spec.guarantee === "exclusive",
         });
-      this.#tellOnce("nothing-left", charter);
+      this.#logOnce("nothing-left", charter);
       next(undefined);
     });
   }
 
-  #tellOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
-    if (!this.#told.has(charter.group)) this.#context.tell({ kind, charter });
-    this.#told.add(charter.group);
+  #logOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
+    if (!this.#logged.has(charter.group)) this.#context.emitEvent({ kind, charter });
+    this.#logged.add(charter.group);
   }
 }
 
-function hasLostMajority({ voters, lost }: Left): boolean {
+function hasLostMajority({ voters, lost }: SurvivingState): boolean {
   return lost.length >= voters.length / 2;
 }
 
@@ -236,14 +247,14 @@ function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly
     const voterSets = voterSetsOf(member);
     const voters = [...new Set(voterSets.flat())];
     if (!voters.some((node) => lost.has(node))) continue;
-    const heirs = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
-    cohorts.set(group, { deployment, group, voterSets, heirs, isMember: true });
+    const recoveryOrder = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
+    cohorts.set(group, { deployment, group, voterSets, recoveryOrder, isMember: true });
   }
   for (const { charter, guardians: directoryNodes } of guarded) {
     const { deployment, group, voters, deleted } = charter;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
-    const heirs = directoryNodes.filter((node) => !voters.includes(node));
-    cohorts.set(group, { deployment, group, voterSets: [voters], heirs, isMember: false });
+    const recoveryOrder = directoryNodes.filter((node) => !voters.includes(node));
+    cohorts.set(group, { deployment, group, voterSets: [voters], recoveryOrder, isMember: false });
   }
   return [...cohorts.values()];
 }

@@ -7,31 +7,31 @@ import { defined, unreachable } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/promise.ts";
-import type { Ask, RecoveryContext } from "./desk.ts";
-import type { FoundAnew } from "./found-anew.ts";
+import type { SendRequest, RecoveryContext } from "./desk.ts";
+import type { QuorumRecovery } from "./found-anew.ts";
 import {
-  isCountedOut,
-  isUnfounded,
+  isRemovedFromCohort,
+  isFailedBootstrap,
   judgeMember,
   mayBeForgotten,
   mayHaveEnded,
-  PromiseeLook,
+  StalePromiseTracker,
   type LookedUp,
 } from "./leftovers.ts";
 import type { Member, Survey } from "./protocol.ts";
-import type { Reunion } from "./reunion.ts";
-import { isForgottenBy, isLedBy, strangersIn } from "./voter-words.ts";
+import type { LineageMerger } from "./reunion.ts";
+import { isForgottenBy, isLedBy, countUnknownGroup } from "./voter-words.ts";
 
 /** Maximum number of remote directory lookups per scan. Records that this node stores itself do not count. */
 const lookUpsMax = 16;
-export const lookIntervalMs = 10_000;
+export const scanIntervalMs = 10_000;
 
-export class LeftoverLooks {
+export class LeftoverScanner {
   readonly #context: RecoveryContext;
-  readonly #foundAnew: FoundAnew;
-  readonly #reunion: Reunion;
+  readonly #quorumRecovery: QuorumRecovery;
+  readonly #merger: LineageMerger;
   readonly #self: NodeId;
-  readonly #promisees = new PromiseeLook();
+  readonly #promisees = new StalePromiseTracker();
   #turn = 0;
   /** The purpose of the pending survey. */
   #awaited: "members" | "promises" | undefined;
@@ -39,19 +39,23 @@ export class LeftoverLooks {
   #steps: (() => void)[] = [];
 
   constructor(
-    parts: { readonly context: RecoveryContext; readonly foundAnew: FoundAnew; readonly reunion: Reunion },
+    parts: {
+      readonly context: RecoveryContext;
+      readonly quorumRecovery: QuorumRecovery;
+      readonly merger: LineageMerger;
+    },
     self: NodeId,
   ) {
     this.#context = parts.context;
-    this.#foundAnew = parts.foundAnew;
-    this.#reunion = parts.reunion;
+    this.#quorumRecovery = parts.quorumRecovery;
+    this.#merger = parts.merger;
     this.#self = self;
   }
 
   /** Ends the current scan and schedules the next one. */
-  rest(): void {
+  scheduleNextScan(): void {
     this.#steps = [];
-    this.#context.after(lookIntervalMs, () => {
+    this.#context.after(scanIntervalMs, () => {
       this.#turn += 1;
       this.#survey("members");
     });
@@ -75,29 +79,29 @@ export class LeftoverLooks {
   }
 
   /** Returns a request function for `group`. A failed request ends the scan. */
-  #about(group: GroupId): Ask {
-    return this.#context.about(group, (error) => {
-      this.#context.tell({ kind: "failed", at: "leftovers", group, error });
-      this.rest();
+  #requesterFor(group: GroupId): SendRequest {
+    return this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "leftovers", group, error });
+      this.scheduleNextScan();
     });
   }
 
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
     // Any member without a leader may be stale. For other cohorts, only the leader checks, a batch at a time.
-    const headless = members.filter(({ isHeadless }) => isHeadless);
-    const led = this.#some(members.filter(({ isSteward }) => isSteward));
+    const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
+    const led = this.#batchOf(members.filter(({ isSteward }) => isSteward));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
     return [
       ...[...headless, ...led].map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
       ),
-      ...this.#some(headless).map(
+      ...this.#batchOf(headless).map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
       ),
       // L3
       ...(reported === undefined
         ? []
-        : [() => this.#about(reported)({ kind: "report-again" }, () => this.#next())]),
+        : [() => this.#requesterFor(reported)({ kind: "report-again" }, () => this.#next())]),
       () => this.#survey("promises"),
     ];
   }
@@ -108,7 +112,7 @@ export class LeftoverLooks {
     next: (member: Member, living: Charter | undefined) => void,
   ): void {
     const { group, deployment } = charter;
-    this.#about(group)(
+    this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
       ({ member }, { charter: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
     );
@@ -123,15 +127,15 @@ export class LeftoverLooks {
       case "drop":
         return this.#drop(charter.group);
       case "publish":
-        return this.#about(charter.group)({ kind: "publish", charter }, () => this.#next());
+        return this.#requesterFor(charter.group)({ kind: "publish", charter }, () => this.#next());
       case "stand-down":
-        this.#reunion.meet(charter.group, defined(living, "the lineage that won"));
+        this.#merger.merge(charter.group, defined(living, "the lineage that won"));
         return this.#next();
       case "ask-voters":
-        return this.#askVoters(member);
+        return this.#pollVoters(member);
       case "ask-steward": {
         const holding = defined(living, "the directory record that lists the voters");
-        return this.#askSteward(member, holding, holding.voters);
+        return this.#pollSteward(member, holding, holding.voters);
       }
       default:
         return unreachable(verdict);
@@ -140,42 +144,42 @@ export class LeftoverLooks {
 
   /** A9 */
   #suspect(member: Member, living: Charter | undefined): void {
-    if (mayBeForgotten(member, living)) this.#foundAnew.forgotten(living);
+    if (mayBeForgotten(member, living)) this.#quorumRecovery.recoverIfForgotten(living);
     this.#next();
   }
 
   /** F9 */
-  #askVoters({ charter, serial }: Member): void {
+  #pollVoters({ charter, serial }: Member): void {
     const { group } = charter;
     const voters = charter.voters.filter((node) => node !== this.#self);
-    this.#about(group)(
+    this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters }, isPatient: true },
       ({ member }, { words }) =>
-        member?.serial === serial && isUnfounded(member, strangersIn(words))
+        member?.serial === serial && isFailedBootstrap(member, countUnknownGroup(words))
           ? this.#drop(group)
           : this.#next(),
     );
   }
 
   /** L1, L4: polls the voters in turn until the leader responds. */
-  #askSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
+  #pollSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
     if (voter === undefined) return this.#next();
-    this.#about(group)(
+    this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters: [voter] }, isPatient: true },
       (here, { words }) => {
         const { member } = here;
         if (member?.serial !== asker.serial) return this.#next();
-        if (!isLedBy(words)) return this.#askSteward(asker, holding, others);
-        if (!isCountedOut(member, words.includes("leads"))) return this.#next();
+        if (!isLedBy(words)) return this.#pollSteward(asker, holding, others);
+        if (!isRemovedFromCohort(member, words.includes("leads"))) return this.#next();
         if (!member.isSteward) return this.#drop(group);
-        this.#reunion.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
+        this.#merger.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
       },
     );
   }
 
   #drop(group: GroupId): void {
-    this.#about(group)({ kind: "drop" }, () => this.#next());
+    this.#requesterFor(group)({ kind: "drop" }, () => this.#next());
   }
 
   /** L2: returns the steps that check promises to cohorts without a member on this node. */
@@ -188,13 +192,16 @@ export class LeftoverLooks {
       if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, looked));
       else if (living !== undefined) looked.push({ promisee, living });
     }
-    for (const { promisee } of this.#some(alone.filter(({ guarded }) => guarded === undefined)))
+    for (const { promisee } of this.#batchOf(alone.filter(({ guarded }) => guarded === undefined)))
       steps.push(() => this.#lookUpPromisee(promisee, looked));
-    return [...steps, () => this.#letGo(new Set(alone.map(({ promisee }) => promisee.group)), looked)];
+    return [
+      ...steps,
+      () => this.#releasePromises(new Set(alone.map(({ promisee }) => promisee.group)), looked),
+    ];
   }
 
   #lookUpPromisee({ group, deployment }: CohortRef, looked: LookedUp[]): void {
-    this.#about(group)(
+    this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
       ({ promisees }, { charter: living }) => {
         const promisee = promisees.at(-1);
@@ -207,16 +214,16 @@ export class LeftoverLooks {
   }
 
   #poll(promisee: CohortRef, living: Charter | undefined, looked: LookedUp[]): void {
-    this.#about(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { words }) => {
+    this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { words }) => {
       looked.push({ promisee, living, isForgotten: isForgottenBy(words) });
       this.#next();
     });
   }
 
-  #letGo(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
+  #releasePromises(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
     for (const [group, { living, isDeposed }] of this.#promisees.judge(all, looked)) {
       if (living.deleted) this.#context.emit({ kind: "release", group, reason: "the deployment is deleted" });
-      else if (isDeposed) this.#reunion.meet(group, living);
+      else if (isDeposed) this.#merger.merge(group, living);
       else
         this.#context.emit({
           kind: "release",
@@ -224,11 +231,11 @@ export class LeftoverLooks {
           reason: "another cohort of this deployment is the living one",
         });
     }
-    this.rest();
+    this.scheduleNextScan();
   }
 
   /** Returns this scan's batch of a long list. Successive scans rotate through the batches. */
-  #some<T>(items: readonly T[]): readonly T[] {
+  #batchOf<T>(items: readonly T[]): readonly T[] {
     const parts = Math.max(1, Math.ceil(items.length / lookUpsMax));
     const from = (this.#turn % parts) * lookUpsMax;
     return items.slice(from, from + lookUpsMax);

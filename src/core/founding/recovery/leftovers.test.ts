@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test";
 import type { Charter } from "../../../model/charter.ts";
 import {
-  isCountedOut,
-  isUnfounded,
+  isRemovedFromCohort,
+  isFailedBootstrap,
   judgeMember,
   mayBeForgotten,
-  PromiseeLook,
+  StalePromiseTracker,
   type KeptMember,
   type LookedUp,
 } from "./leftovers.ts";
@@ -44,10 +44,10 @@ test("L1: a member that may hold data is dropped only if its cohort is permanent
   // As long as the member has a leader, that leader completes the deletion.
   expect(judge(follower, { ...charter, version: 2, deleted: true })).toBe("keep");
   expect(judge(headless, { ...charter, version: 2, voters: [b, c] })).toBe("ask-steward");
-  expect(isCountedOut(headless, false)).toBe(true);
-  expect(isCountedOut(headless, true)).toBe(false);
+  expect(isRemovedFromCohort(headless, false)).toBe(true);
+  expect(isRemovedFromCohort(headless, true)).toBe(false);
   // The member's leader has sent a message since the poll.
-  expect(isCountedOut(follower, false)).toBe(false);
+  expect(isRemovedFromCohort(follower, false)).toBe(false);
 });
 
 test("a leader republishes a record that the directory lost, unless its cohort is still unconfirmed", () => {
@@ -63,7 +63,7 @@ test("L4: a leader that the directory does not list as a voter looks for the coh
   const steward = { ...follower, isSteward: true, isCurrentSteward: true };
   const others = { ...charter, version: 2, voters: [b, c] };
   expect(judge(steward, others)).toBe("ask-steward");
-  expect(isCountedOut(steward, false)).toBe(true);
+  expect(isRemovedFromCohort(steward, false)).toBe(true);
   expect(judge(steward, { ...charter, version: 2 })).toBe("keep");
   expect(judge({ ...steward, isCurrentSteward: false }, others)).toBe("keep");
 });
@@ -71,16 +71,16 @@ test("L4: a leader that the directory does not list as a voter looks for the coh
 test("F9: a new cohort that at least half of its voters do not know cannot have been acknowledged", () => {
   const untouched = { ...headless, isUntouched: true };
   expect(judge(untouched, undefined)).toBe("ask-voters");
-  expect(isUnfounded(untouched, 1)).toBe(false);
-  expect(isUnfounded(untouched, 2)).toBe(true);
+  expect(isFailedBootstrap(untouched, 1)).toBe(false);
+  expect(isFailedBootstrap(untouched, 2)).toBe(true);
   // A leader has written to the member since the other voters were polled.
-  expect(isUnfounded(headless, 2)).toBe(false);
+  expect(isFailedBootstrap(headless, 2)).toBe(false);
 });
 
 test("L2: a promise is released when two consecutive scans find its cohort deposed or deleted", () => {
   const promisee = { group: charter.group, epoch: 1, founder: b };
   const all = new Set([charter.group]);
-  const look = new PromiseeLook();
+  const look = new StalePromiseTracker();
   const judged = (living: Charter | undefined) =>
     [...look.judge(all, [{ promisee, living }]).values()].map((one) => one.living);
   expect(judged(rival)).toEqual([]);
@@ -105,7 +105,7 @@ test("L2: a promise is released when two consecutive scans find its cohort depos
 test("L2: a recovered cohort's promise is released if its original lineage lost, even to a lower epoch", () => {
   const anew = { group: `${deployment}.2.f0000001`, epoch: 2 };
   const twice = (looked: LookedUp) => {
-    const look = new PromiseeLook();
+    const look = new StalePromiseTracker();
     return [1, 2].flatMap(() => [...look.judge(new Set([anew.group]), [looked]).values()]);
   };
   const promisee = { ...anew, founder: c, first: charter };

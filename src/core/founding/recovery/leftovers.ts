@@ -36,14 +36,14 @@ export type Verdict =
   | "publish"
   /** Another lineage has won permanently. */
   | "stand-down"
-  /** Poll the voters, and drop the member if `isUnfounded`. */
+  /** Poll the voters, and drop the member if `isFailedBootstrap`. */
   | "ask-voters"
-  /** Poll the leader, and drop the member if `isCountedOut`. */
+  /** Poll the leader, and drop the member if `isRemovedFromCohort`. */
   | "ask-steward";
 
 /** Decides what to do with a local member. `living` is the deployment's current directory record. */
 export function judgeMember(member: KeptMember, living: Charter | undefined, self: NodeId): Verdict {
-  const { charter, isSteward, isCurrentSteward, isHeadless, isUntouched } = member;
+  const { charter, isSteward, isCurrentSteward, isHeadless: isLeaderless, isUntouched } = member;
   if (living === undefined || compareCharters(living, charter) < 0) {
     if (isSteward) return isCurrentSteward ? "publish" : "keep";
     return isUntouched ? "ask-voters" : "keep";
@@ -51,7 +51,7 @@ export function judgeMember(member: KeptMember, living: Charter | undefined, sel
   if (living.group !== charter.group) return "stand-down";
   // L4
   const isOtherHalf = isCurrentSteward && !living.deleted && !living.voters.includes(self);
-  if (!isHeadless && !isOtherHalf) return "keep";
+  if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
   return living.voters.includes(self) ? "keep" : "ask-steward";
 }
@@ -60,7 +60,7 @@ export function judgeMember(member: KeptMember, living: Charter | undefined, sel
  * F9: returns true if the cohort's bootstrap cannot have succeeded. `strangers` is the number of other voters
  * that do not know the cohort.
  */
-export function isUnfounded({ charter, isUntouched }: KeptMember, strangers: number): boolean {
+export function isFailedBootstrap({ charter, isUntouched }: KeptMember, strangers: number): boolean {
   return isUntouched && strangers >= charter.voters.length / 2;
 }
 
@@ -68,17 +68,20 @@ export function isUnfounded({ charter, isUntouched }: KeptMember, strangers: num
  * A9: returns true if the cohort is current but has no leader, so its voters must be checked for lost state.
  */
 export function mayBeForgotten(
-  { charter, isHeadless }: KeptMember,
+  { charter, isHeadless: isLeaderless }: KeptMember,
   living: Charter | undefined,
 ): living is Charter {
-  return living?.group === charter.group && !living.deleted && isHeadless;
+  return living?.group === charter.group && !living.deleted && isLeaderless;
 }
 
 /**
  * L1, L4: returns true if the leader does not list this node as a member and has sent nothing since the poll.
  */
-export function isCountedOut({ isHeadless, isCurrentSteward }: KeptMember, isMember: boolean): boolean {
-  return (isHeadless || isCurrentSteward) && !isMember;
+export function isRemovedFromCohort(
+  { isHeadless: isLeaderless, isCurrentSteward }: KeptMember,
+  isMember: boolean,
+): boolean {
+  return (isLeaderless || isCurrentSteward) && !isMember;
 }
 
 /** A scan's result for a cohort that has a promise but no member on this node. */
@@ -99,7 +102,7 @@ export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boole
 }
 
 /** The reason for releasing a cohort's promises. */
-export interface Ending {
+export interface ReleaseReason {
   readonly living: Charter;
   /**
    * True if `living` outranks the cohort. Otherwise the promises cannot pass to the current cohort, whatever
@@ -109,7 +112,7 @@ export interface Ending {
 }
 
 /** L2: tracks, across scans, the cohorts to which this node has made promises. */
-export class PromiseeLook {
+export class StalePromiseTracker {
   /** Cohorts that the previous scan found to be gone. */
   #suspects: ReadonlySet<GroupId> = new Set();
 
@@ -117,8 +120,8 @@ export class PromiseeLook {
    * Returns the cohorts whose promises must be released, each with the current directory record. `looked` has
    * the cohorts that this scan looked up. The other cohorts in `all` keep their suspect status.
    */
-  judge(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): ReadonlyMap<GroupId, Ending> {
-    const released = new Map<GroupId, Ending>();
+  judge(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): ReadonlyMap<GroupId, ReleaseReason> {
+    const released = new Map<GroupId, ReleaseReason>();
     const suspects = new Set([...this.#suspects].filter((group) => all.has(group)));
     for (const { promisee, living, isForgotten } of looked) {
       const { group } = promisee;

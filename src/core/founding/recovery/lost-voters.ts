@@ -9,20 +9,20 @@ export interface KeptLog {
 }
 
 /**
- * Returns the lost voters. `said` has an entry for each node that responded, with undefined if the node has
+ * Returns the lost voters. `responses` has an entry for each node that responded, with undefined if the node has
  * no state of the cohort.
  */
 export function lostVoters(
   voters: readonly NodeId[],
-  said: ReadonlyMap<NodeId, KeptLog | undefined>,
+  responses: ReadonlyMap<NodeId, KeptLog | undefined>,
   isSuspect: (node: NodeId) => boolean,
 ): readonly NodeId[] {
-  const decided = Math.max(0, ...[...said.values()].map((log) => log?.decided ?? 0));
-  const behind = voters.filter((node) => said.has(node) && (said.get(node)?.index ?? 0) < decided);
+  const decided = Math.max(0, ...[...responses.values()].map((log) => log?.decided ?? 0));
+  const behind = voters.filter((node) => responses.has(node) && (responses.get(node)?.index ?? 0) < decided);
   // A minority may lag, but a majority once had every committed entry. If it does not any more, its disks
   // were rolled back and it cannot elect a leader.
-  const areSetBack = behind.length >= voters.length / 2;
+  const areRolledBack = behind.length >= voters.length / 2;
   const isLost = (node: NodeId): boolean =>
-    said.get(node) === undefined || (areSetBack && behind.includes(node));
+    responses.get(node) === undefined || (areRolledBack && behind.includes(node));
   return voters.filter((node) => !isSuspect(node) && isLost(node));
 }

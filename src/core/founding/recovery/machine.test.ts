@@ -9,20 +9,20 @@ import {
   charterOf,
   declared,
   firstLog,
-  foundedAnew,
+  recoveredLog,
   promiseeOf,
   stateOf,
   type OutlineLog,
 } from "../testing/outline-log.ts";
 import { RecoveryMachine } from "./machine.ts";
 import type {
-  Answer,
-  Here,
+  RecoveryResponse,
+  LocalCohortState,
   Member,
   NodeRemains,
   RecoveryEffect,
   RecoveryInput,
-  VoterWord,
+  VoterResponse,
 } from "./protocol.ts";
 
 const [a, b, c] = ["a".repeat(32), "b".repeat(32), "c".repeat(32)] as const;
@@ -52,7 +52,7 @@ function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Me
 }
 
 /** Drives the recovery machine of node a and summarizes its effects as short strings. */
-class Played {
+class Harness {
   readonly machine = new RecoveryMachine({ self: a, recoverAfterMs: 5_000 }, 0);
   readonly #tickets = new Map<string, number>();
   now = 0;
@@ -67,8 +67,8 @@ class Played {
   }
 
   /** Responds to the latest request of the same kind. */
-  answer(answer: Answer): readonly string[] {
-    const here: Here = { member: this.member, promisees: [], isRunning: false };
+  answer(answer: RecoveryResponse): readonly string[] {
+    const here: LocalCohortState = { member: this.member, promisees: [], isRunning: false };
     return this.feed({
       kind: "answer",
       ticket: defined(this.#tickets.get(answer.kind), answer.kind),
@@ -81,7 +81,7 @@ class Played {
     return this.answer({ kind: "look-up", charter: charterOf(log) });
   }
 
-  polled(...words: readonly VoterWord[]): readonly string[] {
+  polled(...words: readonly VoterResponse[]): readonly string[] {
     return this.answer({ kind: "poll", words });
   }
 
@@ -117,24 +117,24 @@ class Played {
   }
 }
 
-function elected(member: Member): Played {
-  const node = new Played(member);
+function elected(member: Member): Harness {
+  const node = new Harness(member);
   node.feed({ kind: "elected", request: 1, group, serial: 1 });
   node.answer({ kind: "meet-fleet" });
   return node;
 }
 
 test("R3: an elected leader does not lead a cohort that was recovered elsewhere, unless its log has a winning epoch", () => {
-  const anew = foundedAnew(own, [b], "e0000000");
+  const anew = recoveredLog(own, [b], "e0000000");
   expect(elected(memberOf(own, "elected")).lookedUp(anew)).toEqual(["look", "may-lead false"]);
   const newest = stateOf(changed(own, { kind: "hold", epoch: 3 }));
   expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(anew)).toEqual(["may-lead true"]);
 });
 
 test("R4, R5: a leader wins over a cohort recovered from its own, unless a deletion is the only change on either side", () => {
-  const anew = foundedAnew(own, [b], "e0000000");
+  const anew = recoveredLog(own, [b], "e0000000");
   const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
-    const node = new Played(memberOf(log, "steward"));
+    const node = new Harness(memberOf(log, "steward"));
     node.feed({ kind: "deposed", group, holding: charterOf(other) });
     return node.answer({ kind: "look" });
   };
@@ -158,8 +158,8 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
 });
 
 /** Runs until the leader hands its cohort over to the rival. */
-function yielding(): Played {
-  const node = new Played(memberOf(own, "steward"));
+function yielding(): Harness {
+  const node = new Harness(memberOf(own, "steward"));
   node.feed({ kind: "deposed", group, holding: charterOf(rival) });
   expect(node.answer({ kind: "look" })).toEqual(["yields", "poll"]);
   expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
@@ -187,7 +187,7 @@ test("L1: a member stays if its cohort won while the other leader's response was
 });
 
 test("R7: a leader wins over a cohort whose voters lost it, unless that cohort yielded to a third one", () => {
-  const doubting = (): Played => {
+  const doubting = (): Harness => {
     const node = yielding();
     expect(node.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["poll"]);
     return node;
@@ -197,11 +197,11 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
   for (const node of [alone, overtaken])
     expect(node.polled("unknown-group", "unknown-group", "silent")).toEqual(["look-up"]);
   expect(alone.lookedUp(rival)).toEqual(["holds", "event holds", "propose hold 2"]);
-  expect(overtaken.lookedUp(foundedAnew(rival, [c], "e0000000"))).toEqual([]);
+  expect(overtaken.lookedUp(recoveredLog(rival, [c], "e0000000"))).toEqual([]);
 });
 
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
-  const node = new Played();
+  const node = new Harness();
   expect(node.feed({ kind: "overruled", cohort: charterOf(own), epoch: 4 })).toEqual(["ask-steward hold 5"]);
   const askedAt: number[] = [];
   for (;;) {
@@ -215,8 +215,8 @@ test("R8: a member with newer state requests a new epoch five times, and a node 
 });
 
 test("L4: a leader that the other half has removed hands over, and keeps leading if the handover fails", () => {
-  const otherHalf = (): Played => {
-    const node = new Played(memberOf(own, "steward"));
+  const otherHalf = (): Harness => {
+    const node = new Harness(memberOf(own, "steward"));
     node.look();
     expect(node.lookedUp({ ...own, index: 2, voters: [b, c] })).toEqual(["poll"]);
     expect(node.polled("not-steward")).toEqual(["poll"]);
@@ -232,8 +232,8 @@ test("L4: a leader that the other half has removed hands over, and keeps leading
 
 test("A9: voters that lost the cohort's state trigger recovery, but dead voters alone do not", () => {
   const log = { group, term: 1, index: 1, decided: 1, state: new Uint8Array() };
-  const gathered = (...others: readonly NodeRemains[]): [Played, readonly string[]] => {
-    const node = new Played(memberOf(own, "headless"));
+  const gathered = (...others: readonly NodeRemains[]): [Harness, readonly string[]] => {
+    const node = new Harness(memberOf(own, "headless"));
     node.look();
     node.lookedUp(own);
     expect(node.lookedUp(own)).toEqual(["check-link", "survey"]);
@@ -258,8 +258,8 @@ test("A10: the old voters of a joint configuration count, on the member with the
   const joint = { voters: [a, b, d], votersOutgoing: [a, b, c] };
   // The cohort's state names the new voters, of which a majority lives.
   const known = charterOf({ ...own, voters: joint.voters });
-  const gathered = (indexOfD: number): [Played, readonly string[]] => {
-    const node = new Played({ ...memberOf(own, "headless"), ...joint });
+  const gathered = (indexOfD: number): [Harness, readonly string[]] => {
+    const node = new Harness({ ...memberOf(own, "headless"), ...joint });
     const members = [{ ...known, ...joint, learners: [] }];
     node.feed({ kind: "fleet", alive: [a, b, c, d], dead: [], members: [], guarded: [] });
     node.feed({ kind: "fleet", alive: [a, d], dead: [b, c], members, guarded: [] });
@@ -280,8 +280,8 @@ test("A10: the old voters of a joint configuration count, on the member with the
 });
 
 test("a manual recovery is refused if the cohort has a leader or a live node has not responded", () => {
-  const asked = (): Played => {
-    const node = new Played();
+  const asked = (): Harness => {
+    const node = new Harness();
     node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: true });
     return node;
   };
@@ -294,7 +294,7 @@ test("a manual recovery is refused if the cohort has a leader or a live node has
 });
 
 test("the newest log is the longest one of the latest term", () => {
-  const node = new Played();
+  const node = new Harness();
   node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: false });
   node.polled("silent");
   const has = (id: string, term: number, index: number): NodeRemains => ({

@@ -7,11 +7,11 @@ import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant, Machine } from "../../machine.ts";
 import { RecoveryContext } from "./desk.ts";
-import { FoundAnew } from "./found-anew.ts";
-import { LeftoverLooks } from "./leftover-looks.ts";
-import { OldDisks } from "./old-disks.ts";
+import { QuorumRecovery } from "./found-anew.ts";
+import { LeftoverScanner } from "./leftover-looks.ts";
+import { OutdatedStateHandler } from "./old-disks.ts";
 import type { RecoveryEffect, RecoveryInput } from "./protocol.ts";
-import { Reunion } from "./reunion.ts";
+import { LineageMerger } from "./reunion.ts";
 
 export interface RecoveryOptions {
   readonly self: NodeId;
@@ -23,54 +23,54 @@ export interface RecoveryOptions {
 
 export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
   readonly #context = new RecoveryContext();
-  readonly #foundAnew: FoundAnew;
-  readonly #reunion: Reunion;
-  readonly #oldDisks: OldDisks;
-  readonly #looks: LeftoverLooks;
+  readonly #quorumRecovery: QuorumRecovery;
+  readonly #merger: LineageMerger;
+  readonly #outdatedState: OutdatedStateHandler;
+  readonly #scanner: LeftoverScanner;
 
   constructor(options: RecoveryOptions, now: Instant) {
     const context = this.#context;
-    const foundAnew = (this.#foundAnew = new FoundAnew(context, options, now));
-    const reunion = (this.#reunion = new Reunion(context, foundAnew));
-    this.#oldDisks = new OldDisks({ context, foundAnew, reunion });
-    this.#looks = new LeftoverLooks({ context, foundAnew, reunion }, options.self);
+    const quorumRecovery = (this.#quorumRecovery = new QuorumRecovery(context, options, now));
+    const merger = (this.#merger = new LineageMerger(context, quorumRecovery));
+    this.#outdatedState = new OutdatedStateHandler({ context, quorumRecovery, merger });
+    this.#scanner = new LeftoverScanner({ context, quorumRecovery, merger }, options.self);
   }
 
   step(input: RecoveryInput, now: Instant): readonly RecoveryEffect[] {
     this.#context.now = now;
-    this.#take(input);
+    this.#handle(input);
     return this.#context.takeEffects();
   }
 
   deadline(): Instant | undefined {
-    const first = Math.min(this.#context.deadline(), this.#foundAnew.deadline() ?? Infinity);
+    const first = Math.min(this.#context.deadline(), this.#quorumRecovery.deadline() ?? Infinity);
     return first === Infinity ? undefined : first;
   }
 
-  #take(input: RecoveryInput): void {
+  #handle(input: RecoveryInput): void {
     switch (input.kind) {
       case "start":
-        return this.#looks.rest();
+        return this.#scanner.scheduleNextScan();
       case "surveyed":
-        return this.#looks.surveyed(input);
+        return this.#scanner.surveyed(input);
       case "fleet":
-        return this.#foundAnew.fleetChanged(input);
+        return this.#quorumRecovery.fleetChanged(input);
       case "recover":
-        return this.#foundAnew.byWord(input);
+        return this.#quorumRecovery.recoverManually(input);
       case "deposed":
-        return this.#reunion.meet(input.group, input.holding);
+        return this.#merger.merge(input.group, input.holding);
       case "elected":
-        return this.#oldDisks.elected(input);
+        return this.#outdatedState.elected(input);
       case "overruled":
-        return this.#oldDisks.overruled(input);
+        return this.#outdatedState.overruled(input);
       case "outranked":
-        return this.#oldDisks.outranked(input);
+        return this.#outdatedState.outranked(input);
       case "answer":
       case "failed":
-        return this.#context.hear(input);
+        return this.#context.receive(input);
       case "timeout":
-        this.#foundAnew.tick();
-        return this.#context.endPauses();
+        this.#quorumRecovery.tick();
+        return this.#context.runDueTimers();
       default:
         return unreachable(input);
     }

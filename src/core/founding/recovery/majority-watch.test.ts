@@ -4,7 +4,7 @@ import { majorityDefaults, MajorityWatch, type WatchedCohort } from "./majority-
 const options = { ...majorityDefaults, waitMs: 5_000 };
 const web: WatchedCohort = {
   ...{ deployment: "web", group: "web.1.a", voterSets: [["a", "b", "c"]] },
-  ...{ heirs: ["c"], isMember: true },
+  ...{ recoveryOrder: ["c"], isMember: true },
 };
 
 /** Returns the watch of a node (c by default) that has seen all other nodes alive. */
@@ -59,7 +59,7 @@ test("A3: a voter that returns in time cancels the recovery, and its next death 
 test("A4: the second member waits for its turn, and directory nodes wait for members", () => {
   const dead = ["a", "b"];
   const second = watching();
-  second.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, heirs: ["d", "c"] }] }, 0);
+  second.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, recoveryOrder: ["d", "c"] }] }, 0);
   expect(second.deadline()).toBe(6_000);
   const directoryNode = watching();
   directoryNode.step({ kind: "fleet", alive: [], dead, cohorts: [{ ...web, isMember: false }] }, 0);

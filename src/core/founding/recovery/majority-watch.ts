@@ -18,7 +18,7 @@ export interface WatchedCohort {
   /** The voters; in a joint configuration, the new and the old ones. Raft needs a majority of each set. */
   readonly voterSets: readonly (readonly NodeId[])[];
   /** The nodes that can recover the cohort, including this node, in the order of their turns. */
-  readonly heirs: readonly NodeId[];
+  readonly recoveryOrder: readonly NodeId[];
   readonly isMember: boolean;
 }
 
@@ -34,7 +34,7 @@ export type MajorityInput =
   | { readonly kind: "tried"; readonly group: GroupId }
   | { readonly kind: "timeout" };
 
-export interface FoundAnewEffect {
+export interface RecoverEffect {
   readonly kind: "found-anew";
   readonly deployment: DeploymentId;
   readonly group: GroupId;
@@ -63,11 +63,11 @@ interface Due {
   isTrying: boolean;
 }
 
-export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
+export class MajorityWatch implements Machine<MajorityInput, RecoverEffect> {
   readonly #self: NodeId;
   readonly #options: MajorityOptions;
   readonly #startedAt: Instant;
-  readonly #met = new Set<NodeId>();
+  readonly #seenAlive = new Set<NodeId>();
   readonly #diedAt = new Map<NodeId, Instant>();
   readonly #due = new Map<GroupId, Due>();
   #dead: ReadonlySet<NodeId> = new Set();
@@ -78,13 +78,13 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
     this.#startedAt = now;
   }
 
-  step(input: MajorityInput, now: Instant): readonly FoundAnewEffect[] {
-    if (input.kind === "fleet") this.#look(input, now);
+  step(input: MajorityInput, now: Instant): readonly RecoverEffect[] {
+    if (input.kind === "fleet") this.#updateFleet(input, now);
     else if (input.kind === "tried") {
       const due = this.#due.get(input.group);
       if (due !== undefined) Object.assign(due, { isTrying: false, at: now + this.#options.retryMs });
     }
-    const effects: FoundAnewEffect[] = [];
+    const effects: RecoverEffect[] = [];
     for (const due of this.#due.values()) {
       if (due.isTrying || due.at > now) continue;
       due.isTrying = true;
@@ -99,9 +99,12 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
     return waiting.length === 0 ? undefined : Math.min(...waiting);
   }
 
-  #look({ alive, dead, cohorts }: Extract<MajorityInput, { readonly kind: "fleet" }>, now: Instant): void {
+  #updateFleet(
+    { alive, dead, cohorts }: Extract<MajorityInput, { readonly kind: "fleet" }>,
+    now: Instant,
+  ): void {
     for (const node of alive) {
-      this.#met.add(node);
+      this.#seenAlive.add(node);
       this.#diedAt.delete(node);
     }
     this.#dead = new Set(dead);
@@ -121,14 +124,14 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
 
   #diedFor(node: NodeId, now: Instant): Instant {
     // A2
-    return this.#met.has(node) ? now : Math.max(now, this.#startedAt + this.#options.unseenMs);
+    return this.#seenAlive.has(node) ? now : Math.max(now, this.#startedAt + this.#options.unseenMs);
   }
 
   /** Returns the time at which this node starts recovery, or undefined while the cohort has a quorum. */
-  #dueAt({ voterSets, heirs, isMember }: WatchedCohort): Instant | undefined {
+  #dueAt({ voterSets, recoveryOrder, isMember }: WatchedCohort): Instant | undefined {
     const lostAt = voterSets.flatMap((voters) => this.#majorityLostAt(voters) ?? []);
     if (lostAt.length === 0) return undefined;
-    const turn = Math.max(0, heirs.indexOf(this.#self)) + (isMember ? 0 : 1);
+    const turn = Math.max(0, recoveryOrder.indexOf(this.#self)) + (isMember ? 0 : 1);
     return Math.min(...lostAt) + this.#options.waitMs + turn * this.#options.turnMs;
   }
 

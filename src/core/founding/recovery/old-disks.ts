@@ -12,38 +12,38 @@ import { lacksDeclared } from "../../../model/ancestry.ts";
 import { isDescendant, type Charter } from "../../../model/charter.ts";
 import { deploymentOf } from "../../../model/ids.ts";
 import type { RecoveryContext } from "./desk.ts";
-import type { FoundAnew } from "./found-anew.ts";
-import type { Here, Member, RecoveryInput } from "./protocol.ts";
-import { holdAfter, holds, lookAgainMaxMs, lookAgainMs, type Reunion } from "./reunion.ts";
+import type { QuorumRecovery } from "./found-anew.ts";
+import type { LocalCohortState, Member, RecoveryInput } from "./protocol.ts";
+import { holdAfter, outranks, retryMaxMs, retryMinMs, type LineageMerger } from "./reunion.ts";
 
 type InputOf<Kind extends RecoveryInput["kind"]> = Extract<RecoveryInput, { readonly kind: Kind }>;
 
 /** Time that an elected leader waits for contact with the fleet before it leads with its local state. */
-const settleMs = 2_000;
+const fleetContactTimeoutMs = 2_000;
 
-export class OldDisks {
+export class OutdatedStateHandler {
   readonly #context: RecoveryContext;
-  readonly #foundAnew: FoundAnew;
-  readonly #reunion: Reunion;
+  readonly #quorumRecovery: QuorumRecovery;
+  readonly #merger: LineageMerger;
 
   constructor(parts: {
     readonly context: RecoveryContext;
-    readonly foundAnew: FoundAnew;
-    readonly reunion: Reunion;
+    readonly quorumRecovery: QuorumRecovery;
+    readonly merger: LineageMerger;
   }) {
     this.#context = parts.context;
-    this.#foundAnew = parts.foundAnew;
-    this.#reunion = parts.reunion;
+    this.#quorumRecovery = parts.quorumRecovery;
+    this.#merger = parts.merger;
   }
 
   /** R3 */
   elected({ request, group, serial }: InputOf<"elected">): void {
     const answer = (mayLead: boolean): void => this.#context.emit({ kind: "may-lead", request, mayLead });
-    const ask = this.#context.about(group, (error) => {
-      this.#context.tell({ kind: "failed", at: "confirming", group, error });
+    const ask = this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "confirming", group, error });
       answer(true);
     });
-    ask({ kind: "meet-fleet", withinMs: settleMs }, () =>
+    ask({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
       ask({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter }) =>
         answer(member?.serial === serial && this.#mayLead(member, charter)),
       ),
@@ -54,43 +54,43 @@ export class OldDisks {
     const { charter, newest } = member;
     if (living === undefined) return true;
     if (living.group === charter.group && newest !== undefined && lacksDeclared(newest, living)) {
-      this.#context.tell({ kind: "reminded", charter: living });
-      if (member.isSteward) this.#remind(member, living);
+      this.#context.emitEvent({ kind: "reminded", charter: living });
+      if (member.isSteward) this.#reapplySpec(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
     // The previous leader appended a winning epoch before it was lost. This leader will commit that entry.
-    if (newest !== undefined && holds(newest, living)) return true;
-    this.#reunion.meet(charter.group, living);
+    if (newest !== undefined && outranks(newest, living)) return true;
+    this.#merger.merge(charter.group, living);
     return false;
   }
 
   /** R6: applies the directory record's spec, and retries for as long as the member leads. */
-  #remind(member: Member, charter: Charter): void {
+  #reapplySpec(member: Member, charter: Charter): void {
     const { group, version } = charter;
-    const resume = (here: Here): void => {
-      if (here.member?.serial === member.serial && here.member.isSteward) this.#remind(member, charter);
+    const resume = (here: LocalCohortState): void => {
+      if (here.member?.serial === member.serial && here.member.isSteward) this.#reapplySpec(member, charter);
     };
-    const again = (): void => this.#context.after(lookAgainMs, () => ask({ kind: "look" }, resume));
-    const ask = this.#context.about(group, again);
+    const again = (): void => this.#context.after(retryMinMs, () => ask({ kind: "look" }, resume));
+    const ask = this.#context.requesterFor(group, again);
     ask(
       { kind: "remind", charter, requestId: `remind/${group.slice(-12)}/${version}` },
       (_here, { reply }) => {
-        if (reply === "forgotten") this.#foundAnew.forgotten(charter);
+        if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(charter);
         if (reply !== "taken") again();
       },
     );
   }
 
   /** R8 */
-  overruled(overruled: InputOf<"overruled">, pauseMs = lookAgainMs): void {
+  overruled(overruled: InputOf<"overruled">, pauseMs = retryMinMs): void {
     const { cohort, epoch } = overruled;
     const again = (): void => {
-      if (2 * pauseMs < lookAgainMaxMs)
+      if (2 * pauseMs < retryMaxMs)
         this.#context.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
     };
-    const ask = this.#context.about(cohort.group, again);
+    const ask = this.#context.requesterFor(cohort.group, again);
     ask({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
-      if (reply === "forgotten") this.#foundAnew.forgotten(cohort);
+      if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(cohort);
       if (reply !== "taken") again();
     });
   }

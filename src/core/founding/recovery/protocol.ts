@@ -40,7 +40,7 @@ export interface Member extends KeptMember, Configuration {
 }
 
 /** This node's local state of one cohort. */
-export interface Here {
+export interface LocalCohortState {
   readonly member: Member | undefined;
   /** The cohort reference stored in each of this node's promises to the cohort. */
   readonly promisees: readonly CohortRef[];
@@ -54,7 +54,7 @@ export type CohortAddress = Pick<Charter, "deployment" | "group" | "voters">;
 export type LineageChange = { readonly kind: "hold"; readonly epoch: number } | { readonly kind: "delete" };
 
 /** A voter's response to a poll about a cohort. Only a confirmed leader responds with `leads`. */
-export type VoterWord = "leads" | "leads-without-asker" | "not-steward" | "unknown-group" | "silent";
+export type VoterResponse = "leads" | "leads-without-asker" | "not-steward" | "unknown-group" | "silent";
 
 /** One node's surviving state of a deployment. */
 export interface NodeRemains {
@@ -73,7 +73,7 @@ export interface NewestLog {
 }
 
 /** The surviving state from which a deployment is recovered. */
-export interface Left {
+export interface SurvivingState {
   readonly charter: Charter;
   /** Undefined if no log survives. Recovery then uses the spec in the directory record. */
   readonly newest: NewestLog | undefined;
@@ -87,8 +87,8 @@ export interface Left {
  * A request to the driver. Each request concerns one cohort ("the group") and gets one response of the same
  * kind.
  */
-export type Question =
-  /** Return only the local state (`Here`). Waits for a member that is still being created. */
+export type RecoveryRequest =
+  /** Return only the local state (`LocalCohortState`). Waits for a member that is still being created. */
   | { readonly kind: "look" }
   /**
    * Wait until this node has reached its fleet or the attempt has timed out, as long as the group's member
@@ -131,17 +131,17 @@ export type Question =
    * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
    * if any.
    */
-  | { readonly kind: "found-anew"; readonly left: Left; readonly request: number | undefined };
+  | { readonly kind: "found-anew"; readonly left: SurvivingState; readonly request: number | undefined };
 
 /** `forgotten`: none of the voters knows the cohort. */
 export type StewardReply = "taken" | "not-taken" | "forgotten";
 
-export type Answer =
+export type RecoveryResponse =
   | { readonly kind: "look" }
   | { readonly kind: "meet-fleet" }
   | { readonly kind: "look-up"; readonly charter: Charter | undefined }
   | { readonly kind: "publish" }
-  | { readonly kind: "poll"; readonly words: readonly VoterWord[] }
+  | { readonly kind: "poll"; readonly words: readonly VoterResponse[] }
   | { readonly kind: "hand-over"; readonly reply: StewardReply }
   | { readonly kind: "remind"; readonly reply: StewardReply }
   | { readonly kind: "ask-steward"; readonly reply: StewardReply }
@@ -208,7 +208,12 @@ export type RecoveryInput =
       readonly charter: Charter;
       readonly mayRunTwice: boolean;
     }
-  | { readonly kind: "answer"; readonly ticket: number; readonly answer: Answer; readonly here: Here }
+  | {
+      readonly kind: "answer";
+      readonly ticket: number;
+      readonly answer: RecoveryResponse;
+      readonly here: LocalCohortState;
+    }
   /** A request failed, for example because this node's disk is too slow. */
   | { readonly kind: "failed"; readonly ticket: number; readonly error: string }
   | { readonly kind: "timeout" };
@@ -236,7 +241,12 @@ export type RecoveryEvent =
 
 export type RecoveryEffect =
   /** Respond with `answer` or `failed` and this ticket. Only the first response counts. */
-  | { readonly kind: "ask"; readonly ticket: number; readonly group: GroupId; readonly question: Question }
+  | {
+      readonly kind: "ask";
+      readonly ticket: number;
+      readonly group: GroupId;
+      readonly question: RecoveryRequest;
+    }
   | { readonly kind: "survey" }
   /** Update the standing of the group's local member. */
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }

@@ -18,61 +18,61 @@ import {
   type Charter,
 } from "../../../model/charter.ts";
 import type { GroupId } from "../../../model/ids.ts";
-import type { Ask, RecoveryContext } from "./desk.ts";
-import type { FoundAnew } from "./found-anew.ts";
-import type { Here, LineageChange, LineageState, Member } from "./protocol.ts";
+import type { SendRequest, RecoveryContext } from "./desk.ts";
+import type { QuorumRecovery } from "./found-anew.ts";
+import type { LocalCohortState, LineageChange, LineageState, Member } from "./protocol.ts";
 import { isForgottenBy, isLedBy } from "./voter-words.ts";
 
-export const lookAgainMs = 500;
+export const retryMinMs = 500;
 /** Maximum retry delay. The winning cohort may have no leader until a machine is repaired. */
-export const lookAgainMaxMs = 10_000;
+export const retryMaxMs = 10_000;
 
 /** One attempt to merge a group into the winning lineage. */
 interface Round {
   readonly group: GroupId;
   readonly holding: Charter;
-  readonly ask: Ask;
+  readonly ask: SendRequest;
   /** Ends the attempt when nothing remains to be done for the group on this node. */
   readonly over: () => void;
   readonly again: () => void;
 }
 
-export class Reunion {
+export class LineageMerger {
   readonly #context: RecoveryContext;
-  readonly #foundAnew: FoundAnew;
+  readonly #quorumRecovery: QuorumRecovery;
   /** Groups that still have to yield, each with the winner's directory record. */
   readonly #yielding = new Map<GroupId, Charter>();
 
-  constructor(context: RecoveryContext, foundAnew: FoundAnew) {
+  constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery) {
     this.#context = context;
-    this.#foundAnew = foundAnew;
+    this.#quorumRecovery = quorumRecovery;
   }
 
   /** Starts a merge for a group that has state on this node but is not the one in the directory. */
-  meet(group: GroupId, holding: Charter): void {
+  merge(group: GroupId, holding: Charter): void {
     const known = this.#yielding.get(group);
     if (known === undefined || compareCharters(holding, known) > 0) this.#yielding.set(group, holding);
-    if (known === undefined) this.#yield(group, lookAgainMs);
+    if (known === undefined) this.#yield(group, retryMinMs);
   }
 
   /**
    * L4, R1: hands this leader's state to the leader of the cohort's other half. `next` receives whether it
    * was accepted.
    */
-  rejoin(here: Here, holding: Charter, next: (isTaken: boolean) => void): void {
+  rejoin(here: LocalCohortState, holding: Charter, next: (isTaken: boolean) => void): void {
     const { group } = holding;
     const end = (isTaken: boolean): void => {
       if (!isTaken) this.#context.emit({ kind: "stand", group, news: "holds" });
       next(isTaken);
     };
     this.#context.emit({ kind: "stand", group, news: "yields" });
-    const ask = this.#context.about(group, () => end(false));
-    this.#bring({ ask, holding }, here, (_now, isTaken) => end(isTaken));
+    const ask = this.#context.requesterFor(group, () => end(false));
+    this.#handOver({ ask, holding }, here, (_now, isTaken) => end(isTaken));
   }
 
-  #about(group: GroupId, failed: () => void): Ask {
-    return this.#context.about(group, (error) => {
-      this.#context.tell({ kind: "failed", at: "yielding", group, error });
+  #requesterFor(group: GroupId, failed: () => void): SendRequest {
+    return this.#context.requesterFor(group, (error) => {
+      this.#context.emitEvent({ kind: "failed", at: "yielding", group, error });
       failed();
     });
   }
@@ -82,11 +82,11 @@ export class Reunion {
     if (holding === undefined) return;
     const over = (): void => void this.#yielding.delete(group);
     const again = (): void =>
-      this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, lookAgainMaxMs)));
-    const askAny = this.#about(group, again);
+      this.#context.after(pauseMs, () => this.#yield(group, Math.min(2 * pauseMs, retryMaxMs)));
+    const askAny = this.#requesterFor(group, again);
     askAny({ kind: "look" }, (first) => {
       // Start over if the member was replaced, because earlier results do not apply to the new member.
-      const ask: Ask = (question, next) =>
+      const ask: SendRequest = (question, next) =>
         askAny(question, (here, answer) =>
           here.member?.serial === first.member?.serial ? next(here, answer) : again(),
         );
@@ -94,10 +94,10 @@ export class Reunion {
     });
   }
 
-  #begin(round: Round, here: Here): void {
+  #begin(round: Round, here: LocalCohortState): void {
     const { group, holding, ask, over, again } = round;
     const { member, promisees } = here;
-    if (hasHeld(here, holding)) {
+    if (hasWon(here, holding)) {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
@@ -109,55 +109,55 @@ export class Reunion {
     const voters = member?.voters ?? promisees[0]?.voters ?? [];
     // If the cohort still has a leader, that leader decides.
     ask({ kind: "poll", cohort: { group, voters } }, (now, { words }) =>
-      isLedBy(words) ? again() : this.#giveWay(round, now),
+      isLedBy(words) ? again() : this.#yieldToWinner(round, now),
     );
   }
 
-  #giveWay(round: Round, here: Here): void {
+  #yieldToWinner(round: Round, here: LocalCohortState): void {
     const { group, holding, again } = round;
     // L1: while this node waited for a response, its cohort may have elected a leader and won.
-    if (hasHeld(here, holding)) return again();
+    if (hasWon(here, holding)) return again();
     if (!holding.deleted && isRelatedHere(group, here, holding))
-      return this.#bring(round, here, (now, isTaken) => {
-        if (hasHeld(now, holding)) again();
+      return this.#handOver(round, here, (now, isTaken) => {
+        if (hasWon(now, holding)) again();
         else if (isTaken) this.#leave(round, now);
-        else this.#doubt(round, now);
+        else this.#checkWinnerExists(round, now);
       });
     // R2, R5
     this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
     const state = here.member?.applied;
-    if (state !== undefined && isDeclaredInVain(state, holding))
-      this.#context.tell({ kind: "declared-in-vain", spec: state.spec });
+    if (state !== undefined && hasDiscardedSpec(state, holding))
+      this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });
     this.#leave(round, here);
   }
 
   /** R1, R2 */
-  #bring(
+  #handOver(
     { ask, holding }: Pick<Round, "ask" | "holding">,
-    here: Here,
-    next: (now: Here, isTaken: boolean) => void,
+    here: LocalCohortState,
+    next: (now: LocalCohortState, isTaken: boolean) => void,
   ): void {
     const brought = versionIn(here);
     if (brought === undefined && !here.isRunning) return next(here, true);
     ask({ kind: "hand-over", to: holding }, (now, { reply }) => {
-      if (reply === "forgotten") this.#foundAnew.forgotten(holding);
+      if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(holding);
       // In the meantime, the cohort may have had a leader and accepted a new spec.
       const version = versionIn(now);
       next(now, reply === "taken" && (version === undefined || version === (brought ?? 0)));
     });
   }
 
-  #leave({ group, holding, over, again }: Round, { member }: Here): void {
+  #leave({ group, holding, over, again }: Round, { member }: LocalCohortState): void {
     if (member === undefined) return over();
-    this.#context.tell({ kind: "yielded", group, holding: holding.group });
-    this.#about(group, again)({ kind: "drop" }, over);
+    this.#context.emitEvent({ kind: "yielded", group, holding: holding.group });
+    this.#requesterFor(group, again)({ kind: "drop" }, over);
   }
 
   /**
    * R7: after a failed handover by this node's leader, checks whether the winner's voters still know their
    * cohort.
    */
-  #doubt(round: Round, here: Here): void {
+  #checkWinnerExists(round: Round, here: LocalCohortState): void {
     const { holding, ask, again } = round;
     if (here.member?.isYielding !== true) return again();
     ask({ kind: "poll", cohort: holding }, (_now, { words }) =>
@@ -174,7 +174,7 @@ export class Reunion {
     ask({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
       const isOvertaken =
         living !== undefined && living.group !== group && isDeposedBy(living, rankOfCharter(holding));
-      if (isOvertaken) this.meet(group, living);
+      if (isOvertaken) this.merge(group, living);
       if (isOvertaken || member === undefined) return again();
       this.#context.emit({ kind: "stand", group, news: "holds" });
       this.#hold(round, member);
@@ -189,7 +189,7 @@ export class Reunion {
     if (holding.deleted && applied?.status !== "active") return over();
     const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
-    this.#context.tell({
+    this.#context.emitEvent({
       kind: isDeletedThere ? "deleted-elsewhere" : "holds",
       charter,
       other: holding.group,
@@ -203,7 +203,7 @@ export class Reunion {
 }
 
 /** Returns true if a cohort with this state outranks `other`. */
-export function holds(state: LineageState, other: Charter): boolean {
+export function outranks(state: LineageState, other: Charter): boolean {
   return compareCharters(state.charter, other) > 0;
 }
 
@@ -212,12 +212,16 @@ export function holdAfter(epoch: number): LineageChange {
 }
 
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
-function hasHeld({ member, promisees }: Here, holding: Charter): boolean {
-  if (member?.applied !== undefined) return holds(member.applied, holding);
+function hasWon({ member, promisees }: LocalCohortState, holding: Charter): boolean {
+  if (member?.applied !== undefined) return outranks(member.applied, holding);
   return !holding.deleted && promisees.some((promisee) => !isDeposedBy(holding, promisee));
 }
 
-function isRelatedHere(group: GroupId, { member, promisees: [own] }: Here, holding: Charter): boolean {
+function isRelatedHere(
+  group: GroupId,
+  { member, promisees: [own] }: LocalCohortState,
+  holding: Charter,
+): boolean {
   const relations = member?.applied?.relations;
   const ancestry = relations ?? (own?.first === undefined ? undefined : { first: own.first, line: [] });
   const before = [...groupsBefore(relations), ...(own?.groupsBefore ?? [])];
@@ -227,13 +231,13 @@ function isRelatedHere(group: GroupId, { member, promisees: [own] }: Here, holdi
 /**
  * Returns the spec version. Includes uncommitted entries, because they may still be acknowledged to a user.
  */
-function versionIn({ member }: Here): number | undefined {
+function versionIn({ member }: LocalCohortState): number | undefined {
   const state = member?.newest ?? member?.applied;
   return state === undefined ? undefined : branchOf(state).specVersion;
 }
 
 /** Returns true if the spec changed here after the lineages diverged. The deletion discards that change. */
-function isDeclaredInVain(state: LineageState, { group, ancestry }: Charter): boolean {
+function hasDiscardedSpec(state: LineageState, { group, ancestry }: Charter): boolean {
   const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
   return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);
 }

@@ -5,11 +5,11 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { PlayedRecovery } from "../testing/played-recovery.ts";
+import { RecoverySimulation } from "../testing/played-recovery.ts";
 
 const seeds = Number(process.env["RECOVERY_SEEDS"] ?? 120);
 
-function strike(played: PlayedRecovery, rng: Rng): void {
+function strike(played: RecoverySimulation, rng: Rng): void {
   const { nodes } = played.fleet;
   const node = defined(nodes[rng.int(nodes.length)], "a node");
   const fault = rng.int(8);
@@ -25,9 +25,9 @@ function strike(played: PlayedRecovery, rng: Rng): void {
   played.changed();
 }
 
-function play(seed: number): PlayedRecovery {
+function play(seed: number): RecoverySimulation {
   const rng = createRng(seed);
-  const played = new PlayedRecovery(rng, { nodes: 2 + rng.int(5), isExclusive: rng.int(6) === 0 });
+  const played = new RecoverySimulation(rng, { nodes: 2 + rng.int(5), isExclusive: rng.int(6) === 0 });
   const { time, fleet } = played;
   time.run(2_000);
   for (let faults = 2 + rng.int(5); faults > 0; faults--) {

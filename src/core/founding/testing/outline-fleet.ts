@@ -7,7 +7,7 @@ import { compareCharters, type Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/promise.ts";
 import type { Rng } from "../../rng.ts";
-import type { Here, Member, VoterWord } from "../recovery/protocol.ts";
+import type { LocalCohortState, Member, VoterResponse } from "../recovery/protocol.ts";
 import { firstStanding, isConfirmed, standingAfter, type Standing } from "../standing.ts";
 import { charterOf, promiseeOf, stateOf, type OutlineLog } from "./outline-log.ts";
 
@@ -97,7 +97,7 @@ export class OutlineFleet {
       .at(-1);
   }
 
-  wordOf(from: OutlineNode, voter: NodeId, group: GroupId): VoterWord {
+  wordOf(from: OutlineNode, voter: NodeId, group: GroupId): VoterResponse {
     const node = this.#node(voter);
     const member = node.members.get(group);
     if (!this.reachedBy(from).includes(node)) return "silent";
@@ -105,7 +105,7 @@ export class OutlineFleet {
     return member.role === "steward" && member.standing.kind !== "yielding" ? "leads" : "not-steward";
   }
 
-  here(node: OutlineNode, group: GroupId): Here {
+  here(node: OutlineNode, group: GroupId): LocalCohortState {
     const member = node.members.get(group);
     const promisees = node.promisee?.group === group ? [node.promisee] : [];
     return {

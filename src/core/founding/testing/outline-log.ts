@@ -88,7 +88,7 @@ export function changed(log: OutlineLog, change: LineageChange): OutlineLog {
  * Merges `other` into `log`. A change made only in the other lineage is applied. If both changed the spec,
  * the other spec is only recorded.
  */
-export function afterMeeting(log: OutlineLog, other: OutlineLog): OutlineLog {
+export function afterMerge(log: OutlineLog, other: OutlineLog): OutlineLog {
   const from = branchOf(other);
   const common = commonVersion(branchOf(log), from);
   const noted = {
@@ -100,7 +100,7 @@ export function afterMeeting(log: OutlineLog, other: OutlineLog): OutlineLog {
   return other.status === "active" ? declared(noted, other.spec.replicas) : { ...noted, status: "deleted" };
 }
 
-export function foundedAnew(left: OutlineLog, voters: readonly NodeId[], lineage: string): OutlineLog {
+export function recoveredLog(left: OutlineLog, voters: readonly NodeId[], lineage: string): OutlineLog {
   const { group, epoch, founder, relations } = left;
   const first = relations?.first ?? { group, epoch, founder };
   return {

@@ -10,18 +10,18 @@ import { DirectoryMachine } from "../../directory/machine.ts";
 import { directoryDefaults, type DirectoryInput } from "../../directory/protocol.ts";
 import type { DirectoryRecord, RecordRef } from "../../directory/record.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { isUnfounded, judgeMember } from "../recovery/leftovers.ts";
-import { FoundingMachine } from "../machine.ts";
-import type { FoundingEffect, FoundingInput } from "../protocol.ts";
-import { isTakenBack, VoterMachine, type VoterInput } from "../voter.ts";
+import { isFailedBootstrap, judgeMember } from "../recovery/leftovers.ts";
+import { BootstrapMachine } from "../machine.ts";
+import type { BootstrapEffect, BootstrapInput } from "../protocol.ts";
+import { acceptsRollback, VoterMachine, type VoterInput } from "../voter.ts";
 import { deployment } from "./outline-log.ts";
-import { Timeline } from "./timeline.ts";
+import { EventQueue } from "./timeline.ts";
 
-type Question =
+type DirectoryRequest =
   | { readonly kind: "claim" | "put"; readonly record: DirectoryRecord }
   | { readonly kind: "get"; readonly ref: RecordRef };
 
-type Hear = (charter: Charter | undefined, isCertain: boolean) => void;
+type OnResponse = (charter: Charter | undefined, isCertain: boolean) => void;
 
 interface Member {
   readonly charter: Charter;
@@ -37,7 +37,7 @@ interface Joining {
   readonly reply: (isDurable: boolean) => void;
 }
 
-export interface PlayedNode {
+export interface SimulatedNode {
   readonly id: NodeId;
   isUp: boolean;
   /** Incremented on power loss, which cancels the node's pending timers and messages. */
@@ -48,17 +48,17 @@ export interface PlayedNode {
   readonly disk: Map<GroupId, Member>;
   readonly joining: Map<GroupId, Joining>;
   readonly members: Map<GroupId, Member>;
-  readonly asked: Map<number, Hear>;
+  readonly asked: Map<number, OnResponse>;
 }
 
 const callTimeoutMs = 1_500;
 const electionMs = 400;
 
-export class PlayedFleet {
-  readonly nodes: PlayedNode[] = [];
+export class BootstrapSimulation {
+  readonly nodes: SimulatedNode[] = [];
   readonly accepted = new Set<GroupId>();
   readonly breaches: string[] = [];
-  readonly time = new Timeline();
+  readonly time = new EventQueue();
   readonly #rng: Rng;
   #requests = 0;
 
@@ -72,24 +72,24 @@ export class PlayedFleet {
         ...{ joining: new Map(), members: new Map(), asked: new Map() },
       });
     }
-    for (const node of this.nodes) this.#tell(node, { kind: "start", records: [] });
+    for (const node of this.nodes) this.#stepDirectory(node, { kind: "start", records: [] });
     this.#announce();
     this.#elections();
-    this.#look();
+    this.#scan();
   }
 
   /** Creates the deployment as a user would, retrying while another bootstrap is in progress. */
-  declare(node: PlayedNode, attempts = 15): void {
+  declare(node: SimulatedNode, attempts = 15): void {
     if (!node.isUp) return;
     // A node that already has a member knows that the deployment exists.
     if (node.members.size + node.joining.size > 0) return;
-    this.#ask(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (known) => {
+    this.#queryDirectory(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (known) => {
       if (known === undefined)
-        this.#sponsor(node, () => this.time.at(100, () => this.declare(node, attempts - 1)));
+        this.#bootstrap(node, () => this.time.at(100, () => this.declare(node, attempts - 1)));
     });
   }
 
-  powerOff(node: PlayedNode): void {
+  powerOff(node: SimulatedNode): void {
     node.isUp = false;
     node.life += 1;
     node.joining.clear();
@@ -98,10 +98,10 @@ export class PlayedFleet {
     this.time.at(1_000, () => this.#announce());
   }
 
-  powerOn(node: PlayedNode): void {
+  powerOn(node: SimulatedNode): void {
     node.isUp = true;
     node.directory = this.#directoryOf(node.id);
-    this.#tell(node, { kind: "start", records: [...node.records.values()] });
+    this.#stepDirectory(node, { kind: "start", records: [...node.records.values()] });
     for (const [group, member] of node.disk) {
       member.steward = undefined;
       node.members.set(group, member);
@@ -119,7 +119,7 @@ export class PlayedFleet {
     return new DirectoryMachine({ id, rng: createRng(this.#rng.int(0x7fff_ffff)) }, directoryDefaults);
   }
 
-  #node(id: NodeId): PlayedNode {
+  #node(id: NodeId): SimulatedNode {
     return defined(
       this.nodes.find((node) => node.id === id),
       "a node of the fleet",
@@ -128,11 +128,11 @@ export class PlayedFleet {
 
   #announce(): void {
     const live = this.nodes.filter(({ isUp }) => isUp).map(({ id }) => id);
-    for (const node of this.nodes) this.#tell(node, { kind: "members-changed", live });
+    for (const node of this.nodes) this.#stepDirectory(node, { kind: "members-changed", live });
   }
 
   /** Delivers a message after a short delay, if the sender is up and the receiver stays up. */
-  #send(from: PlayedNode, to: PlayedNode, run: () => void): void {
+  #send(from: SimulatedNode, to: SimulatedNode, run: () => void): void {
     if (!from.isUp) return;
     const { life } = to;
     this.time.at(from === to ? 0 : 0.2 + this.#rng.next() * 3, () => {
@@ -140,20 +140,20 @@ export class PlayedFleet {
     });
   }
 
-  #later(node: PlayedNode, inMs: number, run: () => void): void {
+  #later(node: SimulatedNode, inMs: number, run: () => void): void {
     const { life } = node;
     this.time.at(inMs, () => {
       if (node.life === life) run();
     });
   }
 
-  #tell(node: PlayedNode, input: DirectoryInput): void {
+  #stepDirectory(node: SimulatedNode, input: DirectoryInput): void {
     if (!node.isUp) return;
     for (const effect of node.directory.step(input, this.time.now)) {
       if (effect.kind === "send") {
         const to = this.#node(effect.to);
         const message = { kind: "message", from: node.id, message: effect.message } as const;
-        this.#send(node, to, () => this.#tell(to, message));
+        this.#send(node, to, () => this.#stepDirectory(to, message));
       } else if (effect.kind === "persist") node.records.set(effect.record.key, effect.record);
       else if (effect.kind === "put-done" || effect.kind === "reply")
         this.#answered(node, effect.requestId, charterIn(effect.record), true);
@@ -163,27 +163,28 @@ export class PlayedFleet {
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
     this.#later(node, Math.max(0, deadline - this.time.now), () => {
-      if ((node.directory.deadline() ?? Infinity) <= this.time.now) this.#tell(node, { kind: "timeout" });
+      if ((node.directory.deadline() ?? Infinity) <= this.time.now)
+        this.#stepDirectory(node, { kind: "timeout" });
     });
   }
 
-  #answered(node: PlayedNode, id: number, charter: Charter | undefined, isCertain: boolean): void {
+  #answered(node: SimulatedNode, id: number, charter: Charter | undefined, isCertain: boolean): void {
     const answer = node.asked.get(id);
     node.asked.delete(id);
     answer?.(charter, isCertain);
   }
 
-  #ask(node: PlayedNode, question: Question, answer: Hear): void {
+  #queryDirectory(node: SimulatedNode, question: DirectoryRequest, answer: OnResponse): void {
     const requestId = ++this.#requests;
     node.asked.set(requestId, answer);
-    this.#tell(node, { ...question, requestId });
+    this.#stepDirectory(node, { ...question, requestId });
   }
 
-  #sponsor(node: PlayedNode, tryAgain: () => void): void {
+  #bootstrap(node: SimulatedNode, tryAgain: () => void): void {
     const random = Array.from({ length: 8 }, () => this.#rng.int(16).toString(16)).join("");
-    const machine = new FoundingMachine(node.id);
+    const machine = new BootstrapMachine(node.id);
     let claimed: Charter | undefined;
-    const feed = this.#found(node, machine, (effect) => {
+    const feed = this.#drive(node, machine, (effect) => {
       if (effect.kind === "claim") claimed = effect.charter;
       if (effect.kind === "lead") {
         const { group } = defined(claimed, "the claimed directory record");
@@ -210,17 +211,17 @@ export class PlayedFleet {
   }
 
   /** Drives one bootstrap machine. Returns the function that passes inputs to it. */
-  #found(
-    node: PlayedNode,
-    machine: FoundingMachine,
-    hear: (effect: FoundingEffect) => void,
-  ): (input: FoundingInput) => void {
+  #drive(
+    node: SimulatedNode,
+    machine: BootstrapMachine,
+    onEffect: (effect: BootstrapEffect) => void,
+  ): (input: BootstrapInput) => void {
     const { life } = node;
-    const feed = (input: FoundingInput): void => {
+    const feed = (input: BootstrapInput): void => {
       if (node.life !== life) return;
       for (const effect of machine.step(input, this.time.now)) {
         this.#carryOut(node, effect, feed);
-        hear(effect);
+        onEffect(effect);
       }
       const deadline = machine.deadline();
       if (deadline === undefined) return;
@@ -231,7 +232,7 @@ export class PlayedFleet {
     return feed;
   }
 
-  #carryOut(node: PlayedNode, effect: FoundingEffect, feed: (input: FoundingInput) => void): void {
+  #carryOut(node: SimulatedNode, effect: BootstrapEffect, feed: (input: BootstrapInput) => void): void {
     const live = this.nodes.filter(({ isUp }) => isUp).map(({ id }) => id);
     switch (effect.kind) {
       case "search":
@@ -243,26 +244,31 @@ export class PlayedFleet {
       case "admit":
         return this.time.at(0, () => feed({ kind: "admitted" }));
       case "claim":
-        return this.#ask(node, { kind: "claim", record: recordOf(effect.charter) }, (charter, isCertain) =>
-          feed({
-            kind: "claimed",
-            claim: charter === undefined ? undefined : { charter, isCertain },
-            alive: live,
-            suspect: [],
-          }),
+        return this.#queryDirectory(
+          node,
+          { kind: "claim", record: recordOf(effect.charter) },
+          (charter, isCertain) =>
+            feed({
+              kind: "claimed",
+              claim: charter === undefined ? undefined : { charter, isCertain },
+              alive: live,
+              suspect: [],
+            }),
         );
       case "found":
         for (const id of effect.nodes) this.#askVoter(node, this.#node(id), effect.charter, feed);
         return;
       case "publish": {
         const record = recordOf(effect.charter);
-        return this.#ask(node, { kind: "put", record }, (charter) => feed({ kind: "charter-seen", charter }));
+        return this.#queryDirectory(node, { kind: "put", record }, (charter) =>
+          feed({ kind: "charter-seen", charter }),
+        );
       }
       case "abandon":
-        this.#tell(node, { kind: "unclaim", record: recordOf(effect.charter) });
+        this.#stepDirectory(node, { kind: "unclaim", record: recordOf(effect.charter) });
         for (const id of effect.charter.voters) {
           const voter = this.#node(id);
-          this.#send(node, voter, () => this.#takeBack(voter, effect.charter.group, node.id));
+          this.#send(node, voter, () => this.#rollBack(voter, effect.charter.group, node.id));
         }
         return;
       default:
@@ -270,10 +276,10 @@ export class PlayedFleet {
   }
 
   #askVoter(
-    node: PlayedNode,
-    voter: PlayedNode,
+    node: SimulatedNode,
+    voter: SimulatedNode,
     charter: Charter,
-    feed: (input: FoundingInput) => void,
+    feed: (input: BootstrapInput) => void,
   ): void {
     let isOver = false;
     const end = (isDurable: boolean): void => {
@@ -298,7 +304,7 @@ export class PlayedFleet {
     });
   }
 
-  #join(voter: PlayedNode, group: GroupId, input: VoterInput): void {
+  #join(voter: SimulatedNode, group: GroupId, input: VoterInput): void {
     const joining = voter.joining.get(group);
     if (joining === undefined) return;
     const { machine, member, reply } = joining;
@@ -317,15 +323,15 @@ export class PlayedFleet {
       this.#later(voter, deadline - this.time.now, () => this.#join(voter, group, { kind: "timeout" }));
   }
 
-  #takeBack(voter: PlayedNode, group: GroupId, by: NodeId): void {
+  #rollBack(voter: SimulatedNode, group: GroupId, by: NodeId): void {
     this.#join(voter, group, { kind: "taken-back" });
     const member = voter.members.get(group);
     if (member === undefined) return;
     const { isTouched, hasVoted, steward } = member;
-    if (isTakenBack({ isUntouched: !isTouched, hasVoted, steward }, by)) this.#drop(voter, group);
+    if (acceptsRollback({ isUntouched: !isTouched, hasVoted, steward }, by)) this.#drop(voter, group);
   }
 
-  #drop(node: PlayedNode, group: GroupId): void {
+  #drop(node: SimulatedNode, group: GroupId): void {
     node.members.delete(group);
     node.disk.delete(group);
   }
@@ -333,7 +339,7 @@ export class PlayedFleet {
   /**
    * Makes the node the leader on the bootstrap node's instruction, unless an election has taken place since.
    */
-  #lead(node: PlayedNode, group: GroupId): void {
+  #lead(node: SimulatedNode, group: GroupId): void {
     if (node.joining.has(group)) return this.#join(node, group, { kind: "founded", isUrgent: false });
     const peers = this.#upIn(group);
     if (node.members.has(group) && peers.every(({ hasVoted }) => !hasVoted)) this.#write(group, node.id);
@@ -378,25 +384,25 @@ export class PlayedFleet {
   }
 
   /** F6 */
-  #settle(node: PlayedNode, charter: Charter): void {
+  #settle(node: SimulatedNode, charter: Charter): void {
     const { group } = charter;
-    const feed = this.#found(node, new FoundingMachine(node.id), ({ kind }) => {
+    const feed = this.#drive(node, new BootstrapMachine(node.id), ({ kind }) => {
       if (kind === "accept" && node.members.get(group)?.steward === node.id) this.#write(group, node.id);
     });
     feed({ kind: "elected", charter, isExclusive: false });
   }
 
   /** Runs the periodic scan for stale members on every node. */
-  #look(): void {
-    this.time.at(10_000, () => this.#look());
+  #scan(): void {
+    this.time.at(10_000, () => this.#scan());
     for (const node of this.nodes)
       for (const [group, member] of node.members)
-        this.#ask(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (living) => {
+        this.#queryDirectory(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (living) => {
           if (node.members.get(group) === member) this.#judge(node, member, living);
         });
   }
 
-  #judge(node: PlayedNode, member: Member, living: Charter | undefined): void {
+  #judge(node: SimulatedNode, member: Member, living: Charter | undefined): void {
     const { charter, isTouched, steward } = member;
     const { group, voters } = charter;
     const isSteward = steward === node.id;
@@ -409,9 +415,9 @@ export class PlayedFleet {
     const knows = (id: NodeId): boolean => !this.#node(id).isUp || this.#node(id).disk.has(group);
     const strangers = voters.filter((id) => id !== node.id && !knows(id)).length;
     if (verdict === "drop" || verdict === "stand-down") this.#drop(node, group);
-    else if (verdict === "ask-voters" && isUnfounded(kept, strangers)) this.#drop(node, group);
+    else if (verdict === "ask-voters" && isFailedBootstrap(kept, strangers)) this.#drop(node, group);
     else if (verdict === "publish")
-      this.#ask(node, { kind: "put", record: recordOf(charter) }, () => undefined);
+      this.#queryDirectory(node, { kind: "put", record: recordOf(charter) }, () => undefined);
   }
 }
 

@@ -15,11 +15,11 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Rng } from "../../rng.ts";
 import { RecoveryMachine } from "../recovery/machine.ts";
 import type {
-  Answer,
+  RecoveryResponse,
   CohortAddress,
-  Left,
+  SurvivingState,
   NodeRemains,
-  Question,
+  RecoveryRequest,
   RecoveryEffect,
   RecoveryInput,
   StewardReply,
@@ -27,18 +27,18 @@ import type {
 import { standingAfter } from "../standing.ts";
 import { OutlineFleet, type OutlineMember, type OutlineNode } from "./outline-fleet.ts";
 import {
-  afterMeeting,
+  afterMerge,
   changed,
   charterOf,
   declared,
   declaredLog,
   deployment,
   firstLog,
-  foundedAnew,
+  recoveredLog,
   promiseeOf,
   type OutlineLog,
 } from "./outline-log.ts";
-import { Timeline } from "./timeline.ts";
+import { EventQueue } from "./timeline.ts";
 
 const recoverAfterMs = 5_000;
 const beatMs = 400;
@@ -47,7 +47,7 @@ const noticeMs = 1_000;
 const lateMs = 1_000;
 
 /** One run of a node's agent. */
-interface Life {
+interface AgentRun {
   readonly machine: RecoveryMachine;
   timerAt: number | undefined;
   alive: readonly OutlineNode[];
@@ -69,8 +69,8 @@ interface Election {
 
 type Asked = Extract<RecoveryEffect, { readonly kind: "ask" }>;
 
-export class PlayedRecovery {
-  readonly time = new Timeline();
+export class RecoverySimulation {
+  readonly time = new EventQueue();
   readonly fleet: OutlineFleet;
   readonly breaches: string[] = [];
   /** The kinds of requests and events that occurred, so that a test can check its coverage. */
@@ -80,7 +80,7 @@ export class PlayedRecovery {
   /** If true, requests and responses may be lost, delayed or duplicated. */
   isStormy = true;
   readonly #rng: Rng;
-  readonly #lives = new Map<OutlineNode, Life>();
+  readonly #agentRuns = new Map<OutlineNode, AgentRun>();
   readonly #logs = new WeakMap<Uint8Array, OutlineLog>();
   readonly #incomplete = new WeakSet<readonly NodeRemains[]>();
   #numbers = 1;
@@ -101,16 +101,16 @@ export class PlayedRecovery {
 
   powerOff(node: OutlineNode): void {
     node.isUp = false;
-    this.#lives.delete(node);
+    this.#agentRuns.delete(node);
     this.fleet.resume(node);
     this.changed();
   }
 
   powerOn(node: OutlineNode): void {
-    if (this.#lives.has(node)) return;
+    if (this.#agentRuns.has(node)) return;
     node.isUp = true;
     const machine = new RecoveryMachine({ self: node.id, recoverAfterMs }, this.time.now);
-    this.#lives.set(node, {
+    this.#agentRuns.set(node, {
       ...{ machine, timerAt: undefined, alive: this.fleet.reachedBy(node) },
       ...{ diedAt: new Map(), linkedAt: -Infinity, elections: new Map() },
     });
@@ -147,14 +147,14 @@ export class PlayedRecovery {
   }
 
   /** Runs a callback after a delay, unless the node loses power first. */
-  #soon(node: OutlineNode, inMs: number, run: (life: Life) => void): void {
-    const life = this.#lives.get(node);
+  #soon(node: OutlineNode, inMs: number, run: (life: AgentRun) => void): void {
+    const life = this.#agentRuns.get(node);
     this.time.at(inMs, () => {
-      if (life !== undefined && this.#lives.get(node) === life) run(life);
+      if (life !== undefined && this.#agentRuns.get(node) === life) run(life);
     });
   }
 
-  #notice(node: OutlineNode, life: Life): void {
+  #notice(node: OutlineNode, life: AgentRun): void {
     life.alive = this.fleet.reachedBy(node);
     const alive = life.alive.map(({ id }) => id);
     const dead = this.fleet.nodes.map(({ id }) => id).filter((id) => !alive.includes(id));
@@ -180,14 +180,14 @@ export class PlayedRecovery {
       isDescendant(charter, group) &&
       compareCharters(charter, charterOf(member.log)) > 0;
     const request = ++this.#numbers;
-    this.#lives
+    this.#agentRuns
       .get(node)
       ?.elections.set(request, { member, term, successor: isSuperseded ? charter.group : undefined });
     this.#feed(node, { kind: "elected", request, group, serial: member.serial });
   }
 
   #feed(node: OutlineNode, input: RecoveryInput): void {
-    const life = this.#lives.get(node);
+    const life = this.#agentRuns.get(node);
     if (life === undefined) return;
     for (const effect of life.machine.step(input, this.time.now)) this.#carryOut(node, life, effect);
     const deadline = life.machine.deadline();
@@ -200,7 +200,7 @@ export class PlayedRecovery {
     });
   }
 
-  #carryOut(node: OutlineNode, life: Life, effect: RecoveryEffect): void {
+  #carryOut(node: OutlineNode, life: AgentRun, effect: RecoveryEffect): void {
     if (effect.kind === "ask") this.#ask(node, life, effect);
     else if (effect.kind === "survey") this.#deliver(node, () => this.#survey(node));
     else if (effect.kind === "event") this.seen.add(effect.event.kind);
@@ -241,7 +241,7 @@ export class PlayedRecovery {
    * Executes a request. Local requests run immediately, as in the real driver. Requests to other nodes are
    * delayed.
    */
-  #ask(node: OutlineNode, life: Life, { ticket, group, question }: Asked): void {
+  #ask(node: OutlineNode, life: AgentRun, { ticket, group, question }: Asked): void {
     this.seen.add(question.kind);
     const fail = (): void => {
       for (const election of life.elections.values()) election.successor = undefined;
@@ -266,10 +266,10 @@ export class PlayedRecovery {
 
   #answer(
     node: OutlineNode,
-    life: Life,
+    life: AgentRun,
     group: GroupId,
-    question: Exclude<Question, { kind: "hand-over" }>,
-  ): Answer {
+    question: Exclude<RecoveryRequest, { kind: "hand-over" }>,
+  ): RecoveryResponse {
     const { fleet } = this;
     const { kind } = question;
     switch (kind) {
@@ -312,7 +312,7 @@ export class PlayedRecovery {
       }
       case "found-anew":
         this.#checkFounding(life, question.left, question.request);
-        return { kind, refusal: this.#foundAnew(node, question.left) };
+        return { kind, refusal: this.#createRecoveredCohort(node, question.left) };
       default:
         return unreachable(kind);
     }
@@ -335,15 +335,15 @@ export class PlayedRecovery {
     group: GroupId,
     to: CohortAddress,
     brought: { readonly log: OutlineLog | undefined; readonly isRunning: boolean },
-  ): Answer {
+  ): RecoveryResponse {
     const reply = this.#askSteward(node, to, (log) => {
       if (brought.isRunning && node.promisee?.group === group) node.promisee = promiseeOf(log);
-      return brought.log === undefined ? log : afterMeeting(log, brought.log);
+      return brought.log === undefined ? log : afterMerge(log, brought.log);
     });
     return { kind: "hand-over", reply };
   }
 
-  #gather(node: OutlineNode, { alive }: Life): Answer {
+  #gather(node: OutlineNode, { alive }: AgentRun): RecoveryResponse {
     const heard = alive.filter((other) => this.fleet.reachedBy(node).includes(other) && !this.#happens(20));
     const remains = heard.map(({ id, members }): NodeRemains => {
       const logs = [...members.values()].map(({ log }) => log);
@@ -369,12 +369,12 @@ export class PlayedRecovery {
   /**
    * Creates the recovered cohort, unless the directory already has a rival. Returns the reason for a refusal.
    */
-  #foundAnew(node: OutlineNode, { charter, newest }: Left): string | undefined {
+  #createRecoveredCohort(node: OutlineNode, { charter, newest }: SurvivingState): string | undefined {
     const left = newest === undefined ? declaredLog(charter) : this.#logIn(newest.state);
     const reached = this.fleet.reachedBy(node);
     const voters = this.#votersAmong([node, ...reached.filter((other) => other !== node)]);
     const lineage = (15 - reached.length).toString(16) + String(++this.#numbers).padStart(7, "0");
-    const log = foundedAnew(left, voters, lineage);
+    const log = recoveredLog(left, voters, lineage);
     const living = this.fleet.lookUp(node);
     if (living !== undefined && (living.epoch >= log.epoch || compareCharters(living, charterOf(log)) > 0))
       return "a rival";
@@ -382,7 +382,11 @@ export class PlayedRecovery {
     return undefined;
   }
 
-  #checkFounding(life: Life, { charter, newest, remains, voters }: Left, request: number | undefined): void {
+  #checkFounding(
+    life: AgentRun,
+    { charter, newest, remains, voters }: SurvivingState,
+    request: number | undefined,
+  ): void {
     const { now } = this.time;
     const breach = (rule: string): void =>
       void this.breaches.push(`${rule}: ${charter.group} must not be recovered`);

@@ -1,5 +1,5 @@
 /** An event queue that runs callbacks in virtual time. */
-export class Timeline {
+export class EventQueue {
   now = 0;
   /** Sorted by descending time, so the next event is at the end. */
   readonly #queue: { readonly at: number; readonly run: () => void }[] = [];

@@ -19,7 +19,7 @@ import { simulatedTerms } from "./simulated-terms.ts";
 export const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
 
 /**
- * A supervisor with one promise, whose steps succeed when the test calls `settle`. `said` returns the steps
+ * A supervisor with one promise, whose steps succeed when the test calls `settle`. `requested` returns the steps
  * and probes requested since it was last read.
  */
 export class Harness {
@@ -109,7 +109,7 @@ export class Harness {
     return this.feed({ kind: "start", records: [...this.disk.values()], containers, endpoints, wallMs: 0 });
   }
 
-  get said(): string[] {
+  get requested(): string[] {
     const lines = this.#effects.flatMap((effect) => {
       if (effect.kind === "step") return [`${effect.step} ${effect.container?.template.name ?? ""}`.trim()];
       return effect.kind === "probe" ? [`probe ${effect.purpose} ${effect.container}`] : [];
@@ -123,10 +123,12 @@ export class Harness {
   }
 
   /** Returns the times of the lease requests since the last read, and discards all other recorded effects. */
-  get asked(): number[] {
-    const asked = this.#effects.flatMap((effect) => (effect.kind === "ask-lease" ? [effect.askedAt] : []));
+  get leaseRequests(): number[] {
+    const leaseRequests = this.#effects.flatMap((effect) =>
+      effect.kind === "ask-lease" ? [effect.askedAt] : [],
+    );
     this.#effects = [];
-    return asked;
+    return leaseRequests;
   }
 
   /** Phase of each container, in order. */

@@ -24,7 +24,7 @@ import type {
 import { canEnd, probeOf } from "./simulated-terms.ts";
 
 /** A step's result as reported to the agent. */
-export type StepEnd =
+export type StepOutcome =
   | {
       readonly kind: "done";
       readonly imageDigest?: string;
@@ -47,7 +47,7 @@ export interface Faults {
 
 export const noFaults: Faults = { fails: 0, lies: 0, dies: 0, sickens: 0 };
 
-const done: StepEnd = { kind: "done" };
+const done: StepOutcome = { kind: "done" };
 
 export class SimulatedMachine {
   readonly containers = new Map<string, ObservedContainer>();
@@ -63,7 +63,7 @@ export class SimulatedMachine {
   readonly #started = new Set<string>();
   readonly #everStarted = new Set<string>();
   /** Ids of containers that may be stopped, because a probe failed or a user requested a restart. */
-  readonly #sick = new Set<string>();
+  readonly #stoppable = new Set<string>();
   /**
    * For each endpoint, the names of the containers that started and of the init containers that succeeded
    * since it was created.
@@ -77,15 +77,15 @@ export class SimulatedMachine {
   }
 
   /** Applies a step's effect to the machine. */
-  perform(step: StepEffect, isByTheLiving = true): StepEnd {
-    if (isByTheLiving) this.#checkEnd(step);
-    if (isByTheLiving && step.step === "create") this.#checkMaking(step);
+  perform(step: StepEffect, isAgentAlive = true): StepOutcome {
+    if (isAgentAlive) this.#checkStop(step);
+    if (isAgentAlive && step.step === "create") this.#checkCreate(step);
     const isFailing = this.#chance(this.faults.fails);
     if (isFailing && this.#chance(0.5)) return failed("failed", this.#chance(0.2));
-    if (!isByTheLiving && step.step === "create" && this.#chance(0.5)) return this.#halfMake(step);
-    const end = this.#carryOut(step);
+    if (!isAgentAlive && step.step === "create" && this.#chance(0.5)) return this.#halfCreate(step);
+    const end = this.#execute(step);
     // The agent itself removes the replaced container, as the last part of `create`.
-    if (isByTheLiving && step.step === "create") this.#replace(step.container?.replaces);
+    if (isAgentAlive && step.step === "create") this.#replace(step.container?.replaces);
     return isFailing ? failed("unavailable", false) : end;
   }
 
@@ -144,18 +144,18 @@ export class SimulatedMachine {
   probe({ containerId }: ProbeEffect): boolean {
     assert(this.#started.has(containerId), `K10: ${containerId} is probed although it never ran`);
     const isWell = !this.#chance(this.faults.sickens);
-    if (!isWell) this.#sick.add(containerId);
+    if (!isWell) this.#stoppable.add(containerId);
     return isWell;
   }
 
   /** Allows the supervisor to stop the promise's running containers, or only the named one. */
-  unwanted(promise: PromiseId, container: string | undefined): void {
+  allowStop(promise: PromiseId, container: string | undefined): void {
     for (const { id, labels } of this.running())
       if (
         labels[promiseLabel] === promise &&
         (container ?? labels[containerLabel]) === labels[containerLabel]
       )
-        this.#sick.add(id);
+        this.#stoppable.add(id);
   }
 
   losePower(): void {
@@ -164,7 +164,7 @@ export class SimulatedMachine {
     for (const { id, labels } of this.running()) this.containers.set(id, { id, labels, phase: "unknown" });
   }
 
-  #carryOut(step: StepEffect): StepEnd {
+  #execute(step: StepEffect): StepOutcome {
     if (step.step === "attach") return this.#attach(step.endpointId);
     if (step.step === "detach") {
       this.endpoints.delete(step.endpointId);
@@ -208,7 +208,7 @@ export class SimulatedMachine {
   }
 
   /** Leaves a half-created container, as if the process creating it was killed. */
-  #halfMake({ container, terms, endpointId }: StepEffect): StepEnd {
+  #halfCreate({ container, terms, endpointId }: StepEffect): StepOutcome {
     const { id, attempt, template } = defined(container, "the container of a step");
     const labels = containerLabels(terms, template.name, attempt);
     this.containers.set(id, { id, labels, phase: "unknown", isUnbegun: true });
@@ -223,7 +223,7 @@ export class SimulatedMachine {
     this.containers.delete(id);
   }
 
-  #attach(id: string): StepEnd {
+  #attach(id: string): StepOutcome {
     const networkNamespace = `/netns/${id}`;
     if (!this.endpoints.has(id)) this.#history.set(id, { started: new Set(), succeeded: new Set() });
     this.endpoints.set(id, { id, networkNamespace });
@@ -269,7 +269,7 @@ export class SimulatedMachine {
    * Checks that a half-created container that a restarted agent found is removed before its replacement is
    * created.
    */
-  #checkMaking(step: StepEffect): void {
+  #checkCreate(step: StepEffect): void {
     for (const other of this.containers.values())
       assert(
         other.id === step.container?.id || !this.#listedHalfMade.has(other.id) || !isOfSamePart(other, step),
@@ -281,13 +281,13 @@ export class SimulatedMachine {
    * Checks that healthy, promised containers are not stopped, and that released containers stop in reverse
    * order.
    */
-  #checkEnd({ container, step, terms, endpointId }: StepEffect): void {
+  #checkStop({ container, step, terms, endpointId }: StepEffect): void {
     if (step !== "stop" && step !== "kill" && step !== "pre-stop") return;
     const { id, template } = defined(container, "the container of a step");
     const isRunning = this.containers.get(id)?.phase === "running";
     if (!isRunning) return;
     if (!this.released.has(terms.id)) {
-      const isSick = this.#sick.has(id) || !this.endpoints.has(endpointId);
+      const isSick = this.#stoppable.has(id) || !this.endpoints.has(endpointId);
       assert(isSick, `K6: ${step} for ${id}, which is running, promised and healthy`);
       return;
     }
@@ -296,7 +296,7 @@ export class SimulatedMachine {
     for (const other of this.running()) {
       if (other.labels[promiseLabel] !== terms.id || this.lateStarts.has(other.id)) continue;
       const name = other.labels[containerLabel] ?? "";
-      if (names.includes(template.name) && !this.#sick.has(id))
+      if (names.includes(template.name) && !this.#stoppable.has(id))
         assert(!later.has(name), `K11: ${step} for ${id} while the later container ${name} is still running`);
     }
   }
@@ -310,7 +310,7 @@ function isAlive({ phase, pid }: ObservedContainer): boolean {
   return phase === "running" || (phase === "unknown" && pid !== undefined);
 }
 
-function failed(code: string, permanent: boolean): StepEnd {
+function failed(code: string, permanent: boolean): StepOutcome {
   return { kind: "failed", error: { code, message: "injected", permanent, owner: "spec" } };
 }
 

@@ -87,7 +87,7 @@ export class SimulatedNode {
   run(faultyMs: number, peacefulMs: number): void {
     this.machine.faults = { fails: 0.1, lies: 0.03, dies: 0.3, sickens: 0.15 };
     this.#boot();
-    this.#every(400, () => this.#meddle());
+    this.#every(400, () => this.#injectEvent());
     this.#advanceTo(faultyMs);
     this.#isFaulty = false;
     this.machine.faults = noFaults;
@@ -195,7 +195,7 @@ export class SimulatedNode {
       this.#log(effect);
       if (effect.kind !== "event" && effect.kind !== "observe" && effect.kind !== "probe") this.#effects++;
       if (effect.kind !== "persist") {
-        this.#carryOut(agent, effect);
+        this.#execute(agent, effect);
         continue;
       }
       const { records, removed } = effect;
@@ -212,7 +212,7 @@ export class SimulatedNode {
     }
   }
 
-  #carryOut(agent: Agent, effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
+  #execute(agent: Agent, effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
         this.#admitted(effect.admitted, effect.refused);
@@ -266,7 +266,7 @@ export class SimulatedNode {
       if (agent.isDead && step === "start" && id !== undefined) this.machine.lateStarts.add(id);
       const end = this.machine.perform(effect, !agent.isDead);
       const status = id === undefined ? undefined : this.machine.containers.get(id);
-      if ((step === "stop" || step === "kill") && status?.phase === "exited") this.#tell(status);
+      if ((step === "stop" || step === "kill") && status?.phase === "exited") this.#notifyExit(status);
       if (step === "start" && id !== undefined) this.#maybeEnds(id, effect);
       agent.busy.delete(key);
       const of = container === undefined ? { promise, step } : { promise, step, container };
@@ -309,7 +309,7 @@ export class SimulatedNode {
     this.#after(this.#rng.int(isInit ? 500 : 5_000), () => {
       const isFailing = isInit ? this.#isFaulty && this.#chance(0.2) : this.#chance(0.5);
       const ended = this.machine.end(id, isFailing ? 1 : 0);
-      if (ended !== undefined) this.#tell(ended);
+      if (ended !== undefined) this.#notifyExit(ended);
     });
   }
 
@@ -340,7 +340,7 @@ export class SimulatedNode {
   }
 
   /** Injects one random leader action or fault. */
-  #meddle(): void {
+  #injectEvent(): void {
     const roll = this.#rng.next();
     if (roll < 0.35) this.#award();
     else if (roll < 0.55) this.#release();
@@ -353,11 +353,11 @@ export class SimulatedNode {
 
   #loseMonitor(): void {
     const status = this.machine.loseMonitor();
-    if (status !== undefined) this.#tell(status);
+    if (status !== undefined) this.#notifyExit(status);
   }
 
   /** Delivers the runtime's exit notification after a random delay. */
-  #tell(status: ObservedContainer): void {
+  #notifyExit(status: ObservedContainer): void {
     this.#after(this.#rng.int(20), () => this.#feed(this.#agent, { kind: "container-ended", status }));
   }
 
@@ -369,7 +369,7 @@ export class SimulatedNode {
     const { id, template } = award.terms;
     const one = template.containers[this.#rng.int(template.containers.length + 1)];
     const of = one === undefined ? {} : { container: one.name };
-    this.machine.unwanted(id, one?.name);
+    this.machine.allowStop(id, one?.name);
     this.#feed(this.#agent, { kind: "restart", promise: id, cause: "asked for", ...of });
   }
 
