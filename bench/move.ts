@@ -20,7 +20,7 @@ try {
     const sinceMs = Date.now();
     await fleet.text("n3", ...args);
     await database.untilWritten();
-    return database.awayMs(sinceMs);
+    return database.longestOutageMs(sinceMs);
   };
   for (let round = 0; round < Number(values.rounds); round += 1) {
     const [from, to] = round % 2 === 0 ? ["n1", "n2"] : ["n2", "n1"];

@@ -28,7 +28,7 @@ const fleet = await Fleet.up("pict", 3, { productionTimers: true });
 let browser: Browser | undefined;
 let server: ReturnType<Fleet["start"]> | undefined;
 try {
-  await fleet.untilWhole();
+  await fleet.untilAllAlive();
   const apply = async (machine: string, one: object, ...flags: readonly string[]): Promise<void> => {
     const file = join(fleet.directory, "shown.yaml");
     const usual = { image: fleet.image, resources: { cpu: "100m", memory: "256Mi" } };

@@ -55,18 +55,17 @@ test("an upper bound on real time is recognized, and a lower bound or a count is
 });
 
 test("no test has an upper bound on real time", () => {
-  const advice =
-    "A busy machine breaks these. Assert an error code, an order of events, a count or CPU time.";
+  const hint = "A busy machine breaks these. Assert an error code, an order of events, a count or CPU time.";
   const bounds = tests.flatMap((path) => realTimeBounds(textOf(path)).map((one) => `${path}: ${one}`));
-  expect(bounds, advice).toEqual([]);
+  expect(bounds, hint).toEqual([]);
 });
 
 test("no test has a timeout of its own", () => {
-  const advice = "test/preload.ts sets one timeout for all tests.";
+  const hint = "test/preload.ts sets one timeout for all tests.";
   // A test or hook, the lines that are indented further, and a number after its body.
   const own = /^( *)(?:test|before|after).*\{\n(?:(?:\1 .*)?\n)*\1\}, \d|^ *setDefaultTimeout\(/m;
   const breaches = tests.filter((path) => path !== "test/preload.ts" && own.test(textOf(path)));
-  expect(breaches, advice).toEqual([]);
+  expect(breaches, hint).toEqual([]);
 });
 
 test("tests draw random numbers from a seed", () => {
@@ -74,10 +73,10 @@ test("tests draw random numbers from a seed", () => {
 });
 
 test("test/timings.json lists exactly the queued test files", () => {
-  const advice =
+  const hint =
     "TIMINGS=1 ./check.sh contract integration e2e measures them; an estimate will do for a new file.";
   const queued = code.filter((path) => isTest(path) && /^test\/(contract|integration|e2e)\//.test(path));
-  expect(Object.keys(timings.files).toSorted(), advice).toEqual(queued);
+  expect(Object.keys(timings.files).toSorted(), hint).toEqual(queued);
 });
 
 test("labs of different test files or subjects have different names", () => {

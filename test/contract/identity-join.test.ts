@@ -16,7 +16,7 @@ import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identi
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
 import { InviteStore } from "../../src/node/identity/invite-book.ts";
 import { freePort } from "./free-port.ts";
-import { patienceMs } from "./patience.ts";
+import { longTimeoutMs } from "./patience.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const handlers: TransportHandlers = {
@@ -39,7 +39,7 @@ afterEach(async () => {
 const nowMs = Date.now();
 /** Invite lifetimes count from when this file loads, and members check them against the real clock. */
 const ttlMs = 86_400_000;
-const found = async (name: string, at = name): Promise<Identity> =>
+const createIdentity = async (name: string, at = name): Promise<Identity> =>
   saveIdentity(join(directory, at), await createFleet({ name, nowMs }));
 
 /** Invite books by member ID. */
@@ -77,7 +77,7 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
 }
 
 test("creating a fleet saves a complete, private identity that can be loaded", async () => {
-  const identity = await found("home");
+  const identity = await createIdentity("home");
   expect(await loadIdentity(join(directory, "home"))).toEqual(identity);
   expect(identity.fleetName).toBe("home");
   expect(identity.fingerprint).toBe(
@@ -87,12 +87,12 @@ test("creating a fleet saves a complete, private identity that can be loaded", a
   expect((await stat(path)).mode & 0o777).toBe(0o700);
   for (const file of await readdir(path)) expect((await stat(join(path, file))).mode & 0o777).toBe(0o600);
   expect(await readdir(join(directory, "home"))).toEqual(["identity"]);
-  expect(await codeOf(found("home"))).toBe("exists");
+  expect(await codeOf(createIdentity("home"))).toBe("exists");
 });
 
 test("an identity with mismatched files or loose permissions does not load", async () => {
-  const home = await found("home");
-  const other = await found("other");
+  const home = await createIdentity("home");
+  const other = await createIdentity("other");
   expect(await loadIdentity(join(directory, "nothing"))).toBeUndefined();
   const path = join(directory, "home", "identity");
   const swaps: [string, string, string][] = [
@@ -113,7 +113,7 @@ test("an identity with mismatched files or loose permissions does not load", asy
 });
 
 test("a machine running the first release is asked to upgrade, and the invite stays valid", async () => {
-  const first = await found("home");
+  const first = await createIdentity("home");
   const addresses = (await startMember(first)).addresses();
   const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
   const options = { dataDirectory: join(directory, "late"), addresses, token };
@@ -128,7 +128,7 @@ test("a machine running the first release is asked to upgrade, and the invite st
 });
 
 test("a single-use invite admits one machine, and only at the member that created it", async () => {
-  const first = await found("home");
+  const first = await createIdentity("home");
   const addresses = (await startMember(first)).addresses();
   const join1 = async (at: string, token: string, asked = addresses): Promise<Identity> =>
     (await joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, at), addresses: asked, token }))
@@ -144,7 +144,7 @@ test("a single-use invite admits one machine, and only at the member that create
 });
 
 test("the invite book lists valid invites, and a revoked invite is rejected", async () => {
-  const first = await found("home");
+  const first = await createIdentity("home");
   const addresses = (await startMember(first)).addresses();
   const promiseTable = defined(tables.get(first.id), "the member's book");
   const make = async (isSingle: boolean) => {
@@ -167,7 +167,7 @@ test("the invite book lists valid invites, and a revoked invite is rejected", as
 });
 
 test("any member can admit a machine, and the new member can admit the next", async () => {
-  const first = await found("home");
+  const first = await createIdentity("home");
   const firstTransport = await startMember(first);
   const invite = createInvite(first, { ttlMs, addresses: firstTransport.addresses(), nowMs });
   const second = await joinFleet(
@@ -186,7 +186,7 @@ test("any member can admit a machine, and the new member can admit the next", as
     { id: second.identity.id, addresses: secondTransport.addresses() },
     "m",
     new Uint8Array([1]),
-    { timeoutMs: patienceMs },
+    { timeoutMs: longTimeoutMs },
   );
   expect([...(await call)]).toEqual([1]);
   await firstTransport.close();
@@ -204,8 +204,8 @@ test("any member can admit a machine, and the new member can admit the next", as
 });
 
 test("a failed join reports the cause and saves no identity", async () => {
-  const home = await found("home");
-  const other = await found("other");
+  const home = await createIdentity("home");
+  const other = await createIdentity("other");
   const addresses = (await startMember(home)).addresses();
   const dataDirectory = join(directory, "new");
   const attempt = (token: string, at: readonly string[] = addresses): Promise<string> =>
@@ -234,8 +234,8 @@ test("a failed join reports the cause and saves no identity", async () => {
 });
 
 test("an impostor at the join address never sees the token", async () => {
-  const home = await found("home");
-  const other = await found("other");
+  const home = await createIdentity("home");
+  const other = await createIdentity("other");
   const seen: string[] = [];
   const impostor = new TlsTransport(
     {
@@ -260,11 +260,11 @@ test("an impostor at the join address never sees the token", async () => {
 });
 
 test("join requests are limited in size and rate, and must prove possession of their key", async () => {
-  const home = await found("home");
+  const home = await createIdentity("home");
   const transport = await startMember(home);
   const address = transport.addresses()[0] ?? "";
   const ask = (request: Uint8Array): Promise<string> =>
-    requestJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: patienceMs }).then(
+    requestJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: longTimeoutMs }).then(
       () => "ok",
       (error: unknown) =>
         error instanceof JoinDialError ? `${error.code}: ${error.message}` : String(error),
@@ -293,7 +293,7 @@ test("join requests are limited in size and rate, and must prove possession of t
 });
 
 test("an unresponsive address does not stop a machine from trying the next", async () => {
-  const home = await found("home");
+  const home = await createIdentity("home");
   const transport = await startMember(home);
   const { token } = createInvite(home, { ttlMs, addresses: transport.addresses(), nowMs });
   const silent = Promise.withResolvers<Uint8Array>();
@@ -305,7 +305,7 @@ test("an unresponsive address does not stop a machine from trying the next", asy
 });
 
 test("a rejection carries an explicit objection flag, independent of its message", async () => {
-  const identity = await found("home");
+  const identity = await createIdentity("home");
   const refusals = [
     new IdentityError("refused", "no", { isObjection: true }),
     new IdentityError("refused", "no; ask for a new one with muster invite"),
@@ -316,7 +316,7 @@ test("a rejection carries an explicit objection flag, independent of its message
   );
   await transport.start(handlers);
   open.push(transport);
-  const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: patienceMs };
+  const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: longTimeoutMs };
   const ask = () =>
     requestJoin(defined(transport.addresses()[0], "an address"), options).catch((error: unknown) => error);
   expect([await ask(), await ask()]).toMatchObject([
@@ -326,7 +326,7 @@ test("a rejection carries an explicit objection flag, independent of its message
 });
 
 test("an invite carries its addresses and is valid for at most 30 days", async () => {
-  const home = await found("home");
+  const home = await createIdentity("home");
   const { token, expiresAtMs } = createInvite(home, {
     ttlMs: Infinity,
     addresses: ["[fd00::1]:7400"],
@@ -341,7 +341,7 @@ test("an invite carries its addresses and is valid for at most 30 days", async (
 });
 
 test("a join retries a member that times out, and fails immediately if it is unreachable", async () => {
-  const home = await found("home");
+  const home = await createIdentity("home");
   const ports = {
     wallMs: () => nowMs,
     members: () => [],
@@ -365,8 +365,8 @@ test("a join retries a member that times out, and fails immediately if it is unr
 });
 
 test("a member whose clock is years behind logs an error at startup", async () => {
-  const said: unknown[] = [];
-  const listening: Logger = { ...logger, error: (message, fields) => void said.push([message, fields]) };
+  const logged: unknown[] = [];
+  const listening: Logger = { ...logger, error: (message, fields) => void logged.push([message, fields]) };
   const later = await createFleet({ name: "later", nowMs: nowMs + 3 * 365 * 24 * 3_600_000 });
   for (const keys of [await createFleet({ name: "now", nowMs }), later]) {
     const identity = saveIdentity(join(directory, keys === later ? "later" : "now"), keys);
@@ -375,7 +375,7 @@ test("a member whose clock is years behind logs an error at startup", async () =
     await transport.start(handlers);
     open.push(transport);
   }
-  expect(said).toEqual([
+  expect(logged).toEqual([
     [
       "no node of the fleet will talk to this one: set this machine's clock",
       { cause: expect.stringContaining("the clock here says") },

@@ -17,7 +17,7 @@ const names = ["app", "team/app", "a__b/c-d.e/f--g", "App", "a//b", "../a", "a."
 const versions = ["", ":1.27", ":_x", ":", ":.x", `@sha256:${"a".repeat(64)}`, `:1@sha256:${"a".repeat(64)}`];
 const otherDigests = ["@sha256:12", `@sha512:${"a".repeat(128)}`];
 
-function isTaken(text: string): boolean {
+function isAccepted(text: string): boolean {
   try {
     parseReference(text);
     return true;
@@ -32,8 +32,8 @@ test("the API and the nodes use the same image reference grammar", () => {
     for (const name of names)
       for (const version of [...versions, ...otherDigests]) {
         const text = host + name + version;
-        expect([text, parseImage(text).ok]).toEqual([text, isTaken(text)]);
-        if (isTaken(text)) taken += 1;
+        expect([text, parseImage(text).ok]).toEqual([text, isAccepted(text)]);
+        if (isAccepted(text)) taken += 1;
       }
   expect(taken).toBeGreaterThan(50);
 });

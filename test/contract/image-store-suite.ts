@@ -20,7 +20,7 @@ export interface ImageStoreHarness {
   /** Returns a valid reference to an image that does not exist. */
   missingReference(): string;
   /** Makes the registry unavailable, so that all pulls fail. */
-  cutSource(): Promise<void>;
+  disconnectRegistry(): Promise<void>;
   /**
    * Simulates an agent restart after a crash: opens a new store over the same data. The old store must not be
    * used afterwards.
@@ -76,7 +76,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(image.sizeBytes).toBeGreaterThan(0);
       expect(await store.find(reference)).toEqual(image);
       expect(await store.list()).toEqual([expect.objectContaining({ ...image })]);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       expect(await ensure(reference)).toEqual(image);
     });
 
@@ -152,7 +152,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
     test("a tagged image is found by its digest, and is kept while that digest is in use", async () => {
       const reference = await harness.publish("suite/pinned", config);
       const { digest } = await ensure(reference);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       const pinned = `${reference.replace(/:[^:/]+$/, "")}@${digest}`;
       for (const name of [pinned, `${reference}@${digest}`]) {
         expect(await store.find(name)).toMatchObject({ reference: name, digest });
@@ -179,7 +179,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       const replaced = (await store.list()).find((image) => image.isReplaced);
       expect(replaced).toMatchObject({ digest: first.digest, layers: first.layers });
       expect((await store.find(replaced?.reference ?? ""))?.digest).toBe(first.digest);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       await rejection(ensureBy(reference, "always"));
       expect(await ensure(reference)).toEqual(second);
     });
@@ -202,7 +202,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       const second = await ensure(reference);
       expect(await store.ensure(reference, { signal, digest })).toEqual(first);
       expect(await store.find(reference)).toEqual(second);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       expect(await store.ensure(reference, { signal, digest, pull: "always" })).toEqual(first);
       store.protect(() => ({ references: [reference], digests: [], kept: [`${reference}@${digest}`] }));
       expect((await store.prune({ all: true })).images).toEqual([]);
@@ -218,7 +218,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       const missing = await rejection(store.exposedPortsOf(harness.missingReference(), signal));
       expect(missing.info.code).toBe("not-found");
       await ensure(reference);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       expect(await store.exposedPortsOf(reference, signal)).toEqual(["8080/tcp"]);
     });
 
@@ -291,7 +291,7 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
     test("a saved image can be loaded without the registry", async () => {
       const reference = await harness.publish("suite/saved", config);
       const image = await ensure(reference);
-      await harness.cutSource();
+      await harness.disconnectRegistry();
       await archived(reference, async (path) => {
         const [loaded] = await store.load(path, { signal });
         expect(loaded).toMatchObject({ digest: image.digest, config: image.config, layers: image.layers });

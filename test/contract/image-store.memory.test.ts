@@ -18,7 +18,7 @@ runImageStoreSuite("memory", async () => {
       return reference;
     },
     missingReference: () => "registry.test/suite/missing:1",
-    cutSource: async () => {
+    disconnectRegistry: async () => {
       registry.isReachable = false;
     },
     reopen: async () => open(),

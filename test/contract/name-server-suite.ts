@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { decode, encode } from "dns-packet";
 import type { NameQuestion, NameReply, NameServer } from "../../src/ports/name-server.ts";
-import { patienceMs } from "./patience.ts";
+import { longTimeoutMs } from "./patience.ts";
 
 export interface NameServerHarness {
   readonly server: NameServer;
@@ -15,12 +15,12 @@ export interface NameServerHarness {
   dispose(): Promise<void>;
 }
 
-export function questionFor(name: string): Uint8Array {
+export function queryFor(name: string): Uint8Array {
   return encode({ type: "query", id: 4_711, flags: 256, questions: [{ name, type: "A" }] });
 }
 
 /** Builds the response that every server in these tests gives to a query. */
-export function answerWith(packet: Uint8Array, address: string, flags = 0): Uint8Array {
+export function responseWith(packet: Uint8Array, address: string, flags = 0): Uint8Array {
   const { id = 0, questions = [] } = decode(Buffer.from(packet));
   const name = questions[0]?.name ?? ".";
   return encode({
@@ -39,7 +39,7 @@ export function addressIn(answer: Uint8Array | undefined): unknown {
 }
 
 /** The address that the harness's host resolver returns for any name. */
-export const machineAnswer = "192.0.2.7";
+export const hostResolverAddress = "192.0.2.7";
 
 /** The wait for a response that must not come. */
 const silenceMs = 200;
@@ -52,43 +52,43 @@ export function runNameServerSuite(name: string, open: () => Promise<NameServerH
     });
     afterEach(() => harness.dispose());
 
-    const asked: NameQuestion[] = [];
+    const queries: NameQuestion[] = [];
     const reply = async (question: NameQuestion): Promise<NameReply> => {
-      asked.push(question);
+      queries.push(question);
       const [first] = decode(Buffer.from(question.packet)).questions ?? [];
       if (first?.name === "example.com") return { kind: "outside" };
       if (first?.name === "silence") return { kind: "silence" };
-      return { kind: "answer", packet: answerWith(question.packet, "10.223.0.7") };
+      return { kind: "answer", packet: responseWith(question.packet, "10.223.0.7") };
     };
 
     test.each([false, true])("a query carries the client's address (TCP: %p)", async (isStream) => {
       await harness.server.start(reply);
-      expect(addressIn(await harness.ask(questionFor("web"), isStream, patienceMs))).toBe("10.223.0.7");
-      expect(asked.at(-1)).toMatchObject({ from: harness.address, isStream });
+      expect(addressIn(await harness.ask(queryFor("web"), isStream, longTimeoutMs))).toBe("10.223.0.7");
+      expect(queries.at(-1)).toMatchObject({ from: harness.address, isStream });
     });
 
     test.each([false, true])(
       "an external name is forwarded to the host's resolver (TCP: %p)",
       async (isStream) => {
         await harness.server.start(reply);
-        const answer = await harness.ask(questionFor("example.com"), isStream, patienceMs);
-        expect(addressIn(answer)).toBe(machineAnswer);
+        const answer = await harness.ask(queryFor("example.com"), isStream, longTimeoutMs);
+        expect(addressIn(answer)).toBe(hostResolverAddress);
         expect(decode(Buffer.from(answer ?? [])).id).toBe(4_711);
       },
     );
 
     test("a dropped query gets no response and does not affect the next query", async () => {
       await harness.server.start(reply);
-      expect(await harness.ask(questionFor("silence"), false, silenceMs)).toBeUndefined();
-      expect(addressIn(await harness.ask(questionFor("web"), false, patienceMs))).toBe("10.223.0.7");
+      expect(await harness.ask(queryFor("silence"), false, silenceMs)).toBeUndefined();
+      expect(addressIn(await harness.ask(queryFor("web"), false, longTimeoutMs))).toBe("10.223.0.7");
     });
 
     test("queries sent while the agent is down are answered after it restarts", async () => {
       await harness.server.start(reply);
       await harness.server.close();
-      const answers = ["web", "example.com"].map((one) => harness.ask(questionFor(one), false, patienceMs));
+      const answers = ["web", "example.com"].map((one) => harness.ask(queryFor(one), false, longTimeoutMs));
       await harness.reopen().start(reply);
-      expect((await Promise.all(answers)).map(addressIn)).toEqual(["10.223.0.7", machineAnswer]);
+      expect((await Promise.all(answers)).map(addressIn)).toEqual(["10.223.0.7", hostResolverAddress]);
     });
   });
 }

@@ -1,9 +1,9 @@
 import { MemoryNameServer, MemoryDnsQueries } from "../../src/adapters/names/memory-name-server.ts";
-import { answerWith, machineAnswer, runNameServerSuite } from "./name-server-suite.ts";
+import { responseWith, hostResolverAddress, runNameServerSuite } from "./name-server-suite.ts";
 
 runNameServerSuite("memory", async () => {
   const questions = new MemoryDnsQueries();
-  const outside = async (packet: Uint8Array) => answerWith(packet, machineAnswer);
+  const outside = async (packet: Uint8Array) => responseWith(packet, hostResolverAddress);
   const reopen = () => new MemoryNameServer({ questions, outside });
   const address = "10.208.4.10";
   return {

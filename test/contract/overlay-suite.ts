@@ -10,7 +10,7 @@ export interface OverlayHarness {
   /** Opens the overlay as an agent would after a crash. The old overlay must not be used afterwards. */
   reopen(): Promise<Overlay>;
   /** Returns the service IPv4 addresses that are currently routed for replicas. */
-  led(): Promise<readonly string[]>;
+  routedAddresses(): Promise<readonly string[]>;
   /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
@@ -49,7 +49,7 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(second.ipv4).not.toBe(first.ipv4);
       expect(await overlay.setService({ ...serviceOf("a"), replicas: [] })).toEqual(first);
       await overlay.removeService(serviceOf("a").deployment);
-      expect(await harness.led()).toEqual([second.ipv4]);
+      expect(await harness.routedAddresses()).toEqual([second.ipv4]);
       expect((await overlay.setService(serviceOf("c"))).ipv4).not.toBe(first.ipv4);
       expect(await overlay.setService(serviceOf("a"))).toEqual(first);
     });
@@ -59,19 +59,19 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       const old = await harness.overlay.setService(serviceOf("b"));
       const next = await harness.reopen();
       await next.join(place);
-      expect(await harness.led()).toEqual([kept.ipv4, old.ipv4].toSorted());
+      expect(await harness.routedAddresses()).toEqual([kept.ipv4, old.ipv4].toSorted());
       expect(await next.setService(serviceOf("a"))).toEqual(kept);
       await next.settled();
-      expect(await harness.led()).toEqual([kept.ipv4]);
+      expect(await harness.routedAddresses()).toEqual([kept.ipv4]);
     });
 
     test("leaving removes all routes, including those of an earlier agent run", async () => {
       await harness.overlay.setService(serviceOf("a"));
       const next = await harness.reopen();
       await next.leave();
-      expect(await harness.led()).toEqual([]);
+      expect(await harness.routedAddresses()).toEqual([]);
       await next.join(place);
-      expect(await harness.led()).toEqual([]);
+      expect(await harness.routedAddresses()).toEqual([]);
     });
 
     test("view reports the MTU and no problem", async () => {

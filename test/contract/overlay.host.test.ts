@@ -19,7 +19,7 @@ if (canRun("overlay contract: host", networkPrograms))
         last = openNetwork(rig.options);
         return last.overlay;
       },
-      led: async () => {
+      routedAddresses: async () => {
         if (!existsSync(join(statePath, "fabric"))) return [];
         const map = ["inet", `muster-${key}-services`, "service_count4"];
         const text = await run("nsenter", `--net=${join(statePath, "fabric")}`, "nft", "list", "map", ...map);

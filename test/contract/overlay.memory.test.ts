@@ -6,7 +6,7 @@ runOverlaySuite("memory", async () => {
   return {
     overlay: new MemoryOverlay({ routes }),
     reopen: async () => new MemoryOverlay({ routes }),
-    led: async () => [...routes.services.values()].map(({ ipv4 }) => ipv4).toSorted(),
+    routedAddresses: async () => [...routes.services.values()].map(({ ipv4 }) => ipv4).toSorted(),
     dispose: async () => {},
   };
 });

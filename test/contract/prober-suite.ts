@@ -33,31 +33,31 @@ export function runProberSuite(name: string, open: () => Promise<ProberHarness>)
     });
     afterEach(() => harness.dispose());
 
-    const ask = async (action: NetworkAction): Promise<boolean> => {
+    const probe = async (action: NetworkAction): Promise<boolean> => {
       const answer = await harness.prober.probe(action, [harness.address], new AbortController().signal);
       expect(answer.detail).not.toBe("");
       return answer.isWell;
     };
 
     test("http: 2xx and 3xx are healthy, and redirects are not followed", async () => {
-      expect(await ask(http(harness.ports.http, "/fine"))).toBe(true);
-      expect(await ask(http(harness.ports.http, "/elsewhere"))).toBe(true);
-      expect(await ask(http(harness.ports.http, "/broken"))).toBe(false);
-      expect(await ask(http(harness.ports.closed, "/fine"))).toBe(false);
+      expect(await probe(http(harness.ports.http, "/fine"))).toBe(true);
+      expect(await probe(http(harness.ports.http, "/elsewhere"))).toBe(true);
+      expect(await probe(http(harness.ports.http, "/broken"))).toBe(false);
+      expect(await probe(http(harness.ports.closed, "/fine"))).toBe(false);
     });
 
     test("tcp: a port that accepts connections is healthy", async () => {
-      expect(await ask({ kind: "tcp", port: harness.ports.silent })).toBe(true);
-      expect(await ask({ kind: "tcp", port: harness.ports.closed })).toBe(false);
+      expect(await probe({ kind: "tcp", port: harness.ports.silent })).toBe(true);
+      expect(await probe({ kind: "tcp", port: harness.ports.closed })).toBe(false);
     });
 
     test("grpc: a serving service is healthy", async () => {
       const { closed, grpc } = harness.ports;
-      expect(await ask({ kind: "grpc", port: grpc, service: "" })).toBe(true);
-      expect(await ask({ kind: "grpc", port: grpc, service: "fine" })).toBe(true);
-      expect(await ask({ kind: "grpc", port: grpc, service: "ill" })).toBe(false);
-      expect(await ask({ kind: "grpc", port: grpc, service: "stranger" })).toBe(false);
-      expect(await ask({ kind: "grpc", port: closed, service: "" })).toBe(false);
+      expect(await probe({ kind: "grpc", port: grpc, service: "" })).toBe(true);
+      expect(await probe({ kind: "grpc", port: grpc, service: "fine" })).toBe(true);
+      expect(await probe({ kind: "grpc", port: grpc, service: "ill" })).toBe(false);
+      expect(await probe({ kind: "grpc", port: grpc, service: "stranger" })).toBe(false);
+      expect(await probe({ kind: "grpc", port: closed, service: "" })).toBe(false);
     });
 
     test("the abort signal cancels a probe", async () => {

@@ -20,7 +20,7 @@ import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { patient } from "./patience.ts";
+import { longTimeout } from "./patience.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 
@@ -114,7 +114,7 @@ async function fleet(): Promise<readonly [Machine, Machine, Machine]> {
 }
 
 const call = (from: Machine, to: Machine): Promise<string> =>
-  from.transport.call(to.peer, "echo", new TextEncoder().encode("hello"), patient).then(
+  from.transport.call(to.peer, "echo", new TextEncoder().encode("hello"), longTimeout).then(
     (answer) => new TextDecoder().decode(answer),
     (error: unknown) =>
       error instanceof TransportError && "detail" in error.info ? error.info.detail : String(error),
@@ -144,7 +144,7 @@ test("calls between members succeed during key rotation, and the forgotten node 
         [n1, n2],
         [n2, n1],
       ] as const)
-        expect(await from.transport.probe(to.peer, patient)).toBe("answered");
+        expect(await from.transport.probe(to.peer, longTimeout)).toBe("answered");
     }
   })();
   /** Waits until new calls have succeeded in both directions. */

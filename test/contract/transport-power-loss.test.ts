@@ -10,7 +10,7 @@ import type { PeerAddress, TransportHandlers } from "../../src/ports/transport.t
 import type { TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { patient } from "./patience.ts";
+import { longTimeout } from "./patience.ts";
 import { codeOf } from "./transport-suite.ts";
 
 const isInside = process.env["MUSTER_TEST_NAMESPACE"] === "1";
@@ -120,13 +120,13 @@ describe.skipIf(!isInside)("inside the namespace", () => {
     const machine = newMachine();
     const a = await start(0, "127.0.0.1:0");
     const b = await start(1, `${machine.host}:0`, onPost);
-    expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("ok");
+    expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), longTimeout))).toBe("ok");
     return { a, b, ...machine };
   }
 
   test.concurrent("when a peer loses power, calls and probes time out and streams fail", async () => {
     const { a, b, powerOff } = await pair();
-    const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), patient);
+    const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), longTimeout);
     await powerOff();
     using posting = startPosting(a.transport, b.peer);
     const code = await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 400 }));
@@ -151,7 +151,7 @@ describe.skipIf(!isInside)("inside the namespace", () => {
       await powerOn();
       const sentAtPowerOn = posting.sent();
       expect((await waitFor("a post arrives", () => sentAtArrival)) - sentAtPowerOn).toBeLessThan(100);
-      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("ok");
+      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), longTimeout))).toBe("ok");
     },
   );
 
@@ -163,7 +163,7 @@ describe.skipIf(!isInside)("inside the namespace", () => {
     using posting = startPosting(a.transport, b.peer);
     await waitFor("posts arrive", () => arrivals.length > 10);
     await powerOff();
-    const waiting = codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient));
+    const waiting = codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), longTimeout));
     // The fault: the partition lasts this long.
     await Bun.sleep(2_500);
     await powerOn();
@@ -187,7 +187,7 @@ describe.skipIf(!isInside)("inside the namespace", () => {
     const outcomes = ["10.9.9.9:7", "10.8.8.8:7", "10.5.0.9:7", "[fd99::1]:7", "127.0.0.1:7", "[::1]:7"].map(
       async (address, i) => {
         const to = { id: String(i).repeat(32), addresses: [address] };
-        const call = codeOf(a.transport.call(to, "echo", new Uint8Array(), patient));
+        const call = codeOf(a.transport.call(to, "echo", new Uint8Array(), longTimeout));
         // The kernel gives up on a neighbour after 3 s, and the probe has to see that error.
         return (await Promise.all([call, a.transport.probe(to, { timeoutMs: 4_000 })])).join(" ");
       },

@@ -15,7 +15,7 @@ import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts
 import { createRng } from "../../src/core/rng.ts";
 import { runSeed } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { patienceMs, patient } from "./patience.ts";
+import { longTimeoutMs, longTimeout } from "./patience.ts";
 import { codeOf, probeStranger } from "./transport-suite.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
@@ -129,14 +129,14 @@ test("a client without a valid, current certificate of this fleet reaches no han
   ]);
   for (const identity of [foreign, { ...foreign, rootPem: mine.rootPem }, stale]) {
     const stranger = await start(identity, counting().handlers);
-    expect(await codeOf(stranger.transport.call(peer, "m", new Uint8Array(), patient))).toBe("identity");
-    expect(await codeOf(stranger.transport.open(peer, "m", new Uint8Array(), patient))).toBe("identity");
+    expect(await codeOf(stranger.transport.call(peer, "m", new Uint8Array(), longTimeout))).toBe("identity");
+    expect(await codeOf(stranger.transport.open(peer, "m", new Uint8Array(), longTimeout))).toBe("identity");
     expect(await probeStranger(stranger.transport, peer)).toBe("timeout");
     stranger.transport.post(peer, "raft", new Uint8Array(1));
   }
   expect(seen).toEqual([]);
   const friend = await start(mine, counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), longTimeout))).toBe("ok");
   expect(seen).toEqual(["call"]);
 });
 
@@ -163,7 +163,7 @@ test("TLS below 1.3 and malformed frames close only the offending connection", a
   await Promise.all(bad.map((bytes) => attack(port, tlsOptions(member), bytes)));
   expect(seen).toEqual([]);
   const friend = await start(await ours(), counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), longTimeout))).toBe("ok");
 });
 
 test("idle connections do not lock members out", async () => {
@@ -176,7 +176,7 @@ test("idle connections do not lock members out", async () => {
     ),
   );
   const friend = await start(await ours(), counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), longTimeout))).toBe("ok");
   for (const socket of idle) socket.terminate();
 });
 
@@ -204,7 +204,7 @@ test("foreign, forged and replayed datagrams are dropped", async () => {
   socket.close();
   // A call takes longer than a datagram, so a third datagram would have arrived by the time it returns.
   const friend = await start(await ours(), counting().handlers);
-  await friend.transport.call(peer, "m", new Uint8Array(), patient);
+  await friend.transport.call(peer, "m", new Uint8Array(), longTimeout);
   expect(seen).toEqual(["datagram", "datagram", "call"]);
 });
 
@@ -242,7 +242,7 @@ test("a call returns its response even if the process stalls past the timeout", 
   ];
   const call = (timeoutMs: number) =>
     asking.transport.call(asked.peer, "echo", Uint8Array.of(7), { timeoutMs });
-  await call(patienceMs);
+  await call(longTimeoutMs);
   const answer = call(500);
   // The fault: this process stalls for longer than the timeout.
   Bun.sleepSync(700);
@@ -255,7 +255,7 @@ test("the transport listens on several IPv4 and IPv6 addresses, and fails to sta
   expect(both.peer.addresses).toHaveLength(2);
   const friend = await start(await ours(), counting().handlers, ["127.0.0.1:0", "[::1]:0"]);
   for (const address of both.peer.addresses)
-    expect(await friend.transport.probe({ id: both.peer.id, addresses: [address] }, patient)).toBe(
+    expect(await friend.transport.probe({ id: both.peer.id, addresses: [address] }, longTimeout)).toBe(
       "answered",
     );
   const taken = both.peer.addresses[0] ?? "";

@@ -11,7 +11,7 @@ import {
   type TransportHandlers,
 } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
-import { patient } from "./patience.ts";
+import { longTimeout } from "./patience.ts";
 
 export interface SuiteNode {
   readonly transport: Transport;
@@ -140,10 +140,10 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("concurrent calls get their responses, and the handler sees the caller's ID", async () => {
       const { a, b } = await setUp();
-      expect(text(await a.transport.call(b.peer, "who", new Uint8Array(), patient))).toBe(a.peer.id);
+      expect(text(await a.transport.call(b.peer, "who", new Uint8Array(), longTimeout))).toBe(a.peer.id);
       const answers = await Promise.all(
         Array.from({ length: 300 }, (_, i) =>
-          a.transport.call(b.peer, "echo", bytesOf(`call ${i}`), patient),
+          a.transport.call(b.peer, "echo", bytesOf(`call ${i}`), longTimeout),
         ),
       );
       expect(answers.map(text)).toEqual(Array.from({ length: 300 }, (_, i) => `call ${i}`));
@@ -154,8 +154,8 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const nodes = await Promise.all([harness.node(recorder().handlers), harness.node(recorder().handlers)]);
       const [x, y] = nodes;
       const both = await Promise.all([
-        x.transport.call(y.peer, "who", new Uint8Array(), patient),
-        y.transport.call(x.peer, "who", new Uint8Array(), patient),
+        x.transport.call(y.peer, "who", new Uint8Array(), longTimeout),
+        y.transport.call(x.peer, "who", new Uint8Array(), longTimeout),
       ]);
       expect(both.map(text)).toEqual([x.peer.id, y.peer.id]);
     });
@@ -164,17 +164,17 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const { a, b } = await setUp();
       const period = Uint8Array.from({ length: 251 }, (_, i) => i);
       const big = Buffer.alloc(8 * 1024 * 1024, period);
-      const answer = await a.transport.call(b.peer, "echo", big, patient);
+      const answer = await a.transport.call(b.peer, "echo", big, longTimeout);
       expect(Buffer.compare(answer, big)).toBe(0);
       const over = new Uint8Array(frameBytesMax + 1);
-      expect(await codeOf(a.transport.call(b.peer, "echo", over, patient))).toBe("too-large");
-      expect(await codeOf(a.transport.open(b.peer, "echo", over, patient))).toBe("too-large");
+      expect(await codeOf(a.transport.call(b.peer, "echo", over, longTimeout))).toBe("too-large");
+      expect(await codeOf(a.transport.open(b.peer, "echo", over, longTimeout))).toBe("too-large");
       expect(() => a.transport.post(b.peer, "raft", over)).toThrow(TransportError);
     });
 
     test("a remote error is returned with its message", async () => {
       const { a, b } = await setUp();
-      const failing = a.transport.call(b.peer, "fail", new Uint8Array(), patient);
+      const failing = a.transport.call(b.peer, "fail", new Uint8Array(), longTimeout);
       expect(await codeOf(failing)).toBe("remote");
       await failing.catch((error: unknown) => expect(String(error)).toContain("no such thing"));
     });
@@ -185,7 +185,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), { timeoutMs: 150 }));
       // Timers fire in order, also on a busy machine. The transport may extend a timeout once, so these are two timers.
       const later = Bun.sleep(700).then(() => Bun.sleep(800));
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), patient))).toBe("x");
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), longTimeout))).toBe("x");
       expect(await Promise.race([hanging, later])).toBe("timeout");
       expect(performance.now() - began).toBeGreaterThan(145);
     });
@@ -194,8 +194,8 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const { harness, a, b } = await setUp();
       const refusing = { id: b.peer.id, addresses: [await harness.refusingAddress()] };
       const silent = { id: b.peer.id, addresses: [await harness.silentAddress()] };
-      expect(await codeOf(a.transport.call(refusing, "echo", new Uint8Array(), patient))).toBe("refused");
-      expect(await codeOf(a.transport.open(refusing, "echo", new Uint8Array(), patient))).toBe("refused");
+      expect(await codeOf(a.transport.call(refusing, "echo", new Uint8Array(), longTimeout))).toBe("refused");
+      expect(await codeOf(a.transport.open(refusing, "echo", new Uint8Array(), longTimeout))).toBe("refused");
       expect(["timeout", "unreachable"]).toContain(
         await codeOf(a.transport.call(silent, "echo", new Uint8Array(), { timeoutMs: 300 })),
       );
@@ -212,14 +212,14 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
         id: b.peer.id,
         addresses: [await harness.refusingAddress(), await harness.silentAddress(), ...b.peer.addresses],
       };
-      expect(text(await a.transport.call(to, "echo", bytesOf("x"), patient))).toBe("x");
+      expect(text(await a.transport.call(to, "echo", bytesOf("x"), longTimeout))).toBe("x");
     });
 
     test("a node cannot receive messages addressed to another node", async () => {
       const { harness, a, b, posts } = await setUp();
       const c = await harness.node(deaf);
       const wrong = { id: c.peer.id, addresses: b.peer.addresses };
-      expect(await codeOf(a.transport.call(wrong, "echo", new Uint8Array(), patient))).toBe("identity");
+      expect(await codeOf(a.transport.call(wrong, "echo", new Uint8Array(), longTimeout))).toBe("identity");
       expect(await probeStranger(a.transport, wrong)).toBe("timeout");
       a.transport.post(wrong, "raft", bytesOf("for c"));
       a.transport.post(b.peer, "raft", bytesOf("for b"));
@@ -230,18 +230,19 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
     test("a probe distinguishes a response, a refused connection and a timeout", async () => {
       const { harness, a, b } = await setUp();
       const at = (address: string): PeerAddress => ({ id: b.peer.id, addresses: [address] });
-      expect(await a.transport.probe(b.peer, patient)).toBe("answered");
-      expect(await a.transport.probe(at(await harness.refusingAddress()), patient)).toBe("refused");
+      expect(await a.transport.probe(b.peer, longTimeout)).toBe("answered");
+      expect(await a.transport.probe(at(await harness.refusingAddress()), longTimeout)).toBe("refused");
       // A machine whose agent is suspended accepts the connection. A machine without power does not.
       const silence = await a.transport.probe(at(await harness.silentAddress()), { timeoutMs: 200 });
       expect(["accepted", "timeout"]).toContain(silence);
       await b.transport.close();
-      expect(await a.transport.probe(b.peer, patient)).toBe("refused");
+      expect(await a.transport.probe(b.peer, longTimeout)).toBe("refused");
     });
 
     test("whoIsAt identifies the member at an address", async () => {
       const { harness, a, b } = await setUp();
-      const at = async (address = ""): Promise<string | undefined> => a.transport.whoIsAt(address, patient);
+      const at = async (address = ""): Promise<string | undefined> =>
+        a.transport.whoIsAt(address, longTimeout);
       expect(await at(b.peer.addresses[0])).toBe(b.peer.id);
       expect(await at(await harness.refusingAddress())).toBeUndefined();
       const silent = await harness.silentAddress();
@@ -250,7 +251,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("a stream carries 50 MB in both directions, keeps chunk boundaries and supports half-close", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "echo", bytesOf("header"), patient);
+      const stream = await a.transport.open(b.peer, "echo", bytesOf("header"), longTimeout);
       const chunks = 400;
       const size = 128 * 1024;
       const writing = (async () => {
@@ -278,7 +279,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("a stalled reader applies backpressure to the writer without blocking calls", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), longTimeout);
       let written = 0;
       const writing = (async () => {
         for (;;) {
@@ -288,9 +289,9 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       })();
       const broken = codeOf(writing);
       await waitFor("the stream has accepted 512 KiB", () => written >= 512 * 1024);
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), patient))).toBe("x");
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), longTimeout))).toBe("x");
       const before = written;
-      for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), patient);
+      for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), longTimeout);
       expect(written).toBe(before);
       expect(written).toBeLessThanOrEqual(4 * 1024 * 1024);
       stream.abort();
@@ -300,7 +301,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("writes not awaited keep their order, and an abort reaches the other end", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "echo", bytesOf("h"), patient);
+      const stream = await a.transport.open(b.peer, "echo", bytesOf("h"), longTimeout);
       void stream.write(bytesOf("1"));
       void stream.write(bytesOf("2"));
       void stream.write(new Uint8Array());
@@ -309,23 +310,23 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const got: string[] = [];
       for await (const chunk of stream.incoming) got.push(text(chunk));
       expect(got).toEqual(["h", "1", "2", "", "3", "end"]);
-      const aborted = await a.transport.open(b.peer, "abort", new Uint8Array(), patient);
+      const aborted = await a.transport.open(b.peer, "abort", new Uint8Array(), longTimeout);
       expect(await codeOf(aborted.incoming[Symbol.asyncIterator]().next())).toBe("closed");
       expect(await codeOf(aborted.write(bytesOf("x")))).toBe("closed");
     });
 
     test("a peer that restarts at its address is reached again, by calls and by posts", async () => {
       const { a, b, handlers, posts } = await setUp();
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("1"), patient))).toBe("1");
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
-      const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), patient));
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("1"), longTimeout))).toBe("1");
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), longTimeout);
+      const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), longTimeout));
       await b.transport.close();
       expect(await hanging).toBe("unreachable");
       expect(await codeOf(stream.incoming[Symbol.asyncIterator]().next())).toBe("unreachable");
-      expect(await codeOf(a.transport.call(b.peer, "echo", bytesOf("2"), patient))).toBe("refused");
+      expect(await codeOf(a.transport.call(b.peer, "echo", bytesOf("2"), longTimeout))).toBe("refused");
       a.transport.post(b.peer, "raft", bytesOf("lost"));
       const again = await b.restart(handlers);
-      expect(text(await a.transport.call(again.peer, "echo", bytesOf("3"), patient))).toBe("3");
+      expect(text(await a.transport.call(again.peer, "echo", bytesOf("3"), longTimeout))).toBe("3");
       a.transport.post(again.peer, "raft", bytesOf("there"));
       await waitFor("a post arrives", () => posts.length > 0);
       expect(posts.map(({ payload }) => text(payload))).toEqual(["there"]);
@@ -333,15 +334,15 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("close fails all pending operations and is idempotent", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), longTimeout);
       const waiting = [
-        codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), patient)),
+        codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), longTimeout)),
         codeOf(stream.incoming[Symbol.asyncIterator]().next()),
       ];
       await a.transport.close();
       await a.transport.close();
       expect(await Promise.all(waiting)).toEqual(["closed", "closed"]);
-      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("closed");
+      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), longTimeout))).toBe("closed");
       a.transport.post(b.peer, "raft", bytesOf("x"));
       a.transport.datagram(b.peer.addresses[0] ?? "", bytesOf("x"));
     });

@@ -39,7 +39,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
     });
     afterEach(() => Promise.all([source.dispose(), target.dispose()]));
 
-    const copyWhole = async (copy: MovingVolume): Promise<void> => {
+    const copyCompletely = async (copy: MovingVolume): Promise<void> => {
       const { sender, received } = connect(source.copier, target.copier, copy);
       await sender.pass({ isLast: true });
       sender.close();
@@ -79,7 +79,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
 
     test("a volume of the same name is set aside, not overwritten", async () => {
       await target.write(data, { stale: "kept" });
-      await copyWhole(data);
+      await copyCompletely(data);
       await target.copier.takeIntoUse(data.move, [], 9);
       expect(await target.read(data)).toEqual({ a: "one", b: "two" });
       expect(await target.copier.oldCopies()).toEqual([{ ...data, atMs: 9 }]);
@@ -102,7 +102,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
     });
 
     test("a complete copy is kept until its own move drops it", async () => {
-      await copyWhole(data);
+      await copyCompletely(data);
       const again = connect(source.copier, target.copier, data);
       await expect(again.sender.pass({ isLast: true })).rejects.toThrow("already has a copy");
       await target.copier.drop("another");

@@ -28,7 +28,7 @@ export interface ScenarioResult {
   readonly text: Difference | undefined;
 }
 
-const looking = new Set(["raft-state", "raft-log", "status"]);
+const inspectingDirectives = new Set(["raft-state", "raft-log", "status"]);
 
 export function replayScenario(cases: readonly TranscriptCase[]): ScenarioResult {
   const replay = new Replay();
@@ -46,7 +46,7 @@ export function replayScenario(cases: readonly TranscriptCase[]): ScenarioResult
       a.join("\n") === b.join("\n")
         ? undefined
         : { line: one.line, command: one.command, expected: a, got: b };
-    const isLook = looking.has(one.command);
+    const isLook = inspectingDirectives.has(one.command);
     if (isLook) looks += 1;
     messages += messagesIn(expected).length;
     text ??= differs(expected, got.lines);

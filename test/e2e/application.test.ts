@@ -99,7 +99,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await deliver(alive, "second");
     console.log(`    an order is delivered ${Math.round(performance.now() - startedAt)} ms after the cut`);
     await fleet.lab("start", lost);
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
   });
 
   test("waits for the machine that has its data, reports that, and keeps the data", async () => {
@@ -122,7 +122,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await fleet.lab("start", lost);
     await untilDelivered(alive, "first");
     await deliver(alive, "third");
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
   });
 
   test("keeps its data when it is changed, deleted and applied again", async () => {

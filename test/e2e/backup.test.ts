@@ -40,7 +40,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
   afterAll(async () => fleet?.down());
 
   /** Resets a machine to a fresh installation: no agent and an empty disk. */
-  async function renew(machine: string): Promise<void> {
+  async function reinstall(machine: string): Promise<void> {
     const isOn = (await fleet.status()).some(({ name, power }) => name === machine && power === "on");
     if (isOn) await fleet.lab("kill", machine);
     rmSync(fleet.dataDirectory(machine), { recursive: true });
@@ -100,15 +100,15 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.text("n1", "apply", "-f", manifest, "--wait");
     prefix = await fleetOf("n1");
     oldInvite = (await fleet.text("n1", "invite", "--token")).trim();
-    const said = await backup("n2", file);
-    expect([said.code, said.out]).toEqual([0, expect.stringContaining(`${file}: 2 deployments`)]);
+    const result = await backup("n2", file);
+    expect([result.code, result.out]).toEqual([0, expect.stringContaining(`${file}: 2 deployments`)]);
     expect(statSync(file).mode & 0o777).toBe(0o600);
     const again = await backup("n2", file);
     expect([again.code, again.errors]).toEqual([1, expect.stringContaining("already exists")]);
   });
 
   test("restores everything after all machines are lost, and earlier invites stay valid", async () => {
-    await Promise.all(fleet.machines.map(renew));
+    await Promise.all(fleet.machines.map(reinstall));
     // This node has no capacity, so the deployments wait for other machines.
     const restored = await up("n1", "--restore", file, "--memory", "1Mi");
     expect([restored.code, restored.errors]).toEqual([0, ""]);
@@ -122,7 +122,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       const joined = await up(machine, "--join", addressOf("n1"), "--invite", oldInvite);
       expect([machine, joined.code, joined.errors]).toEqual([machine, 0, ""]);
     }
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     await untilAllRuns("n3");
     const before = fleet.containers("web");
     const applied = await fleet.json<readonly { changed: boolean }[]>(
@@ -137,7 +137,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
   });
 
   test("cannot be restored while its fleet is alive or on a fleet member, and changes nothing", async () => {
-    await renew("n3");
+    await reinstall("n3");
     const beside = await up("n3", "--restore", file);
     expect([beside.code, beside.errors]).toEqual([1, expect.stringContaining("n1 (10.99.0.1:7440)")]);
     expect(readdirSync(fleet.dataDirectory("n3"))).toEqual([]);
@@ -151,7 +151,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.lab("cut", "n3");
     expect((await up("n3", "--restore", file)).errors).toBe("");
     await fleet.lab("heal");
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
     await waitFor("both sides name one cohort", () =>
@@ -166,13 +166,13 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     const second = `${file}.2`;
     expect((await backup("n2", second)).errors).toBe("");
     await fleet.lab("cut", "n3");
-    await Promise.all(["n1", "n2"].map(renew));
+    await Promise.all(["n1", "n2"].map(reinstall));
     expect((await up("n1", "--restore", second)).errors).toBe("");
     const group = await groupOn("n1");
     await fleet.lab("heal");
     const { token } = await fleet.json<{ token: string }>("n1", "invite");
     expect((await up("n2", "--join", addressOf("n1"), "--invite", token)).errors).toBe("");
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
     await waitFor("n3 names the restored cohort", () =>

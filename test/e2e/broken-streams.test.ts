@@ -59,7 +59,7 @@ describe.skipIf(missing.length > 0)("broken streams", () => {
     await fleet.lab("start-agent", "n2");
     expect(await Promise.all(commands.map(({ exited }) => exited))).toEqual(commands.map(() => 125));
     expect(readdirSync(results)).toEqual(["go"]);
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
   });
 
   test("a killed command kills the programs that read its input", async () => {

@@ -11,7 +11,7 @@ import { Fleet } from "./fleet.ts";
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-interface ChaosAnswer {
+interface ChaosReport {
   readonly rounds: readonly {
     readonly killed: string;
     readonly machines: readonly string[];
@@ -32,21 +32,21 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
   afterAll(async () => fleet?.down());
 
   test("killing only an agent stops and moves nothing", async () => {
-    const said = await chaos(fleet, "--kill", "agent");
-    expect([said.code, said.errors]).toEqual([0, ""]);
+    const result = await chaos(fleet, "--kill", "agent");
+    expect([result.code, result.errors]).toEqual([0, ""]);
     // A machine that responds late to the request for offers gets no replica, and another machine gets two.
-    const count = fleet.containers("web").filter(({ machine }) => said.out.includes(machine)).length;
+    const count = fleet.containers("web").filter(({ machine }) => result.out.includes(machine)).length;
     const its = count === 1 ? "its container" : `its ${count} containers`;
-    expect(said.out).toMatch(
+    expect(result.out).toMatch(
       new RegExp(`^the agent of n\\d killed, down for \\d+ ms: nothing stopped, ${its} kept running\\n$`),
     );
     expect(await fleet.text("n1", "events", "web")).not.toMatch(/ {2}lost {2}/);
   });
 
   test("after losing most voters or all machines but one, the deployment recovers after the configured delay", async () => {
-    const said = await chaos(fleet, "--kill", "majority", "all-but-one", "--json");
-    expect([said.code, said.errors]).toEqual([0, ""]);
-    const { rounds }: ChaosAnswer = JSON.parse(said.out);
+    const result = await chaos(fleet, "--kill", "majority", "all-but-one", "--json");
+    expect([result.code, result.errors]).toEqual([0, ""]);
+    const { rounds }: ChaosReport = JSON.parse(result.out);
     expect(rounds.map(({ killed, machines }) => [killed, machines.length])).toEqual([
       ["majority", 2],
       ["all-but-one", 2],
@@ -83,8 +83,8 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
 
   test("refuses to power it off, because no machine would remain", async () => {
     for (const kind of ["majority", "all-but-one"]) {
-      const said = await chaos(fleet, "--kill", kind);
-      expect([said.code, said.errors]).toEqual([1, expect.stringContaining("the lab has one machine")]);
+      const result = await chaos(fleet, "--kill", kind);
+      expect([result.code, result.errors]).toEqual([1, expect.stringContaining("the lab has one machine")]);
     }
     expect((await fleet.status()).map(({ power }) => power)).toEqual(["on"]);
   });
@@ -96,8 +96,8 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
     await waitFor("the agent is gone", () => !agent.some(isAlive));
     for (const pid of fleet.containers("web").flatMap(({ pids }) => pids)) killProcess(pid);
     rmSync(hold);
-    const said = await round;
-    expect([said.code, said.errors]).toEqual([1, expect.stringContaining("replica 0 stopped on n1")]);
+    const result = await round;
+    expect([result.code, result.errors]).toEqual([1, expect.stringContaining("replica 0 stopped on n1")]);
     expect((await fleet.status())[0]?.agent).toBe("running");
   });
 });

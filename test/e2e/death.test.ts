@@ -26,7 +26,7 @@ function kill(pid: number): void {
   }
 }
 
-interface ChaosAnswer {
+interface ChaosReport {
   readonly rounds: readonly { readonly killed: string; readonly wholeAfterMs: number }[];
   readonly summary: readonly {
     readonly killed: string;
@@ -52,7 +52,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
   test("a deployment recovers from the death of a replica, of its machine and of the leader's machine", async () => {
     await run("web", 3);
     const times = rounds(1, 3);
-    const answer: ChaosAnswer = JSON.parse(
+    const answer: ChaosReport = JSON.parse(
       await mustRun([
         ...[binaryPath, "chaos", "web", "--rounds", String(times), "--json"],
         ...["--lab", fleet.name, "--dir", join(fleet.directory, "lab")],
@@ -104,7 +104,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       over.abort();
       await load;
     }
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     expect(acknowledgedWrites).toBeGreaterThan(0);
     await fleet.untilExactly("n1", "rock", 3);
     // These are the original processes, so nothing was restarted or moved.
@@ -130,7 +130,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       const victims = round % 4 === 0 ? fleet.machines : [steward];
       const pids = victims.flatMap((machine) => fleet.agentPids(machine));
       expect(pids.length).toBeGreaterThanOrEqual(victims.length);
-      const { changed } = await answered(async () => {
+      const { changed } = await retryWrite(async () => {
         const answer = await fleet.client(asked).scale(ledger, wanted);
         for (const pid of pids) kill(pid);
         return answer;
@@ -157,19 +157,19 @@ describe.skipIf(missing.length > 0)("failures", () => {
       const wanted = 1 + ((round + 1) % 3);
       const steward = await stewardOf("ledger");
       const witness = anyOf(other(steward));
-      await answered(() => fleet.client(witness).scale(ledger, wanted));
+      await retryWrite(() => fleet.client(witness).scale(ledger, wanted));
       await fleet.lab("kill", steward);
       await expectDesired(witness, "ledger", wanted);
       await fleet.untilExactly(witness, "ledger", wanted);
       await fleet.lab("start", steward);
-      await fleet.untilWhole();
+      await fleet.untilAllAlive();
     }
   });
 
   const ledger = { namespace: "default", name: "ledger" };
 
   /** Retries a write, because the fleet may reject it with a clear error during an election. */
-  const answered = (write: () => Promise<WriteAnswer>): Promise<WriteAnswer> =>
+  const retryWrite = (write: () => Promise<WriteAnswer>): Promise<WriteAnswer> =>
     waitFor("a write is acknowledged", () => write().catch(retried));
 
   /** Starts an agent once the killed agent's processes have exited. */
@@ -218,7 +218,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       console.log(
         `    moved after ${movedMs} ms, single again ${Math.round(performance.now() - healedAt)} ms after healing`,
       );
-      await fleet.untilWhole();
+      await fleet.untilAllAlive();
       // After five seconds alone, the victim recovers the deployment from quorum loss. Its older replicas
       // then displace their successors.
       const running = namesOf(fleet.containers("web"));
@@ -252,7 +252,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
         async () => fleet.containers("gone").length === 0 || notYet("something runs"),
       );
       await fleet.lab("start", victim);
-      await fleet.untilWhole();
+      await fleet.untilAllAlive();
       await waitFor("nothing of the deployment is left", async () => {
         const live = fleet.containers("gone").length;
         if (live > 0) return notYet(`${live} containers run`);
@@ -283,7 +283,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       );
     });
     await fleet.lab("start", missing);
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     await fleet.untilExactly("n1", "web", 3);
   });
 });

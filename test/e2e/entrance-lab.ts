@@ -126,8 +126,8 @@ export class IngressLab {
 
   /** Replaces a name's A records with the addresses of these machines, in this order. */
   async point(host: string, machines: readonly string[] = this.fleet.machines): Promise<void> {
-    await this.#tellDns("clear-a", { host });
-    if (machines.length > 0) await this.#tellDns("add-a", { host, addresses: machines.map(addressOf) });
+    await this.#configureDns("clear-a", { host });
+    if (machines.length > 0) await this.#configureDns("add-a", { host, addresses: machines.map(addressOf) });
   }
 
   /** Powers a machine on and configures its resolver. */
@@ -227,7 +227,7 @@ export class IngressLab {
     );
   }
 
-  #tellDns(what: string, body: object): Promise<string> {
+  #configureDns(what: string, body: object): Promise<string> {
     const url = `http://${dnsControl}/${what}`;
     return mustRun(this.#onSwitch(...curl, "--fail", "--data", JSON.stringify(body), url));
   }
@@ -237,7 +237,7 @@ export class IngressLab {
     const off = ["defaultIPv4", "defaultIPv6", "http01", "https01", "tlsalpn01"].map((flag) => `-${flag}=`);
     this.#serve(["pebble-challtestsrv", `-dns01=${switchAddress4}:53`, `-management=${dnsControl}`, ...off]);
     await waitFor("DNS listens", () =>
-      this.#tellDns("clear-a", { host: "example.org" }).then(
+      this.#configureDns("clear-a", { host: "example.org" }).then(
         () => true,
         (error: unknown) => notYet(String(error)),
       ),

@@ -85,7 +85,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
         return [0, 1, 2].every((replica) => logs.includes(`here is web-${replica}`)) || notYet(logs);
       });
       for (const replica of [0, 1, 2]) {
-        const said = await fleet.on(
+        const result = await fleet.on(
           machine,
           "exec",
           `web/${replica}`,
@@ -94,7 +94,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
           "-c",
           "hostname; echo $GREETING; exit 3",
         );
-        expect(said).toMatchObject({ code: 3, out: `web-${replica}\nhello\n` });
+        expect(result).toMatchObject({ code: 3, out: `web-${replica}\nhello\n` });
       }
       await waitFor(`${machine} shows three voters that tolerate one loss`, async () => {
         const cohort = await fleet.cohort(machine, "web");
@@ -122,9 +122,10 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     for (const machine of fleet.machines) {
       expect(await fleet.json<readonly unknown[]>(machine, "ps")).toEqual([]);
       // Members of its cohort may still report it as deleted for a while.
-      const said = await fleet.on(machine, "inspect", "web", "--json");
-      if (said.code === 0) expect(JSON.parse(said.out)).toMatchObject({ status: "deleted", replicas: [] });
-      else expect(JSON.parse(said.errors).problem.code).toBe("not-found");
+      const result = await fleet.on(machine, "inspect", "web", "--json");
+      if (result.code === 0)
+        expect(JSON.parse(result.out)).toMatchObject({ status: "deleted", replicas: [] });
+      else expect(JSON.parse(result.errors).problem.code).toBe("not-found");
     }
   });
 
@@ -241,16 +242,16 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     test("an invalid manifest, with the error's position", async () => {
       const path = join(fleet.directory, "bad.yaml");
       await Bun.write(path, `name: bad\nimage: ${fleet.image}\nreplicas: many\n`);
-      const said = await fleet.on("n1", "apply", "-f", path);
-      expect(said.code).toBe(1);
-      expect(said.errors).toContain(`${path}:3:11`);
+      const result = await fleet.on("n1", "apply", "-f", path);
+      expect(result.code).toBe(1);
+      expect(result.errors).toContain(`${path}:3:11`);
       expect(await everything()).toBe(before);
     });
 
     test("a name that is in use", async () => {
-      const said = await fleet.on("n2", "run", fleet.image, "--name", "held", "--json");
-      expect(said.code).toBe(1);
-      expect(JSON.parse(said.errors).problem.code).toBe("already-exists");
+      const result = await fleet.on("n2", "run", fleet.image, "--name", "held", "--json");
+      expect(result.code).toBe(1);
+      expect(JSON.parse(result.errors).problem.code).toBe("already-exists");
       expect(await everything()).toBe(before);
     });
 
@@ -261,9 +262,9 @@ describe.skipIf(missing.length > 0)("fleet", () => {
         ["logs", "ghost"],
         ["events", "ghost"],
       ]) {
-        const said = await fleet.on("n3", ...words, "--json");
-        expect(said.code).toBe(1);
-        expect(JSON.parse(said.errors).problem.code).toBe("not-found");
+        const result = await fleet.on("n3", ...words, "--json");
+        expect(result.code).toBe(1);
+        expect(JSON.parse(result.errors).problem.code).toBe("not-found");
       }
       expect(await everything()).toBe(before);
     });
@@ -369,8 +370,10 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n1", "run", image, "--name", name, "-r", "2");
     await waitFor(`${name} reports the reason`, async () => {
       const { replicas } = await fleet.inspect("n2", name);
-      const said = replicas.map((replica) => replica.message ?? "");
-      return (said.length > 0 && said.every((message) => why.test(message))) || notYet(said.join(" | "));
+      const result = replicas.map((replica) => replica.message ?? "");
+      return (
+        (result.length > 0 && result.every((message) => why.test(message))) || notYet(result.join(" | "))
+      );
     });
     expect(fleet.containers(name)).toEqual([]);
     await fleet.text("n3", "delete", name, "--wait");

@@ -138,7 +138,7 @@ export class Fleet {
       if (power === "off") await this.lab("start", name);
       else if (agent === "stopped") await this.lab("start-agent", name);
     }
-    await this.untilWhole();
+    await this.untilAllAlive();
     await this.#deleteDeployments();
   }
 
@@ -276,7 +276,7 @@ export class Fleet {
   }
 
   /** Waits until every machine sees all machines alive. */
-  async untilWhole(): Promise<void> {
+  async untilAllAlive(): Promise<void> {
     for (const machine of this.machines)
       await waitFor(`${machine} sees all machines`, () =>
         this.nodes(machine).then((nodes) => {

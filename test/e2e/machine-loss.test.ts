@@ -89,7 +89,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     await reading;
     expect(await child.exited).toBe(0);
     await fleet.lab("start", holder);
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
     await waitFor("--since prints only recent lines", async () => {
       const sinceMs = Date.now() - 1_000;
       const recent = await fleet.text(watcher, "logs", "count/0", "--since", "1s", "-t");

@@ -36,7 +36,7 @@ test.skipIf(isSkipped)(
             return /^n2 .*outdated/m.test(listed) || notYet(listed);
           });
       }
-      await lab.untilWhole();
+      await lab.untilAllAlive();
       expect(await lab.text("n1", "nodes")).not.toContain("outdated");
     } finally {
       await lab.down();
@@ -61,7 +61,7 @@ test.skipIf(isSkipped)(
         await lab.text(machine, "down", "--keep");
         await waitFor(`the agent of ${machine} has exited`, () => lab.agentPids(machine).length === 0);
         await lab.lab("start-agent", machine, "--program", program);
-        await lab.untilWhole();
+        await lab.untilAllAlive();
       }
 
     expect(containers()).toEqual(before);

@@ -96,7 +96,7 @@ describe.skipIf(isSkipped)("packages", () => {
     return (await debian.run("sh", "-c", `${shells} | ${first}`)).out;
   }
 
-  async function foundFleet(): Promise<void> {
+  async function createFleet(): Promise<void> {
     expect(await muster("--version")).toStartWith(`${version} (`);
     // The binary must ignore a bunfig.toml in its working directory.
     await debian.write("/root/bunfig.toml", 'preload = ["./nowhere.ts"]\n');
@@ -143,16 +143,16 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.copy("/lib/systemd/system", "/lib/systemd/system");
     const verify = ["systemd-analyze", "verify", "--man=no", `--root=${debian.root}`, "muster.service"];
     expect(await run(verify)).toEqual({ code: 0, out: "", errors: "" });
-    await foundFleet();
+    await createFleet();
     await debian.write("/var/lib/muster/volume", "");
-    const said = await debian.install("apt-get", "purge", "--yes", "muster");
-    expect(said).toContain("removing /var/lib/muster");
+    const output = await debian.install("apt-get", "purge", "--yes", "muster");
+    expect(output).toContain("removing /var/lib/muster");
     expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
   });
 
   test.skipIf(!isLong)("Debian's npm installs the archive and a clone", async () => {
     await debian.install("npm", "install", "--global", `./${archive}`);
-    await foundFleet();
+    await createFleet();
     const unit = await muster("install", "--dry-run");
     expect(unit).toMatch(/^ExecStart=\/\S+\/bun .*\/src\/main\.ts up --data-dir \/var\/lib\/muster$/m);
     await debian.install("npm", "uninstall", "--global", "muster");
@@ -162,7 +162,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.install("npm", "install", "--global", "git+file:///root/clone");
     await rm(join(work, "clone"), { recursive: true });
     await debian.mustRun("rm", "-r", "/root/clone");
-    await foundFleet();
+    await createFleet();
     await debian.install("npm", "uninstall", "--global", "muster");
   });
 
@@ -183,8 +183,8 @@ describe.skipIf(isSkipped)("packages", () => {
     expect(await programOf(old)).toBe("/usr/local/bin/muster");
     const install = ["apt-get", "install", "--yes", "--reinstall", `./${debianPackage}`];
 
-    const said = await debian.install(...install);
-    expect(said).toContain("/usr/local/bin/muster is another copy");
+    const output = await debian.install(...install);
+    expect(output).toContain("/usr/local/bin/muster is another copy");
     await debian.mustRun("rm", "/usr/local/bin/muster");
     const current = await agent();
     expect(current).not.toBe(old);

@@ -34,7 +34,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
   const passwd = (machine: string): string => join(open, `passwd-${machine}`);
   const inside = (machine: string, ...words: readonly string[]) => fleet.lab("exec", machine, "--", ...words);
 
-  const wordsAs = (user: User, machine: string, words: readonly string[]): string[] => [
+  const commandAs = (user: User, machine: string, words: readonly string[]): string[] => [
     ...[
       binaryPath,
       "lab",
@@ -51,11 +51,11 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     ...[join(open, "muster"), ...words],
   ];
   const as = (user: User, machine: string, ...words: readonly string[]): Promise<Ran> =>
-    run(wordsAs(user, machine, words));
+    run(commandAs(user, machine, words));
 
   /** Resolves when the command has printed something. */
   async function startAs(user: User, machine: string, ...words: readonly string[]) {
-    const child = Bun.spawn(wordsAs(user, machine, words), { stdio: ["ignore", "pipe", "pipe"] });
+    const child = Bun.spawn(commandAs(user, machine, words), { stdio: ["ignore", "pipe", "pipe"] });
     expect((await child.stdout.getReader().read()).done).toBe(false);
     return child;
   }
@@ -147,7 +147,7 @@ describe.skipIf(missing.length > 0)("users on the machines", () => {
     await waitFor("the agent is gone", () => fleet.agentPids("n2").length === 0);
     await fleet.lab("start-agent", "n2");
     await untilSockets("n2", socket("ann"), socket("bob"));
-    await fleet.untilWhole();
+    await fleet.untilAllAlive();
   });
 
   test("revoking or narrowing access on one machine closes streams and sessions on the other", async () => {

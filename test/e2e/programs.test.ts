@@ -16,7 +16,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 const image = "python:3.13-alpine";
 const idle = ["sh", "-c", "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done"];
-const askSelf = 'curl -sSf --unix-socket "$MUSTER_SOCKET" http://muster/v1/self';
+const querySelf = 'curl -sSf --unix-socket "$MUSTER_SOCKET" http://muster/v1/self';
 
 describe.skipIf(missing.length > 0)("programs", () => {
   let fleet: Fleet;
@@ -27,9 +27,9 @@ describe.skipIf(missing.length > 0)("programs", () => {
   const start = (name: string, ...flags: readonly string[]) =>
     muster(
       ...["run", image, "-n", "shop", "--name", name, "--api", "self", "--user", "1000", "--wait", ...flags],
-      ...["--", "sh", "-c", `${askSelf}; echo; exec "$@"`, "first", ...idle],
+      ...["--", "sh", "-c", `${querySelf}; echo; exec "$@"`, "first", ...idle],
     );
-  const untilSaid = (name: string, words: string) =>
+  const untilLogged = (name: string, words: string) =>
     waitFor(`${name} logs ${words}`, async () => {
       const { out, errors } = await fleet.on("n1", "logs", name);
       return out.includes(words) || notYet(out + errors);
@@ -67,7 +67,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     "%s: any user has the socket from the start, in a read-only directory",
     async (name, _, flags) => {
       await start(name, ...flags);
-      await untilSaid(`shop/${name}`, `"caller":"shop/${name}/0"`);
+      await untilLogged(`shop/${name}`, `"caller":"shop/${name}/0"`);
       const asRoot = ["exec", `shop/${name}/0`, "--user", "0", "--"];
       expect((await fleet.on("n1", ...asRoot, "touch", "/run/muster/other")).errors).toMatch(/read-only/i);
     },
@@ -84,7 +84,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
         guarantee: "exclusive",
       }),
     );
-    expect(await inside("alone", `cat /run/muster/fencing-token; ${askSelf}`)).toContain("shop/alone/0");
+    expect(await inside("alone", `cat /run/muster/fencing-token; ${querySelf}`)).toContain("shop/alone/0");
     const onMachine = [
       "lab",
       "exec",
@@ -122,7 +122,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
         api: "self",
       }),
     );
-    expect(await inside("bare", askSelf)).toContain("shop/bare/0");
+    expect(await inside("bare", querySelf)).toContain("shop/bare/0");
   });
 
   test("the guide's curl command reports a problem, which ps shows", async () => {
@@ -140,7 +140,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
     await restartAgent();
     for (const [name] of usable)
       await waitFor(`${name} gets a response`, async () => {
-        const { out, errors } = await fleet.on("n1", "exec", `shop/${name}/0`, "--", "sh", "-c", askSelf);
+        const { out, errors } = await fleet.on("n1", "exec", `shop/${name}/0`, "--", "sh", "-c", querySelf);
         return out.includes(`shop/${name}/0`) || notYet(errors);
       });
     expect(fleet.containers("plain").map(({ container }) => container)).toEqual(before);
@@ -158,23 +158,23 @@ describe.skipIf(missing.length > 0)("programs", () => {
     const file = join(import.meta.dir, "../../examples/outages/compose.yaml");
     const name = "outages/outages";
     await muster("apply", "-f", file, "--wait");
-    await untilSaid(name, "watching");
+    await untilLogged(name, "watching");
     const probes = { readiness: { exec: ["test", "-e", "/well"], period: "1s" } };
     await muster("apply", "-f", await written("ill.json", { name: "ill", image, command: idle, probes }));
-    await untilSaid(name, "default/ill has 0 of 1 replicas");
+    await untilLogged(name, "default/ill has 0 of 1 replicas");
     await waitFor("the outage is stored", async () => {
       const value = await fleet.client("n1").stores.get({ namespace: "outages", name: "outages" }, "since");
       const text = new TextDecoder().decode(value?.bytes);
       return text.includes("default/ill") || notYet(text);
     });
     await muster("restart", name, "--wait");
-    await untilSaid(name, "watching");
+    await untilLogged(name, "watching");
     await restartAgent();
     await waitFor("ill is made healthy", async () => {
       const { code, errors } = await fleet.on("n1", "exec", "ill", "--", "touch", "/well");
       return code === 0 || notYet(errors);
     });
-    await untilSaid(name, "default/ill recovered after");
+    await untilLogged(name, "default/ill recovered after");
     expect(await muster("logs", name)).not.toContain("default/ill has");
   });
 

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import type { Fleet } from "./fleet.ts";
 
-export interface Answered {
+export interface RequestResults {
   readonly answered: number;
   /** The time, URL and error of each failure. */
   readonly failures: readonly string[];
@@ -10,7 +10,7 @@ export interface Answered {
 
 export class Requests {
   readonly #process: Bun.Subprocess<"pipe", "pipe", "inherit">;
-  #result: Promise<Answered> | undefined;
+  #result: Promise<RequestResults> | undefined;
 
   constructor(fleet: Fleet, urls: readonly string[]) {
     const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`, "--"];
@@ -19,12 +19,12 @@ export class Requests {
   }
 
   /** Stops the requests and returns the result. Repeated calls return the same result. */
-  end(): Promise<Answered> {
+  end(): Promise<RequestResults> {
     this.#result ??= this.#end();
     return this.#result;
   }
 
-  async #end(): Promise<Answered> {
+  async #end(): Promise<RequestResults> {
     await this.#process.stdin.end();
     return JSON.parse(await this.#process.stdout.text());
   }

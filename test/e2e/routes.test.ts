@@ -40,7 +40,7 @@ describe.skipIf(missing.length > 0)("routes", () => {
       ...{ command: ["python3", "-c", server], env: { V: version }, update: { watch: "0s" } },
       probes: { readiness: { tcp: 8080, period: "1s" } },
     });
-  async function saidOnce(
+  async function untilLogged(
     pattern: RegExp,
     times: number,
   ): Promise<{ log: string; found: readonly number[] }> {
@@ -72,16 +72,16 @@ describe.skipIf(missing.length > 0)("routes", () => {
     await web(3, 1, 300);
     const proxy = await Bun.file(join(import.meta.dir, "route-proxy.py")).text();
     await apply({ namespace: "muster", name: "proxy", api: "self", command: ["python3", "-c", proxy] });
-    await saidOnce(/answer (1)/g, 20);
+    await untilLogged(/answer (1)/g, 20);
     await web(3, 2, 300);
-    await saidOnce(/answer (2)/g, 20);
-    const { log, found } = await saidOnce(/drained (\d+)/g, 3);
+    await untilLogged(/answer (2)/g, 20);
+    const { log, found } = await untilLogged(/drained (\d+)/g, 3);
     console.log(`${log.match(/answer/g)?.length} requests; replicas drained for ${found.join(", ")} ms`);
     expect(log.match(/failed|cause.*/g)).toBeNull();
     expect(Math.min(...found)).toBeGreaterThanOrEqual(300);
 
     await web(2, 2, 2_500);
-    const slow = await saidOnce(/drained (\d+)/g, 4);
+    const slow = await untilLogged(/drained (\d+)/g, 4);
     console.log(`with a slow proxy: ${slow.found[3]} ms`);
     expect(slow.log.match(/failed|cause.*/g)).toBeNull();
     expect(slow.found[3]).toBeGreaterThanOrEqual(2_500);
@@ -93,11 +93,11 @@ describe.skipIf(missing.length > 0)("routes", () => {
     expect(before).toHaveLength(2);
     await web(2, 2, undefined);
     // Require many failures in a row, because each machine blocks the proxy at a different moment.
-    await saidOnce(/(cause: )(?![^]*answer)/g, 40);
-    const answers = async () => (await saidOnce(/answer (2)/g, 1)).found.length;
+    await untilLogged(/(cause: )(?![^]*answer)/g, 40);
+    const answers = async () => (await untilLogged(/answer (2)/g, 1)).found.length;
     const answered = await answers();
-    const failed = (await saidOnce(/(cause: )/g, 3)).found.length;
-    await saidOnce(/(cause: )/g, failed + 3);
+    const failed = (await untilLogged(/(cause: )/g, 3)).found.length;
+    await untilLogged(/(cause: )/g, failed + 3);
     expect(await answers()).toBe(answered);
     expect(fleet.containers("web")).toEqual(before);
   });

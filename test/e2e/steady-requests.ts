@@ -15,7 +15,7 @@ const failures: string[] = [];
 const over = new AbortController();
 const ended = Bun.stdin.text().then(() => over.abort());
 
-async function ask(url: string): Promise<void> {
+async function request(url: string): Promise<void> {
   const at = new Date().toISOString();
   try {
     const response = await fetch(url, { keepalive: false, signal: AbortSignal.timeout(answerWaitMs) });
@@ -28,7 +28,7 @@ async function ask(url: string): Promise<void> {
 }
 
 while (!over.signal.aborted || answered + failures.length < requestsMin) {
-  for (const url of urls) await ask(url);
+  for (const url of urls) await request(url);
   await Bun.sleep(pauseMs);
 }
 await ended;

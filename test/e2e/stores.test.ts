@@ -134,7 +134,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
         if (fault === "SIGSTOP") for (const pid of fleet.agentPids(machine)) process.kill(pid, "SIGCONT");
         if (fault === "cut") await fleet.lab("heal");
         if (fault === "kill") await fleet.lab("start", machine);
-        await fleet.untilWhole();
+        await fleet.untilAllAlive();
         holders.set(machine, hold(machine));
       }
     } finally {

@@ -40,7 +40,7 @@ const stateCommands = [
 ];
 const untouched = ["web", "store", "again"];
 /** In a quiescent fleet, each datagram is a ping or an ack without gossip: 140 bytes including headers. */
-const newsBytes = 180;
+const gossipBytes = 180;
 /** Longer than the interval between full state exchanges, in which members learn how others see them. */
 const quietMs = 17_000;
 
@@ -155,9 +155,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await waitFor(`the agent of ${machine} has exited`, async () => fleet.agentPids(machine).length === 0);
       await fleet.lab("start-agent", machine);
       changes += 1;
-      await fleet.untilWhole();
+      await fleet.untilAllAlive();
       await writes.avoid(undefined);
-      await expectWhole();
+      await expectHealthy();
     }
 
     /**
@@ -174,7 +174,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     }
 
     /** Asserts the running containers, and what both CLI versions see at every agent. */
-    async function expectWhole(): Promise<void> {
+    async function expectHealthy(): Promise<void> {
       expect(containers()).toEqual(before);
       for (const machine of fleet.machines) await fleet.untilListed(machine, fleet.machines);
       for (const machine of fleet.machines)
@@ -210,21 +210,21 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const news = (machine: string, ...words: readonly string[]) =>
         fleet.lab("exec", machine, "--", "nft", ...words);
       for (const machine of fleet.machines) {
-        const count = `udp dport 7440 meta length > ${newsBytes} counter`;
+        const count = `udp dport 7440 meta length > ${gossipBytes} counter`;
         const chain = "type filter hook input priority 0;";
         await news(
           machine,
           `add table inet news; add chain inet news in { ${chain} }; add rule inet news in ${count}`,
         );
       }
-      const heard = async (): Promise<string> => {
+      const gossipCounts = async (): Promise<string> => {
         const counters = fleet.machines.map((machine) => news(machine, "list", "table", "inet", "news"));
         return (await Promise.all(counters)).map((text) => /packets \d+/.exec(text)?.[0]).join();
       };
-      let counted = await heard();
+      let counted = await gossipCounts();
       let since = performance.now();
       await waitFor(`there is no gossip for ${quietMs} ms`, async () => {
-        const now = await heard();
+        const now = await gossipCounts();
         if (now !== counted) {
           console.log(counted, now);
           counted = now;
@@ -366,7 +366,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         ...["--listen", addressOf.get(second) ?? "", "--plain-http-registry", registryHost],
         ...["--join", addressOf.get(first) ?? "", "--invite", token],
       );
-      await fleet.untilWhole();
+      await fleet.untilAllAlive();
       const pinned = { ...newest, place: { on: [`node=${second}`] } };
       expect(await apply(binaryPath, first, "pinned", pinned)).toMatchObject({ code: 0 });
       expect(fleet.containers("pinned").map(({ machine }) => machine)).toEqual([second, second]);

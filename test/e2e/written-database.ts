@@ -78,7 +78,7 @@ export class WrittenDatabase {
    * Returns the longest gap between acknowledged rows, among the gaps that ended after the wall-clock time
    * `sinceMs`.
    */
-  awayMs(sinceMs: number): number {
+  longestOutageMs(sinceMs: number): number {
     const times = this.#rows().map(({ atMs }) => atMs);
     return times.reduce(
       (most, at, index) => (at < sinceMs ? most : Math.max(most, at - (times[index - 1] ?? at))),
@@ -89,8 +89,8 @@ export class WrittenDatabase {
   /** Returns the result of SQLite's integrity check, and the acknowledged rows that the database lacks. */
   async check(machine: string): Promise<{ readonly integrity: string; readonly missing: readonly string[] }> {
     const acknowledged = this.#rows();
-    const questions = ["PRAGMA integrity_check", "SELECT token FROM written"];
-    const sqlite = ["sqlite3", "-cmd", ".timeout 10000", "/data/db", ...questions];
+    const statements = ["PRAGMA integrity_check", "SELECT token FROM written"];
+    const sqlite = ["sqlite3", "-cmd", ".timeout 10000", "/data/db", ...statements];
     const [integrity = "", ...tokens] = (
       await this.#fleet.text(machine, "exec", "db", "--", ...sqlite)
     ).split("\n");

@@ -84,8 +84,8 @@ async function startBy(
   return agent;
 }
 
-async function muster(...words: readonly string[]) {
-  const child = Bun.spawn([...musterCommand, ...words], {
+async function muster(...args: readonly string[]) {
+  const child = Bun.spawn([...musterCommand, ...args], {
     env: environment,
     stdio: ["ignore", "pipe", "pipe"],
   });
@@ -140,8 +140,8 @@ test.skipIf(!isAble)("the caller's umask does not lock container users out of th
 
 test.skipIf(!isAble)("an agent finds system programs regardless of its caller's PATH", async () => {
   const dataDirectory = join(directory, "path");
-  const words = ["up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0"];
-  const up = Bun.spawn([...musterCommand, ...words], {
+  const args = ["up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0"];
+  const up = Bun.spawn([...musterCommand, ...args], {
     env: { ...environment, PATH: "/usr/bin:/bin" },
   });
   expect(await up.exited).toBe(0);
@@ -173,8 +173,8 @@ test.skipIf(!isAble)("a detached agent logs only JSON lines, from start to exit"
   const log = join(dataDirectory, "agent.log");
   const messages = await waitFor("the agent has exited", async () => {
     const lines = readFileSync(log, "utf8").trimEnd().split("\n");
-    const said = lines.map((line): unknown => JSON.parse(line).message);
-    return said.at(-1) === "agent stopped" ? said : undefined;
+    const output = lines.map((line): unknown => JSON.parse(line).message);
+    return output.at(-1) === "agent stopped" ? output : undefined;
   });
   expect(messages).toContain("agent started");
 });
@@ -197,8 +197,8 @@ test.skipIf(!isAble || !hasPromtool)("the metrics pass promtool's checks", async
     stdout: "pipe",
     stderr: "pipe",
   });
-  const said = (await new Response(child.stdout).text()) + (await new Response(child.stderr).text());
-  expect([said, await child.exited]).toEqual(["", 0]);
+  const output = (await new Response(child.stdout).text()) + (await new Response(child.stderr).text());
+  expect([output, await child.exited]).toEqual(["", 0]);
 });
 
 test.skipIf(!isAble)("a machine joins with an invite file, and no secret is logged", async () => {
@@ -226,11 +226,11 @@ test.skipIf(!isAble)("a machine joins with an invite file, and no secret is logg
     if (event.kind === "backoff") break;
   controller.abort();
   await second.client.delete(spec);
-  for (const said of [first.log(), second.log()]) {
-    expect(said.length).toBeGreaterThan(0);
-    expect(said).not.toContain(token);
-    expect(said).not.toContain(secret);
-    expect(said).not.toContain("PRIVATE KEY");
+  for (const output of [first.log(), second.log()]) {
+    expect(output.length).toBeGreaterThan(0);
+    expect(output).not.toContain(token);
+    expect(output).not.toContain(secret);
+    expect(output).not.toContain("PRIVATE KEY");
   }
   await second.end();
   rmSync(path);

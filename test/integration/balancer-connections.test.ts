@@ -31,26 +31,26 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await balancer.setService({ ...service, replicas: [a], ports });
     const outside = rig.caller(rig.neighbour);
     const inside = rig.caller(b.namespace);
-    const heard = async (how = ""): Promise<readonly string[]> => {
+    const responders = async (how = ""): Promise<readonly string[]> => {
       const answers = [
-        await outside.ask(`${how}udp-from 4000 10.99.0.1 8080`),
-        await outside.ask(`${how}udp-from 4000 fd99::1 8080`),
-        await inside.ask(`${how}udp-from 4000 ${ipv4} 80`),
-        await inside.ask(`${how}udp-from 4000 ${service.ipv6} 80`),
+        await outside.request(`${how}udp-from 4000 10.99.0.1 8080`),
+        await outside.request(`${how}udp-from 4000 fd99::1 8080`),
+        await inside.request(`${how}udp-from 4000 ${ipv4} 80`),
+        await inside.request(`${how}udp-from 4000 ${service.ipv6} 80`),
         // The replica stays reachable at its own address while it runs.
-        await inside.ask(`${how}udp-from 4001 ${a.ipv4} 80`),
+        await inside.request(`${how}udp-from 4001 ${a.ipv4} 80`),
       ];
       return answers.flatMap(namesOf).map((name) => name.split(" ")[0] ?? "");
     };
-    expect(await heard()).toEqual(["a", "a", "a", "a", "a"]);
-    const isHeard = (expected: readonly string[]): Promise<true> =>
-      waitFor(expected.join(" "), async () => Bun.deepEquals(await heard("briefly "), expected));
+    expect(await responders()).toEqual(["a", "a", "a", "a", "a"]);
+    const waitForResponders = (expected: readonly string[]): Promise<true> =>
+      waitFor(expected.join(" "), async () => Bun.deepEquals(await responders("briefly "), expected));
     await balancer.setService({ ...service, replicas: [b], ports });
-    await isHeard(["b", "b", "b", "b", "a"]);
+    await waitForResponders(["b", "b", "b", "b", "a"]);
     await balancer.setService({ ...service, replicas: [], ports });
-    await isHeard([...repeat("ECONNREFUSED", 4), "a"]);
+    await waitForResponders([...repeat("ECONNREFUSED", 4), "a"]);
     await balancer.setService({ ...service, replicas: [a], ports });
-    expect(await heard()).toEqual(["a", "a", "a", "a", "a"]);
+    expect(await responders()).toEqual(["a", "a", "a", "a", "a"]);
   });
 
   test("a UDP flow stops when a published port moves to another address, even if the sender never pauses", async () => {
@@ -58,14 +58,14 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const ports = publishedAt(8080);
     await balancer.setService({ ...service, replicas: [a], ports });
     const outside = rig.caller(rig.neighbour);
-    const hear = async (): Promise<readonly string[]> =>
-      namesOf(await outside.ask("udp-from 4000 10.99.0.1 8080")).map((name) => name.split(" ")[0] ?? "");
-    expect(await hear()).toEqual(["a"]);
+    const responders = async (): Promise<readonly string[]> =>
+      namesOf(await outside.request("udp-from 4000 10.99.0.1 8080")).map((name) => name.split(" ")[0] ?? "");
+    expect(await responders()).toEqual(["a"]);
     const elsewhere = ports.map((port) => ({ ...port, address: "10.99.0.7" }));
     await balancer.setService({ ...service, replicas: [a], ports: elsewhere });
-    expect(await hear()).toEqual(["ECONNREFUSED"]);
+    expect(await responders()).toEqual(["ECONNREFUSED"]);
     await balancer.setService({ ...service, replicas: [a], ports });
-    expect(await hear()).toEqual(["a"]);
+    expect(await responders()).toEqual(["a"]);
   });
 
   test("a connection to a removed replica continues, and is reset once the replica stops responding", async () => {
@@ -75,17 +75,17 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const hosts = [ipv4, service.ipv6];
     const callers = hosts.map(() => rig.caller(b.namespace));
     const direct = rig.caller(b.namespace);
-    for (const [index, host] of hosts.entries()) await callers[index]?.ask(`open ${host} 80`);
-    await direct.ask(`open ${a.ipv4} 80`);
+    for (const [index, host] of hosts.entries()) await callers[index]?.request(`open ${host} 80`);
+    await direct.request(`open ${a.ipv4} 80`);
     await balancer.setService({ ...service, replicas: [b] });
-    const answers = await Promise.all(callers.map((caller) => caller.ask("again")));
+    const answers = await Promise.all(callers.map((caller) => caller.request("again")));
     expect(answers.flatMap(namesOf)).toEqual([`a ${b.ipv4}`, `a ${b.ipv6}`]);
-    expect(namesOf(await direct.ask("again"))).toEqual([`a ${b.ipv4}`]);
+    expect(namesOf(await direct.request("again"))).toEqual([`a ${b.ipv4}`]);
     // Simulate a power loss: the peer sends no FIN or RST.
     await rig.ip(a.namespace, "link set eth0 down");
     const isReset = callers.map((caller) =>
       waitFor("the connection is reset", async () => {
-        const [answer] = namesOf(await caller.ask("briefly again"));
+        const [answer] = namesOf(await caller.request("briefly again"));
         return answer === "ECONNRESET" ? true : undefined;
       }),
     );
@@ -124,7 +124,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const [late, never] = [rig.caller(b.namespace), rig.caller(b.namespace)];
 
     await keepWaiting();
-    const asked = late.ask(`open ${ipv4} 80`);
+    const asked = late.request(`open ${ipv4} 80`);
     await isWaiting();
     await looking.setService({ ...service, replicas: [b] });
     await pass(clock, 500);
@@ -133,7 +133,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
 
     await looking.setService({ ...service, replicas: [a] });
     await keepWaiting();
-    const first = never.ask(`open ${ipv4} 80`);
+    const first = never.request(`open ${ipv4} 80`);
     await isWaiting();
     await looking.setService({ ...service, replicas: [b] });
     await pass(clock, 1_000);
@@ -147,14 +147,14 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const looking = await rig.open(clock);
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
     const caller = rig.caller(b.namespace);
-    await caller.ask(`open ${ipv4} 80`);
-    await caller.ask("much");
+    await caller.request(`open ${ipv4} 80`);
+    await caller.request("much");
     await waitFor("the caller's window is closed", async () =>
       (await rig.in(a.namespace, "ss", "--tcp", "--options")).includes("persist") ? true : undefined,
     );
     await looking.setService({ ...service, replicas: [b] });
     await pass(clock, 5_000);
-    expect(namesOf(await caller.ask("read"))).toEqual(["50000000 bytes"]);
+    expect(namesOf(await caller.request("read"))).toEqual(["50000000 bytes"]);
   });
 
   test("a new connection that reuses the port of an entry being deleted is not affected", async () => {
@@ -171,19 +171,19 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
     const caller = rig.caller(b.namespace);
     await rig.ip(rig.fabric, `neigh replace ${a.ipv4} lladdr 02:00:00:00:00:01 dev mstr-r0`);
-    expect(namesOf(await caller.ask(`briefly open ${ipv4} 80 4000`))).toEqual(["silence"]);
-    await caller.ask("drop");
+    expect(namesOf(await caller.request(`briefly open ${ipv4} 80 4000`))).toEqual(["silence"]);
+    await caller.request("drop");
     await looking.setService({ ...service, replicas: [b] });
     const givenUp = looking.abandon([a]);
     await new Promise(setImmediate);
 
-    rig.forgetConnections();
-    expect(namesOf(await caller.ask(`open ${ipv4} 80 4000`))[0]).toStartWith("b ");
+    rig.flushConntrack();
+    expect(namesOf(await caller.request(`open ${ipv4} 80 4000`))[0]).toStartWith("b ");
     await pass(clock, 1_000);
     await givenUp;
     // Otherwise a connection without its conntrack entry would be routed to the same replica again.
     await looking.setService({ ...service, replicas: [] });
-    expect(namesOf(await caller.ask("again"))[0]).toStartWith("b ");
+    expect(namesOf(await caller.request("again"))[0]).toStartWith("b ");
   });
 
   test("no connection is lost while replicas are added and removed", async () => {
@@ -201,8 +201,8 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const calling = { isOver: false, changes: 0 };
     const calls = Promise.all(
       callers.map(async ({ host, caller }) => {
-        const rounds: Awaited<ReturnType<typeof caller.ask>>[] = [];
-        do rounds.push(await caller.ask(`tcp ${host} ${host === "10.99.0.1" ? 8080 : 80} ${times}`));
+        const rounds: Awaited<ReturnType<typeof caller.request>>[] = [];
+        do rounds.push(await caller.request(`tcp ${host} ${host === "10.99.0.1" ? 8080 : 80} ${times}`));
         while (calling.changes <= changesMin || rounds.length < 5);
         return rounds;
       }),
@@ -235,26 +235,26 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await balancer.setService(wanted);
     const outside = rig.caller(rig.neighbour);
     const inside = rig.caller(replicas[0]?.namespace);
-    await outside.ask("open 10.99.0.1 8080");
-    await inside.ask(`open ${ipv4} 80`);
+    await outside.request("open 10.99.0.1 8080");
+    await inside.request(`open ${ipv4} 80`);
     const ports = [4_001, 4_002, 4_003, 4_004, 4_005, 4_006];
-    const heard = async (): Promise<readonly string[]> => {
-      const answers = [await outside.ask("again"), await inside.ask("again")];
+    const responders = async (): Promise<readonly string[]> => {
+      const answers = [await outside.request("again"), await inside.request("again")];
       for (const port of ports) {
-        answers.push(await outside.ask(`udp-from ${port} 10.99.0.1 8080`));
-        answers.push(await inside.ask(`udp-from ${port} ${service.ipv6} 80`));
+        answers.push(await outside.request(`udp-from ${port} 10.99.0.1 8080`));
+        answers.push(await inside.request(`udp-from ${port} ${service.ipv6} 80`));
       }
       return answers.flatMap(namesOf);
     };
-    const before = await heard();
+    const before = await responders();
     expect(before.join()).not.toContain("E");
     balancer.close();
     const next = await rig.open();
-    expect(await heard()).toEqual(before);
+    expect(await responders()).toEqual(before);
     await next.setService(wanted);
     await next.settled();
     await next.reconcile();
-    expect(await heard()).toEqual(before);
+    expect(await responders()).toEqual(before);
   });
 
   test("an idle connection keeps working or is reset after its conntrack entry is deleted", async () => {
@@ -262,10 +262,10 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await balancer.setService({ ...service, replicas, ports: publishedAt(8080) });
     const callers = Array.from({ length: 6 }, () => rig.caller(rig.neighbour));
     const inside = Array.from({ length: 6 }, () => rig.caller(replicas[0]?.namespace));
-    await Promise.all(callers.map((caller) => caller.ask("open 10.99.0.1 8080")));
-    await Promise.all(inside.map((caller) => caller.ask(`open ${ipv4} 80`)));
-    rig.forgetConnections();
-    const answers = await Promise.all([...callers, ...inside].map((caller) => caller.ask("again")));
+    await Promise.all(callers.map((caller) => caller.request("open 10.99.0.1 8080")));
+    await Promise.all(inside.map((caller) => caller.request(`open ${ipv4} 80`)));
+    rig.flushConntrack();
+    const answers = await Promise.all([...callers, ...inside].map((caller) => caller.request("again")));
     for (const answer of answers.flatMap(namesOf)) expect(answer).toMatch(/^[ab] |^ECONNRESET$/);
   });
 
@@ -276,8 +276,8 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const b = await rig.addReplica("b", 1);
     const { ipv4 } = await balancer.setService({ ...service, replicas: [b], ports: publishedAt(8080) });
     const asked = [
-      ...[ipv4, service.ipv6].map((host) => rig.caller(a.namespace).ask(`later ${host} 80`)),
-      ...machineAddresses.map((host) => rig.caller(rig.neighbour).ask(`later ${host} 8080`)),
+      ...[ipv4, service.ipv6].map((host) => rig.caller(a.namespace).request(`later ${host} 80`)),
+      ...machineAddresses.map((host) => rig.caller(rig.neighbour).request(`later ${host} 8080`)),
     ];
     expect((await Promise.all(asked)).flatMap(namesOf).map((name) => name[0])).toEqual(["b", "b", "b", "b"]);
   });

@@ -47,7 +47,7 @@ export interface Replica extends OverlayReplica {
 
 export interface Caller {
   /** Sends a command line to `service-caller.ts`. Returns each distinct response with its count. */
-  ask(line: string): Promise<Readonly<Record<string, number>>>;
+  request(line: string): Promise<Readonly<Record<string, number>>>;
 }
 
 /** Returns the distinct responses, sorted and without counts. */
@@ -146,7 +146,7 @@ export class BalancerRig {
     const child = this.#spawn(namespace, process.execPath, join(import.meta.dir, "service-caller.ts"));
     const lines = readLines(child.stdout);
     return {
-      ask: async (line) => {
+      request: async (line) => {
         child.stdin.write(`${line}\n`);
         await child.stdin.flush();
         const { value } = await lines.next();
@@ -172,7 +172,7 @@ export class BalancerRig {
   }
 
   /** Flushes conntrack, to simulate expired entries or a full table. */
-  forgetConnections(): void {
+  flushConntrack(): void {
     const open = (): NetlinkSocket => new NetlinkSocket(this.#libc, netlinkFamily.netfilter);
     for (const socket of [open(), this.#namespaces.within(this.fabric, open)]) {
       socket.change("forget all connections", (1 << 8) | 2, 0, Buffer.alloc(4));

@@ -43,13 +43,13 @@ describe.if(runsHere)("balancer", () => {
     for (const protocol of protocols)
       for (const [version, host] of [ipv4, service.ipv6].entries()) {
         const own = [a.ipv4, a.ipv6][version];
-        const answers = await caller.ask(`${protocol} ${host} 80 60`);
+        const answers = await caller.request(`${protocol} ${host} 80 60`);
         expect(namesOf(answers)).toEqual([`a ${fabricAddresses[version]}`, `b ${own}`, `c ${own}`]);
       }
     await balancer.setService({ ...service, replicas: [a] });
     for (const protocol of protocols)
       for (const [version, host] of [ipv4, service.ipv6].entries())
-        expect(await caller.ask(`${protocol} ${host} 80 100`)).toEqual({
+        expect(await caller.request(`${protocol} ${host} 80 100`)).toEqual({
           [`a ${fabricAddresses[version]}`]: 100,
         });
   });
@@ -61,9 +61,9 @@ describe.if(runsHere)("balancer", () => {
     const outside = rig.caller(rig.neighbour);
     for (const protocol of protocols) {
       for (const host of [ipv4, service.ipv6])
-        expect(await inside.ask(`${protocol} ${host} 80 3`)).toEqual({ ECONNREFUSED: 3 });
+        expect(await inside.request(`${protocol} ${host} 80 3`)).toEqual({ ECONNREFUSED: 3 });
       for (const host of machineAddresses)
-        expect(await outside.ask(`${protocol} ${host} 8080 3`)).toEqual({ ECONNREFUSED: 3 });
+        expect(await outside.request(`${protocol} ${host} 8080 3`)).toEqual({ ECONNREFUSED: 3 });
     }
     // If the first SYN is not refused, the client retransmits it a second later.
     for (const namespace of [a.namespace, rig.neighbour]) {
@@ -85,16 +85,16 @@ describe.if(runsHere)("balancer", () => {
       for (const [version, host] of machineAddresses.entries()) {
         const loopback = ["127.0.0.1", "::1"][version];
         const asked = await Promise.all([
-          callers.outside.ask(`${protocol} ${host} 8080 1`),
-          callers.machine.ask(`${protocol} ${host} 8080 1`),
-          callers.replica.ask(`${protocol} ${host} 8080 1`),
+          callers.outside.request(`${protocol} ${host} 8080 1`),
+          callers.machine.request(`${protocol} ${host} 8080 1`),
+          callers.replica.request(`${protocol} ${host} 8080 1`),
         ]);
         expect(asked.flatMap(namesOf)).toEqual([
           `b ${[neighbour.ipv4, neighbour.ipv6][version]}`,
           `b ${host}`,
           `b ${[a.ipv4, canonicalIpv6(a.ipv6)][version]}`,
         ]);
-        expect(await callers.machine.ask(`${protocol} ${loopback} 8080 1`)).toEqual({
+        expect(await callers.machine.request(`${protocol} ${loopback} 8080 1`)).toEqual({
           [`b ${machineInside[version]}`]: 1,
         });
       }
@@ -106,21 +106,21 @@ describe.if(runsHere)("balancer", () => {
     const outside = rig.caller(rig.neighbour);
     const inside = rig.caller((await rig.addReplica("c", 2)).namespace);
     const published = { ...service, ports: publishedAt(8080) };
-    const leadsTo = async (...names: readonly string[]): Promise<void> => {
+    const expectRoutesTo = async (...names: readonly string[]): Promise<void> => {
       for (const [version, host] of machineAddresses.entries())
-        expect(namesOf(await outside.ask(`tcp ${host} 8080 40`))).toEqual(
+        expect(namesOf(await outside.request(`tcp ${host} 8080 40`))).toEqual(
           names.map((name) => `${name} ${[neighbour.ipv4, neighbour.ipv6][version]}`),
         );
     };
     const { ipv4 } = await balancer.setService({ ...published, replicas: [b, a], prefersOwn: true });
-    await leadsTo("a");
-    expect(namesOf(await inside.ask(`tcp ${ipv4} 80 40`))).toHaveLength(2);
+    await expectRoutesTo("a");
+    expect(namesOf(await inside.request(`tcp ${ipv4} 80 40`))).toHaveLength(2);
     await balancer.setService({ ...published, replicas: [b], prefersOwn: true });
-    await leadsTo("b");
+    await expectRoutesTo("b");
     await balancer.setService({ ...published, replicas: [b, a], prefersOwn: true });
-    await leadsTo("a");
+    await expectRoutesTo("a");
     await balancer.setService({ ...published, replicas: [b, a] });
-    await leadsTo("a", "b");
+    await expectRoutesTo("a", "b");
   });
 
   test("a port moves between services regardless of the order of updates", async () => {
@@ -136,10 +136,10 @@ describe.if(runsHere)("balancer", () => {
     await balancer.setService({ ...service, replicas: [a], ports });
     await balancer.setService({ ...other, replicas: [b], ports });
     await balancer.removeService(service.deployment);
-    expect(await outside.ask("tcp 10.99.0.1 8080 1")).toEqual({ [`b ${neighbour.ipv4}`]: 1 });
+    expect(await outside.request("tcp 10.99.0.1 8080 1")).toEqual({ [`b ${neighbour.ipv4}`]: 1 });
     await balancer.setService({ ...service, replicas: [a], ports });
     await balancer.removeService(service.deployment);
-    expect(await outside.ask("tcp fd99::1 8080 1")).toEqual({ [`b ${neighbour.ipv6}`]: 1 });
+    expect(await outside.request("tcp fd99::1 8080 1")).toEqual({ [`b ${neighbour.ipv6}`]: 1 });
   });
 
   test("a local port is unreachable from other machines", async () => {
@@ -149,9 +149,9 @@ describe.if(runsHere)("balancer", () => {
     const machine = rig.caller(undefined);
     for (const protocol of protocols) {
       for (const host of machineAddresses)
-        expect(await outside.ask(`${protocol} ${host} 8080 1`)).toEqual({ ECONNREFUSED: 1 });
+        expect(await outside.request(`${protocol} ${host} 8080 1`)).toEqual({ ECONNREFUSED: 1 });
       for (const host of [...machineAddresses, "127.0.0.1", "::1"])
-        expect(namesOf(await machine.ask(`${protocol} ${host} 8080 1`))[0]).toStartWith("a ");
+        expect(namesOf(await machine.request(`${protocol} ${host} 8080 1`))[0]).toStartWith("a ");
     }
   });
 
@@ -171,21 +171,21 @@ describe.if(runsHere)("balancer", () => {
     const ask = async (host: string): Promise<readonly string[]> => {
       const callers = [rig.caller(undefined), rig.caller(a.namespace)];
       const asked = callers.flatMap((caller) =>
-        protocols.map((protocol) => caller.ask(`${protocol} ${host} 8080 1`)),
+        protocols.map((protocol) => caller.request(`${protocol} ${host} 8080 1`)),
       );
       const answers = (await Promise.all(asked)).flatMap(namesOf);
       return [...new Set(answers.map((answer) => answer.split(" ")[0] ?? ""))];
     };
     for (const host of machineAddresses) expect(await ask(host)).toEqual(["a"]);
     expect(await ask("10.99.0.7")).toEqual(["b"]);
-    expect(await rig.caller(undefined).ask("tcp 127.0.0.1 8080 1")).toEqual({ ECONNREFUSED: 1 });
+    expect(await rig.caller(undefined).request("tcp 127.0.0.1 8080 1")).toEqual({ ECONNREFUSED: 1 });
     // Also publishing the same port locally does not affect the other addresses.
     await balancer.setService({ ...service, replicas: [a], ports: [...ports, ...publishedAt(8080, true)] });
     for (const host of machineAddresses) expect(await ask(host)).toEqual(["a"]);
     expect(await ask("10.99.0.7")).toEqual(["b"]);
-    expect(namesOf(await rig.caller(undefined).ask("tcp 127.0.0.1 8080 1"))[0]).toStartWith("a ");
+    expect(namesOf(await rig.caller(undefined).request("tcp 127.0.0.1 8080 1"))[0]).toStartWith("a ");
     await balancer.setService({ ...other, replicas: [b], ports: [] });
-    expect(await rig.caller(a.namespace).ask("tcp 10.99.0.7 8080 1")).toEqual({ ECONNREFUSED: 1 });
+    expect(await rig.caller(a.namespace).request("tcp 10.99.0.7 8080 1")).toEqual({ ECONNREFUSED: 1 });
   });
 
   test("a host program that listens on a published port keeps it until it stops listening", async () => {
@@ -193,22 +193,22 @@ describe.if(runsHere)("balancer", () => {
     const stop = await rig.serve(undefined, 8080, "program");
     await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });
     const callers = [rig.caller(rig.neighbour), rig.caller(undefined)];
-    const heard = async (): Promise<readonly string[]> => {
+    const responders = async (): Promise<readonly string[]> => {
       const asked = callers.flatMap((caller) =>
         protocols.flatMap((protocol) =>
-          machineAddresses.map((host) => caller.ask(`${protocol} ${host} 8080 1`)),
+          machineAddresses.map((host) => caller.request(`${protocol} ${host} 8080 1`)),
         ),
       );
       const answers = (await Promise.all(asked)).flatMap(namesOf);
       return [...new Set(answers.map((answer) => answer.split(" ")[0] ?? ""))];
     };
-    expect(await heard()).toEqual(["program"]);
+    expect(await responders()).toEqual(["program"]);
     await stop();
     expect(await balancer.reconcile()).toEqual([]);
-    expect(await heard()).toEqual(["a"]);
+    expect(await responders()).toEqual(["a"]);
     await rig.serve(undefined, 8080, "program");
     await balancer.reconcile();
-    expect(await heard()).toEqual(["program"]);
+    expect(await responders()).toEqual(["program"]);
   });
 
   test("rules that another program removed or changed are repaired and reported", async () => {
@@ -225,9 +225,9 @@ describe.if(runsHere)("balancer", () => {
     const outside = rig.caller(rig.neighbour);
     await run("nft", "flush", "ruleset");
     const datagram = "udp-from 4000 10.99.0.1 8080";
-    expect(await outside.ask(datagram)).toEqual({ ECONNREFUSED: 1 });
+    expect(await outside.request(datagram)).toEqual({ ECONNREFUSED: 1 });
     expect(await balancer.reconcile()).toEqual([`rules of table ${table}`, `4 elements of table ${table}`]);
-    expect(await outside.ask(datagram)).toEqual({ [`a ${neighbour.ipv4}`]: 1 });
+    expect(await outside.request(datagram)).toEqual({ [`a ${neighbour.ipv4}`]: 1 });
     // A service that was removed while the rules were missing is not restored.
     const other = {
       ...service,
@@ -239,14 +239,14 @@ describe.if(runsHere)("balancer", () => {
     await nft("flush", "ruleset");
     await balancer.removeService(other.deployment);
     await balancer.reconcile();
-    expect(await outside.ask("tcp 10.99.0.1 8081 1")).toEqual({ ECONNREFUSED: 1 });
-    expect(namesOf(await outside.ask("tcp 10.99.0.1 8080 1"))[0]).toStartWith("a ");
+    expect(await outside.request("tcp 10.99.0.1 8081 1")).toEqual({ ECONNREFUSED: 1 });
+    expect(namesOf(await outside.request("tcp 10.99.0.1 8080 1"))[0]).toStartWith("a ");
     // An update before the next periodic check also repairs the rules.
     await nft("flush", "ruleset");
     await balancer.setService({ ...service, replicas: [], ports: publishedAt(8080) });
     await balancer.setService({ ...service, replicas: [a], ports: publishedAt(8080) });
     for (const host of machineAddresses)
-      expect(namesOf(await outside.ask(`tcp ${host} 8080 1`))[0]).toStartWith("a ");
+      expect(namesOf(await outside.request(`tcp ${host} 8080 1`))[0]).toStartWith("a ");
     expect(await balancer.reconcile()).toEqual([]);
   });
 
@@ -268,18 +268,18 @@ describe.if(runsHere)("balancer", () => {
       `tcp ${gone.ipv4} 80 1`,
       "tcp 10.99.0.1 8081 1",
     ];
-    const heard = async (): Promise<readonly string[]> =>
-      (await Promise.all(asked.map((line) => caller.ask(line))))
+    const responders = async (): Promise<readonly string[]> =>
+      (await Promise.all(asked.map((line) => caller.request(line))))
         .flatMap(namesOf)
         .map((name) => name.slice(0, 2));
-    expect(await heard()).toEqual(["a ", "a ", "a ", "a "]);
+    expect(await responders()).toEqual(["a ", "a ", "a ", "a "]);
     expect(await next.reconcile()).toEqual([]);
     expect(await next.setService({ ...service, replicas: [a], ports: publishedAt(8080) })).toEqual({ ipv4 });
-    expect(await heard()).toEqual(["a ", "a ", "a ", "a "]);
+    expect(await responders()).toEqual(["a ", "a ", "a ", "a "]);
     await next.settled();
-    expect(await heard()).toEqual(["a ", "a ", "EC", "EC"]);
+    expect(await responders()).toEqual(["a ", "a ", "EC", "EC"]);
     await next.removeService(service.deployment);
-    expect(await heard()).toEqual(["EC", "EC", "EC", "EC"]);
+    expect(await responders()).toEqual(["EC", "EC", "EC", "EC"]);
     await next.reconcile();
     for (const set of ["service_slot4", "service_slot6", "service_self4"])
       expect(await rig.in(rig.fabric, "nft", "list", "table", "inet", table)).not.toMatch(

@@ -29,13 +29,13 @@ describe.if(runsHere)("doctor", () => {
       stdio: ["ignore", "pipe", "inherit"],
       env: { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_LISTEN: "[::]:7499" },
     });
-    const said: unknown = JSON.parse(await new Response(child.stdout).text());
-    return { code: await child.exited, said };
+    const report: unknown = JSON.parse(await new Response(child.stdout).text());
+    return { code: await child.exited, said: report };
   };
   test("the checks pass on this machine and leave nothing behind", async () => {
-    const { code, said } = await doctor();
-    expect(said).toMatchObject({ ok: true });
-    expect(JSON.stringify(said)).toContain("test mount under");
+    const { code, said: report } = await doctor();
+    expect(report).toMatchObject({ ok: true });
+    expect(JSON.stringify(report)).toContain("test mount under");
     expect(code).toBe(0);
     expect(readdirSync(directory)).toEqual([]);
     expect(await run("nft", "list", "tables")).toBe("");
@@ -48,19 +48,19 @@ describe.if(runsHere)("doctor", () => {
       "nft",
       "add table ip filter; add chain ip filter F { type filter hook forward priority 0; policy drop; }",
     );
-    const { code, said } = await doctor();
+    const { code, said: report } = await doctor();
     server.stop(true);
     expect(code).toBe(1);
-    expect(said).toMatchObject({ ok: false });
-    const text = JSON.stringify(said);
+    expect(report).toMatchObject({ ok: false });
+    const text = JSON.stringify(report);
     expect(text).toContain(`7499/tcp is taken by`);
     expect(text).toContain(`(pid ${process.pid})`);
     expect(text).toContain("ip filter F");
   });
 
-  const adviceOn = async (check: string): Promise<string | undefined> => {
-    const { said } = await doctor();
-    const found = JSON.stringify(said).match(new RegExp(`\\{"check":"${check}"[^{}]*\\}`))?.[0];
+  const hintFor = async (check: string): Promise<string | undefined> => {
+    const { said: report } = await doctor();
+    const found = JSON.stringify(report).match(new RegExp(`\\{"check":"${check}"[^{}]*\\}`))?.[0];
     const finding: unknown = JSON.parse(found ?? "null");
     if (typeof finding !== "object" || finding === null) throw new Error(`nothing about ${check}`);
     return "advice" in finding ? String(finding.advice) : undefined;
@@ -83,9 +83,9 @@ describe.if(runsHere)("doctor", () => {
   for (const [name, command] of Object.entries(firewalls))
     test(`${name} that blocks forwarding is detected, and the suggested command fixes it`, async () => {
       await run("sh", "-c", command);
-      const advice = (await adviceOn("firewall")) ?? "no advice";
+      const advice = (await hintFor("firewall")) ?? "no advice";
       await run("sh", "-ec", advice.replace(/^allow [^:]*: /, ""));
-      expect(await adviceOn("firewall")).toBeUndefined();
+      expect(await hintFor("firewall")).toBeUndefined();
     });
 
   const closed = {
@@ -102,18 +102,18 @@ describe.if(runsHere)("doctor", () => {
   for (const [name, command] of Object.entries(closed))
     test(`${name} that blocks other machines is detected, and the suggested command fixes it`, async () => {
       await run("sh", "-c", command);
-      const advice = (await adviceOn("arrivals")) ?? "no advice";
+      const advice = (await hintFor("arrivals")) ?? "no advice";
       expect(advice).toContain(`${tunnelDefaults.port}`);
       await run("sh", "-ec", advice);
-      expect(await adviceOn("arrivals")).toBeUndefined();
+      expect(await hintFor("arrivals")).toBeUndefined();
     });
 
   test("a program that uses the tunnel port is named", async () => {
     const socket = await Bun.udpSocket({ port: tunnelDefaults.port });
-    const { code, said } = await doctor();
+    const { code, said: report } = await doctor();
     socket.close();
     expect(code).toBe(0);
-    expect(JSON.stringify(said)).toContain(`UDP port ${tunnelDefaults.port} is taken by`);
-    expect(JSON.stringify(said)).toContain(`(pid ${process.pid})`);
+    expect(JSON.stringify(report)).toContain(`UDP port ${tunnelDefaults.port} is taken by`);
+    expect(JSON.stringify(report)).toContain(`(pid ${process.pid})`);
   });
 });

@@ -23,7 +23,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   const self = { namespace: "muster", name: "entrance" };
   const ended = new AbortController();
   const ingressControllers: (() => Promise<void>)[] = [];
-  const said: string[] = [];
+  const logged: string[] = [];
   let served = nothingServed;
   let onProof: (() => unknown) | undefined;
   let node: MemoryNode;
@@ -83,7 +83,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     };
     const all = { ...pebble.values, mail: "ann@example.org", ...values };
     const done = manageCertificates(
-      { client: own, self, values: all, signal: life.signal, log: (line) => said.push(line) },
+      { client: own, self, values: all, signal: life.signal, log: (line) => logged.push(line) },
       { wanted: () => hosts, challengePort: defined(proxy.port, "the port") },
     );
     const kill = (): Promise<void> => (life.abort(), done);
@@ -95,13 +95,13 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     pebble.tellDns("add-a", { host, addresses: [address] });
   const pemOf = (host: string) => served.pairs.get(host)?.pem;
   const isServed = (host: string) =>
-    waitFor(`${host} is served`, () => pemOf(host) !== undefined || notYet(said.slice(-12).join("\n")));
+    waitFor(`${host} is served`, () => pemOf(host) !== undefined || notYet(logged.slice(-12).join("\n")));
   const isNoted = (host: string, words: string) =>
     waitFor(
       `${host} has the note ${words}`,
       () => served.notes.get(host)?.message.includes(words) === true,
     ).catch((error: unknown) => {
-      throw new Error(said.join("\n"), { cause: error });
+      throw new Error(logged.join("\n"), { cause: error });
     });
   async function stored(kind: Kind, host: string): Promise<Record<string, unknown>> {
     const { bytes } = defined(await client.stores.get(self, keyOf(kind, host)), host);
@@ -202,7 +202,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     ingressController(["split.test", "next.test"]);
     await isServed("next.test");
     expect(cost()).toEqual([2, 1]);
-    expect(said.join()).not.toContain("stranger");
+    expect(logged.join()).not.toContain("stranger");
   });
 
   test("a wildcard is validated by the hook's record at the CNAME target, and the record is removed", async () => {

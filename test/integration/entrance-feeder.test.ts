@@ -41,7 +41,7 @@ async function rigOf(nodes: number) {
     const manifest = { name: "web", namespace, image: "web", replicas: 0, programs: { entrance: ingress } };
     expect((await node.muster("apply -f -", JSON.stringify(manifest))).code).toBe(0);
   }
-  const leadOf = async (host: string) =>
+  const redirectOf = async (host: string) =>
     (await visitAt(https, host).catch(() => undefined))?.headers.location;
   const status = () =>
     new Promise<unknown>((resolve) => {
@@ -55,16 +55,19 @@ async function rigOf(nodes: number) {
       });
     });
 
-  return { http, https, node, proxy, client, start, declare, leadOf, status };
+  return { http, https, node, proxy, client, start, declare, leadOf: redirectOf, status };
 }
 
 test.skipIf(!hasHaproxy)("a host stays with its namespace across a controller restart", async () => {
-  const { http, node, proxy, client, start, declare, leadOf, status } = await rigOf(1);
+  const { http, node, proxy, client, start, declare, leadOf: redirectOf, status } = await rigOf(1);
   proxy.start();
   let stop = start();
   try {
     await declare("zoo", "x.test");
-    await waitFor("x.test is routed to zoo", async () => (await leadOf("x.test")) === "https://zoo.test/");
+    await waitFor(
+      "x.test is routed to zoo",
+      async () => (await redirectOf("x.test")) === "https://zoo.test/",
+    );
     await waitFor(
       "the owners are stored",
       async () => (await client.stores.get(self, "owners")) !== undefined,
@@ -74,11 +77,11 @@ test.skipIf(!hasHaproxy)("a host stays with its namespace across a controller re
 
     await stop();
     await declare("ant", "x.test", "y.test");
-    expect(await leadOf("x.test")).toBe("https://zoo.test/");
+    expect(await redirectOf("x.test")).toBe("https://zoo.test/");
     stop = start();
     await waitFor("the routes change", async () => {
-      expect(await leadOf("x.test")).toBe("https://zoo.test/");
-      return (await leadOf("y.test")) === "https://ant.test/";
+      expect(await redirectOf("x.test")).toBe("https://zoo.test/");
+      return (await redirectOf("y.test")) === "https://ant.test/";
     });
     expect(await status()).toMatchObject({
       names: expect.arrayContaining([
@@ -93,11 +96,11 @@ test.skipIf(!hasHaproxy)("a host stays with its namespace across a controller re
 });
 
 test.skipIf(!hasHaproxy)("a route change is acknowledged only after the proxy has applied it", async () => {
-  const { node, proxy, client, start, declare, leadOf, status } = await rigOf(1);
+  const { node, proxy, client, start, declare, leadOf: redirectOf, status } = await rigOf(1);
   const answers: { readonly isKnown: boolean; readonly lead: string | undefined }[] = [];
   const took = client.took.bind(client);
   client.took = async (n) => {
-    const lead = await leadOf("x.test");
+    const lead = await redirectOf("x.test");
     const answer = await took(n);
     answers.push({ isKnown: answer.isKnown, lead });
     return answer;
@@ -121,7 +124,7 @@ test.skipIf(!hasHaproxy)("a route change is acknowledged only after the proxy ha
 test.skipIf(!hasHaproxy)(
   "a replica that starts while the store has no quorum serves its certificates",
   async () => {
-    const { https, node, proxy, client, start, declare, leadOf } = await rigOf(3);
+    const { https, node, proxy, client, start, declare, leadOf: redirectOf } = await rigOf(3);
     const own = { host: "x.test", pem: selfSigned("kept"), notBeforeMs: 0, notAfterMs: 1 };
     await client.stores.put(self, keyOf("own", own.host), JSON.stringify(own), { secret: true });
     // The second write lets every member learn that the first is committed.
@@ -150,7 +153,7 @@ test.skipIf(!hasHaproxy)(
     const stop = start();
     try {
       await waitFor("a certificate is served", async () => (await subject()) !== undefined);
-      expect([await subject(), await leadOf("x.test")]).toEqual(["kept", "https://zoo.test/"]);
+      expect([await subject(), await redirectOf("x.test")]).toEqual(["kept", "https://zoo.test/"]);
     } finally {
       await stop();
       await Promise.all([proxy.close(), node.close()]);
@@ -197,13 +200,13 @@ test.skipIf(!hasHaproxy)(
 test.skipIf(!hasHaproxy)(
   "a released name goes to the next claimant, and a deployment with api does not share its paths",
   async () => {
-    const { node, proxy, client, start, declare, leadOf } = await rigOf(1);
+    const { node, proxy, client, start, declare, leadOf: redirectOf } = await rigOf(1);
     proxy.start();
     const stop = start();
-    const leadsTo = (target: string) =>
+    const waitForRedirect = (target: string) =>
       waitFor(
         `x.test redirects to ${target}`,
-        async () => (await leadOf("x.test")) === `https://${target}.test/`,
+        async () => (await redirectOf("x.test")) === `https://${target}.test/`,
       );
     const apply = async (name: string, ingress: readonly object[], more: object = {}) => {
       const manifest = {
@@ -229,15 +232,15 @@ test.skipIf(!hasHaproxy)(
         return Buffer.from(stored?.bytes ?? []).includes("unnamedSinceMs");
       });
       expect((await node.muster("entrance release x.test")).code).toBe(0);
-      await leadsTo("ant");
+      await waitForRedirect("ant");
 
       await apply("wide", [{ host: "*.test", redirectTo: "https://wide.example" }]);
       await apply("ui", [{ host: "x.test", path: "/ui", redirectTo: "ui.test" }], { api: "self" });
       await waitFor("the wildcard and the path are served", async () => {
-        const leads = [await leadOf("y.test"), await leadOf("x.test/ui")];
+        const leads = [await redirectOf("y.test"), await redirectOf("x.test/ui")];
         return leads.join() === "https://wide.example/,https://ui.test/ui";
       });
-      expect(await leadOf("x.test")).toBeUndefined();
+      expect(await redirectOf("x.test")).toBeUndefined();
     } finally {
       await stop();
       await Promise.all([proxy.close(), node.close()]);

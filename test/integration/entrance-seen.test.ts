@@ -20,7 +20,7 @@ import { firstState } from "../../src/addons/ui/terminal/state.ts";
 import { step } from "../../src/addons/ui/terminal/step.ts";
 import { FleetWatcher } from "../../src/addons/ui/terminal/watching.ts";
 import { userAt } from "../callers.ts";
-import { patienceMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/patience.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 
@@ -299,7 +299,7 @@ test.each([
   const { port } = server.address() as AddressInfo;
   const ingressControllers = new IngressControllers(
     { forward: () => connectTcp(["127.0.0.1"], port) },
-    answer === "" ? 50 : patienceMs,
+    answer === "" ? 50 : longTimeoutMs,
   );
   const readings = await ingressControllers.read(
     [{ replica: 0, promise: "p", nodeName: "n1", phase: "running" }],

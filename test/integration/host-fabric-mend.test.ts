@@ -114,11 +114,11 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("host fabric 
         : true,
     );
     for (const talk of talks) expect(await talk("after")).toBe("after");
-    await parties.tell(a.networkNamespace, 80, "a");
-    expect(await parties.ask(undefined, "tcp", "127.0.0.1", 18080)).toBe("a 169.254.1.1");
-    expect(await parties.ask(b.networkNamespace, "udp", a.ipv6, 80)).toBe(`a ${b.ipv6}`);
+    await parties.serve(a.networkNamespace, 80, "a");
+    expect(await parties.request(undefined, "tcp", "127.0.0.1", 18080)).toBe("a 169.254.1.1");
+    expect(await parties.request(b.networkNamespace, "udp", a.ipv6, 80)).toBe(`a ${b.ipv6}`);
     const c = await next.attach({ id: "c", owner: "shop/c", ipv6: addressOf(3), ports: [] });
-    expect(await parties.ask(c.networkNamespace, "tcp", a.ipv4, 80)).toBe(`a ${c.ipv4}`);
+    expect(await parties.request(c.networkNamespace, "tcp", a.ipv4, 80)).toBe(`a ${c.ipv4}`);
     for (const id of ["a", "b", "c"]) await next.detach(id);
     await next.close();
     expect(said).toEqual([]);
@@ -127,30 +127,30 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("host fabric 
 
   test("a host firewall that drops everything does not block traffic between a node's replicas", async () => {
     const [a, b] = [await attach("a", 1), await attach("b", 2)];
-    await parties.tell(a.networkNamespace, 80, "a");
+    await parties.serve(a.networkNamespace, 80, "a");
     const chains = ["input", "forward"].map(
       (hook) => `chain ${hook} { type filter hook ${hook} priority 0; policy drop; }`,
     );
     await run("nft", `table inet wall { ${chains.join("; ")}; }`);
     for (const protocol of ["tcp", "udp"] as const)
       for (const address of [a.ipv4, a.ipv6])
-        expect(await parties.ask(b.networkNamespace, protocol, address, 80)).toStartWith("a ");
+        expect(await parties.request(b.networkNamespace, protocol, address, 80)).toStartWith("a ");
   });
 
   test("external changes are repaired automatically, on the host and in the fabric", async () => {
     const { key, statePath } = rig.options;
     const [a, b] = [await attach("a", 1, [web]), await attach("b", 2)];
-    await parties.tell(a.networkNamespace, 80, "a");
+    await parties.serve(a.networkNamespace, 80, "a");
     const inFabric = (...command: readonly string[]) =>
       run("nsenter", `--net=${join(statePath, "fabric")}`, ...command);
     const works = async (): Promise<true | undefined> => {
       const answers = await Promise.all([
-        parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80),
-        parties.askBriefly(b.networkNamespace, "tcp", a.ipv6, 80),
-        parties.askBriefly(undefined, "tcp", a.ipv4, 80),
-        parties.askBriefly(undefined, "tcp", a.ipv6, 80),
-        parties.askBriefly(undefined, "tcp", "127.0.0.1", 18080),
-        parties.askBriefly(undefined, "tcp", "::1", 18080),
+        parties.requestBriefly(b.networkNamespace, "tcp", a.ipv4, 80),
+        parties.requestBriefly(b.networkNamespace, "tcp", a.ipv6, 80),
+        parties.requestBriefly(undefined, "tcp", a.ipv4, 80),
+        parties.requestBriefly(undefined, "tcp", a.ipv6, 80),
+        parties.requestBriefly(undefined, "tcp", "127.0.0.1", 18080),
+        parties.requestBriefly(undefined, "tcp", "::1", 18080),
       ]);
       return answers.every((answer) => answer?.startsWith("a ") === true) ? true : undefined;
     };

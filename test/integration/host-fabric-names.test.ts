@@ -6,7 +6,7 @@ import { decode, encode } from "dns-packet";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { answerWith } from "../contract/name-server-suite.ts";
+import { responseWith } from "../contract/name-server-suite.ts";
 import { makeFabricRig, quiet, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
@@ -24,7 +24,7 @@ if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]
         const { id = 0, questions = [] } = decode(Buffer.from(packet));
         const isForIpv4 = questions[0]?.type === "A";
         const none = encode({ type: "response", id, questions });
-        return { kind: "answer", packet: isForIpv4 ? answerWith(packet, "10.223.0.7") : none };
+        return { kind: "answer", packet: isForIpv4 ? responseWith(packet, "10.223.0.7") : none };
       });
       const attach = (index: number) =>
         fabric.attach({ id: `web-${index}`, owner: "web", ipv6: `fd12:3456::${index}`, ports: [] });

@@ -48,8 +48,8 @@ describe.if(runsHere)("host fabric reachability", () => {
       const outside = await parties.addNeighbour();
       const a = await attach("a", 1, published);
       const b = await attach("b", 2);
-      await parties.tell(a.networkNamespace, 80, "a");
-      const ask = (from: string | undefined, host: string) => parties.ask(from, protocol, host, 18080);
+      await parties.serve(a.networkNamespace, 80, "a");
+      const ask = (from: string | undefined, host: string) => parties.request(from, protocol, host, 18080);
       expect(await ask(outside, nodeV4)).toBe("a 10.99.0.2");
       expect(await ask(outside, nodeV6)).toBe("a fd99::2");
       expect(await ask(b.networkNamespace, nodeV4)).toBe(`a ${b.ipv4}`);
@@ -68,77 +68,79 @@ describe.if(runsHere)("host fabric reachability", () => {
       const one = await attach(`web-${last}`, last, [
         { container: 80, published: 18080 + last, protocol: "tcp" },
       ]);
-      await parties.tell(one.networkNamespace, 80, one.id);
+      await parties.serve(one.networkNamespace, 80, one.id);
     }
-    await parties.tell(undefined, 18090, "node");
+    await parties.serve(undefined, 18090, "node");
     for (const last of [3, 1, 2])
-      expect(await parties.ask(undefined, "tcp", "::1", 18080 + last)).toStartWith(`web-${last} fd`);
+      expect(await parties.request(undefined, "tcp", "::1", 18080 + last)).toStartWith(`web-${last} fd`);
     await rig.fabric.detach("web-1");
-    expect(await parties.ask(undefined, "tcp", "::1", 18082)).toStartWith("web-2 fd");
-    expect(await parties.ask(undefined, "tcp", "::1", 18090)).toBe("node ::1");
+    expect(await parties.request(undefined, "tcp", "::1", 18082)).toStartWith("web-2 fd");
+    expect(await parties.request(undefined, "tcp", "::1", 18090)).toBe("node ::1");
   });
 
   test("a replica's loopback is reachable only from within that replica", async () => {
     const a = await attach("a", 1);
     const b = await attach("b", 2);
-    await parties.tell(a.networkNamespace, 80, "a", "127.0.0.1");
-    await parties.tell(a.networkNamespace, 81, "a", "::1");
-    expect(await parties.ask(a.networkNamespace, "tcp", "127.0.0.1", 80)).toBe("a 127.0.0.1");
-    expect(await parties.ask(a.networkNamespace, "udp", "::1", 81)).toBe("a ::1");
-    expect(await parties.askBriefly(b.networkNamespace, "tcp", "127.0.0.1", 80)).toBeUndefined();
-    expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
+    await parties.serve(a.networkNamespace, 80, "a", "127.0.0.1");
+    await parties.serve(a.networkNamespace, 81, "a", "::1");
+    expect(await parties.request(a.networkNamespace, "tcp", "127.0.0.1", 80)).toBe("a 127.0.0.1");
+    expect(await parties.request(a.networkNamespace, "udp", "::1", 81)).toBe("a ::1");
+    expect(await parties.requestBriefly(b.networkNamespace, "tcp", "127.0.0.1", 80)).toBeUndefined();
+    expect(await parties.requestBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
   });
 
   test("outgoing traffic is masqueraded with the machine's address", async () => {
     const outside = await parties.addNeighbour();
     const a = await attach("a", 1);
-    await parties.tell(outside, 80, "world");
+    await parties.serve(outside, 80, "world");
     for (const protocol of protocols) {
-      expect(await parties.ask(a.networkNamespace, protocol, "10.99.0.2", 80)).toBe("world 10.99.0.1");
-      expect(await parties.ask(a.networkNamespace, protocol, "fd99::2", 80)).toBe("world fd99::1");
+      expect(await parties.request(a.networkNamespace, protocol, "10.99.0.2", 80)).toBe("world 10.99.0.1");
+      expect(await parties.request(a.networkNamespace, protocol, "fd99::2", 80)).toBe("world fd99::1");
     }
   });
 
   test("a firewall with a final reject rule lets replicas out once it allows their interfaces", async () => {
     const outside = await parties.addNeighbour();
     const a = await attach("a", 1);
-    await parties.tell(outside, 80, "world");
+    await parties.serve(outside, 80, "world");
     const request = [a.networkNamespace, "tcp", "10.99.0.2", 80] as const;
     const chain =
       "type filter hook forward priority filter; policy accept; reject with icmpx admin-prohibited;";
     await run("nft", `table inet wall { chain f { ${chain} }; }`);
-    expect(await parties.askBriefly(...request)).toBeUndefined();
+    expect(await parties.requestBriefly(...request)).toBeUndefined();
     for (const side of ["iifname", "oifname"])
       await run("nft", `insert rule inet wall f ${side} "mstr-*" accept`);
-    expect(await parties.ask(...request)).toBe("world 10.99.0.1");
+    expect(await parties.request(...request)).toBe("world 10.99.0.1");
     await run("nft", "delete table inet wall");
   });
 
   test("a replica cannot reach its node's agent or loopback-only listeners", async () => {
     await parties.addNeighbour();
     const a = await attach("a", 1);
-    await parties.tell(undefined, agentPort, "agent");
-    await parties.tell(undefined, 7500, "node");
-    await parties.tell(undefined, 7501, "private", "127.0.0.1");
-    await parties.tell(undefined, 7502, "private", "::1");
+    await parties.serve(undefined, agentPort, "agent");
+    await parties.serve(undefined, 7500, "node");
+    await parties.serve(undefined, 7501, "private", "127.0.0.1");
+    await parties.serve(undefined, 7502, "private", "::1");
     const asked = protocols.flatMap((protocol) =>
       [nodeV4, nodeV6, "169.254.1.1"].flatMap((host) =>
         [7500, agentPort, 7501, 7502].map(async (port) => {
           const request = [a.networkNamespace, protocol, host, port] as const;
-          const answer = await (port === 7500 ? parties.ask(...request) : parties.askBriefly(...request));
+          const answer = await (port === 7500
+            ? parties.request(...request)
+            : parties.requestBriefly(...request));
           return answer === undefined ? undefined : `${protocol} ${port} ${answer.split(" ")[0]}`;
         }),
       ),
     );
     const heard = (await Promise.all(asked)).filter((answer) => answer !== undefined);
     expect(heard.toSorted()).toEqual([...repeat("tcp 7500 node", 3), ...repeat("udp 7500 node", 3)]);
-    expect(await parties.ask(undefined, "tcp", "127.0.0.1", agentPort)).toBe("agent 127.0.0.1");
+    expect(await parties.request(undefined, "tcp", "127.0.0.1", agentPort)).toBe("agent 127.0.0.1");
     // A route that sends 127.0.0.0/8 to the node does not help either.
     await inside(a, "sysctl", "-qw", "net.ipv4.conf.all.route_localnet=1");
     await inside(a, "ip", "route", "del", "local", "127.0.0.0/8", "dev", "lo", "table", "local");
     await inside(a, "ip", "route", "del", "local", "127.0.0.1", "dev", "lo", "table", "local");
     await inside(a, "ip", "route", "add", "127.0.0.1/32", "via", "169.254.1.1", "dev", "eth0", "src", a.ipv4);
-    expect(await parties.askBriefly(a.networkNamespace, "tcp", "127.0.0.1", 7501)).toBeUndefined();
+    expect(await parties.requestBriefly(a.networkNamespace, "tcp", "127.0.0.1", 7501)).toBeUndefined();
   });
 
   test("a replica can reach a resolver on the node's loopback, and no other loopback port", async () => {
@@ -147,10 +149,10 @@ describe.if(runsHere)("host fabric reachability", () => {
     writeFileSync(resolverPath, "nameserver 127.0.0.1\n");
     const fabric = rig.open({ resolverPath });
     const a = await fabric.attach({ id: "a", owner: "shop/a", ipv6: addressOf(1), ports: [] });
-    await parties.tell(undefined, 53, "names", "127.0.0.1");
-    await parties.tell(undefined, 54, "other", "127.0.0.1");
+    await parties.serve(undefined, 53, "names", "127.0.0.1");
+    await parties.serve(undefined, 54, "other", "127.0.0.1");
     for (const protocol of protocols)
-      expect(await parties.ask(a.networkNamespace, protocol, "169.254.1.1", 53)).toBe("names 127.0.0.1");
+      expect(await parties.request(a.networkNamespace, protocol, "169.254.1.1", 53)).toBe("names 127.0.0.1");
     await parties.expectNoResponse(
       protocols.map((protocol) => [a.networkNamespace, protocol, "169.254.1.1", 54]),
     );
@@ -161,13 +163,13 @@ describe.if(runsHere)("host fabric reachability", () => {
     await parties.addNeighbour();
     const a = await attach("a", 1);
     const b = await attach("b", 2);
-    await parties.tell(undefined, 7500, "node");
+    await parties.serve(undefined, 7500, "node");
     await inside(a, "ip", "addr", "add", "10.99.0.77/32", "dev", "eth0");
     await inside(a, "ip", "addr", "add", `${b.ipv6}/128`, "dev", "eth0", "nodad");
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV4, 7500, { hostname: a.ipv4 })).toBe(
+    expect(await parties.request(a.networkNamespace, "udp", nodeV4, 7500, { hostname: a.ipv4 })).toBe(
       `node ${a.ipv4}`,
     );
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV6, 7500, { hostname: a.ipv6 })).toBe(
+    expect(await parties.request(a.networkNamespace, "udp", nodeV6, 7500, { hostname: a.ipv6 })).toBe(
       `node ${a.ipv6}`,
     );
     await parties.expectNoResponse([
@@ -181,25 +183,28 @@ describe.if(runsHere)("host fabric reachability", () => {
     // This endpoint keeps the table alive. Deleting the table would make the kernel drop the conntrack
     // entries anyway.
     const other = await attach("other", 3);
-    await parties.tell(outside, 18080, "world");
+    await parties.serve(outside, 18080, "world");
     const askOut = () =>
-      parties.ask(other.networkNamespace, "udp", "10.99.0.2", 18080, { hostname: other.ipv4, port: 4000 });
+      parties.request(other.networkNamespace, "udp", "10.99.0.2", 18080, {
+        hostname: other.ipv4,
+        port: 4000,
+      });
     expect(await askOut()).toBe("world 10.99.0.1");
     // A fixed source port makes all datagrams share one conntrack entry.
     const request = [outside, "udp", nodeV4, 18080, { hostname: "10.99.0.2", port: 4000 }] as const;
     // The client keeps sending, so its conntrack entry never expires.
-    const ask = () => parties.ask(...request);
+    const ask = () => parties.request(...request);
     // The flow starts before the port is published.
-    expect(await parties.askBriefly(...request)).toBeUndefined();
+    expect(await parties.requestBriefly(...request)).toBeUndefined();
     const a = await attach("a", 1, published);
-    await parties.tell(a.networkNamespace, 80, "a");
+    await parties.serve(a.networkNamespace, 80, "a");
     expect(await ask()).toBe("a 10.99.0.2");
     await rig.fabric.detach("a");
-    const program = await parties.tell(undefined, 18080, "node");
+    const program = await parties.serve(undefined, 18080, "node");
     expect(await ask()).toBe("node 10.99.0.2");
     program.stop();
     const b = await attach("b", 2, published);
-    await parties.tell(b.networkNamespace, 80, "b");
+    await parties.serve(b.networkNamespace, 80, "b");
     expect(await ask()).toBe("b 10.99.0.2");
     // The entry of an outgoing flow to the same port on another machine must stay, because it holds the NAT
     // mapping.
@@ -213,8 +218,8 @@ describe.if(runsHere)("host fabric reachability", () => {
   test("only a replica's conntrack entries are deleted, also with the method for kernels before 6.11", async () => {
     const outside = await parties.addNeighbour();
     const [a, b] = [await attach("a", 1, published), await attach("b", 2)];
-    await parties.tell(a.networkNamespace, 80, "a");
-    await parties.tell(outside, 80, "world");
+    await parties.serve(a.networkNamespace, 80, "a");
+    await parties.serve(outside, 80, "world");
     const libc = openNetworkCalls();
     const [filter, socket] = [new PacketFilter(libc), new NetlinkSocket(libc, netlinkFamily.netfilter)];
     const addresses = [ipv4Bytes(a.ipv4), ipv6Bytes(a.ipv6), ipv4Bytes(b.ipv4), ipv6Bytes(b.ipv6)];
@@ -224,10 +229,10 @@ describe.if(runsHere)("host fabric reachability", () => {
       return addresses.map((address) => all.includes(address));
     };
     const connect = async (): Promise<void> => {
-      expect(await parties.ask(outside, "udp", nodeV4, 18080)).toBe("a 10.99.0.2");
-      expect(await parties.ask(outside, "udp", nodeV6, 18080)).toBe("a fd99::2");
-      expect(await parties.ask(b.networkNamespace, "udp", "10.99.0.2", 80)).toBe("world 10.99.0.1");
-      expect(await parties.ask(b.networkNamespace, "udp", "fd99::2", 80)).toBe("world fd99::1");
+      expect(await parties.request(outside, "udp", nodeV4, 18080)).toBe("a 10.99.0.2");
+      expect(await parties.request(outside, "udp", nodeV6, 18080)).toBe("a fd99::2");
+      expect(await parties.request(b.networkNamespace, "udp", "10.99.0.2", 80)).toBe("world 10.99.0.1");
+      expect(await parties.request(b.networkNamespace, "udp", "fd99::2", 80)).toBe("world fd99::1");
       expect(known()).toEqual([true, true, true, true]);
     };
     await connect();

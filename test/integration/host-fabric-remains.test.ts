@@ -23,7 +23,7 @@ const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${l
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
 
 /** Lists all leftovers in this thread's network namespace, and the mounts below `path`. */
-async function remains(path: string): Promise<readonly string[]> {
+async function leftovers(path: string): Promise<readonly string[]> {
   const [links, v4, v6, local, tables] = await Promise.all([
     run("ip", "-br", "link"),
     run("ip", "route"),
@@ -110,22 +110,22 @@ describe.if(runsHere)("host fabric cleanup", () => {
             [process.execPath, victim, JSON.stringify(options), String(step), how.part],
             { stdio: ["ignore", "pipe", "inherit"] },
           );
-          const said = await new Response(child.stdout).text();
+          const output = await new Response(child.stdout).text();
           await child.exited;
-          return { options, said, signal: child.signalCode };
+          return { options, said: output, signal: child.signalCode };
         }),
       );
       await waitFor("no nft runs", async () => (running("nft").length === 0 ? true : undefined));
-      for (const { options, said, signal } of outcomes) {
-        expect(said === "survived" || signal === "SIGKILL").toBeTrue();
-        if (said === "survived") survivors += 1;
+      for (const { options, said: output, signal } of outcomes) {
+        expect(output === "survived" || signal === "SIGKILL").toBeTrue();
+        if (output === "survived") survivors += 1;
         const { fabric, overlay } = openNetwork(options);
         for (const { id } of await fabric.list()) await fabric.detach(id);
         await overlay.leave();
         await fabric.close();
         expect(readdirSync(join(options.statePath, "endpoints"))).toEqual([]);
       }
-      expect({ deadly, left: await remains(rig.options.statePath) }).toEqual({ deadly, left: [] });
+      expect({ deadly, left: await leftovers(rig.options.statePath) }).toEqual({ deadly, left: [] });
       deadly += atOnce * how.every;
     }
     // Three endpoints take at least this many steps. Fewer would mean that some steps are not counted.
@@ -138,7 +138,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
       const { fabric, overlay } = openNetwork(rig.options);
       await Promise.all([fabric.list(), overlay.join(place), fabric.list()]);
       await fabric.close();
-      expect(await remains(rig.options.statePath)).toEqual([]);
+      expect(await leftovers(rig.options.statePath)).toEqual([]);
     }
   });
 
@@ -157,7 +157,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
     });
     await Promise.all(lanes);
     expect(await rig.fabric.list()).toEqual([]);
-    expect(await remains(rig.options.statePath)).toEqual([]);
+    expect(await leftovers(rig.options.statePath)).toEqual([]);
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
     expect(readdirSync(join(rig.options.statePath, "netns"))).toEqual([]);
     // Leaking one descriptor per endpoint would add 80 or more. Descriptors of exited children stay open
@@ -171,13 +171,13 @@ describe.if(runsHere)("host fabric cleanup", () => {
     await rig.fabric.list();
     await rig.fabric.portHolder({ port: 18080, protocol: "tcp" });
     expect(forwarding.map((path) => readFileSync(path, "utf8"))).toEqual(["0\n", "0\n"]);
-    expect(await remains(rig.options.statePath)).toEqual([]);
-    const said: unknown[] = [];
-    const log = { ...quiet, info: (...line: readonly unknown[]) => void said.push(line) };
+    expect(await leftovers(rig.options.statePath)).toEqual([]);
+    const output: unknown[] = [];
+    const log = { ...quiet, info: (...line: readonly unknown[]) => void output.push(line) };
     const fabric = new HostFabric({ clock: new SystemClock(), log }, rig.options);
     await attach("a", 1, [], fabric);
     expect(forwarding.map((path) => readFileSync(path, "utf8"))).toEqual(["1\n", "1\n"]);
-    expect(JSON.stringify(said)).toContain("ipv4/ip_forward=1 ipv6/conf/all/forwarding=1");
+    expect(JSON.stringify(output)).toContain("ipv4/ip_forward=1 ipv6/conf/all/forwarding=1");
     await fabric.detach("a");
     await fabric.close();
   });
@@ -192,7 +192,7 @@ describe.if(runsHere)("host fabric cleanup", () => {
     expect(String(refused)).toContain("install the package nftables");
     expect(await rig.fabric.list()).toEqual([]);
     await waitFor("nothing remains", async () =>
-      (await remains(rig.options.statePath)).length === 0 ? true : undefined,
+      (await leftovers(rig.options.statePath)).length === 0 ? true : undefined,
     );
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
   });
@@ -206,12 +206,12 @@ describe.if(runsHere)("host fabric cleanup", () => {
       chain("INPUT", "input", "drop"),
       chain("MORE", "forward", "accept"),
     ]);
-    const said: unknown[] = [];
-    const log = { ...quiet, warn: (...line: readonly unknown[]) => void said.push(line) };
+    const output: unknown[] = [];
+    const log = { ...quiet, warn: (...line: readonly unknown[]) => void output.push(line) };
     const fabric = new HostFabric({ clock: shortTimerClock(200), log }, rig.options);
     await attach("a", 1, [], fabric);
     await attach("b", 2, [], fabric);
-    expect(said).toEqual([
+    expect(output).toEqual([
       [
         expect.stringContaining("firewall"),
         { chains: "ip filter FORWARD", allow: "interfaces mstr-*", next: expect.any(String) },
@@ -219,8 +219,8 @@ describe.if(runsHere)("host fabric cleanup", () => {
     ]);
     // Docker sets such a policy when it starts, possibly after the agent.
     await chain("LATER", "forward", "drop");
-    await waitFor("the later chain is reported", async () => (said.length === 2 ? true : undefined));
-    expect(said[1]).toMatchObject([expect.any(String), { chains: "ip filter FORWARD, ip filter LATER" }]);
+    await waitFor("the later chain is reported", async () => (output.length === 2 ? true : undefined));
+    expect(output[1]).toMatchObject([expect.any(String), { chains: "ip filter FORWARD, ip filter LATER" }]);
     await fabric.detach("a");
     await fabric.detach("b");
     await fabric.close();
@@ -254,19 +254,19 @@ describe.if(runsHere)("host fabric cleanup", () => {
     expect(await other.portHolder({ port: 18082, protocol: "tcp", address: "10.99.0.9" })).toBeUndefined();
     const b = await attach("a", 2, [{ ...web, published: 18081 }], other);
     expect(b.ipv4).not.toBe(a.ipv4);
-    await parties.tell(a.networkNamespace, 80, "a");
-    await parties.tell(b.networkNamespace, 80, "b");
+    await parties.serve(a.networkNamespace, 80, "a");
+    await parties.serve(b.networkNamespace, 80, "b");
     for (const host of ["10.99.0.1", "fd99::1"]) {
-      expect(await parties.ask(outside, "tcp", host, 18080)).toStartWith("a ");
-      expect(await parties.ask(outside, "tcp", host, 18081)).toStartWith("b ");
+      expect(await parties.request(outside, "tcp", host, 18080)).toStartWith("a ");
+      expect(await parties.request(outside, "tcp", host, 18081)).toStartWith("b ");
       // The fleets reach each other through published ports, as neighbours do, but not directly.
-      expect(await parties.ask(b.networkNamespace, "tcp", host, 18080)).toStartWith("a ");
+      expect(await parties.request(b.networkNamespace, "tcp", host, 18080)).toStartWith("a ");
     }
-    expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
+    expect(await parties.requestBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
     await other.detach("a");
     await other.close();
-    expect(await parties.ask(outside, "tcp", "10.99.0.1", 18080)).toBe("a 10.99.0.2");
-    expect(await parties.ask(undefined, "tcp", "::1", 18080)).toStartWith("a ");
+    expect(await parties.request(outside, "tcp", "10.99.0.1", 18080)).toBe("a 10.99.0.2");
+    expect(await parties.request(undefined, "tcp", "::1", 18080)).toStartWith("a ");
     expect(await run("nft", "list", "tables")).toBe(`table inet muster-${rig.options.key}\n`);
   });
 
@@ -274,29 +274,29 @@ describe.if(runsHere)("host fabric cleanup", () => {
     await run("nft", "add table inet mine; add chain inet mine c { type filter hook forward priority 0; }");
     await run("nft", "add rule inet mine c tcp dport 1 drop; add table inet muster");
     await run("ip", "link", "add", `${interfacePrefix}mine`, "type", "veth");
-    const before = await remains(rig.options.statePath);
+    const before = await leftovers(rig.options.statePath);
     await Promise.all([1, 2, 3].map((last) => attach(`web-${last}`, last)));
     const next = rig.open();
     for (const { id } of await next.list()) await next.detach(id);
-    expect(await remains(rig.options.statePath)).toEqual(before);
+    expect(await leftovers(rig.options.statePath)).toEqual(before);
   });
 
   test("flushed tables are restored automatically, and immediately for a new endpoint", async () => {
     const fabric = new HostFabric({ clock: shortTimerClock(40), log: quiet }, rig.options);
     const a = await attach("a", 1, [web], fabric);
-    await parties.tell(a.networkNamespace, 80, "a");
+    await parties.serve(a.networkNamespace, 80, "a");
     await run("nft", "flush", "ruleset");
     await waitFor("the published port responds again", () =>
-      parties.askBriefly(undefined, "tcp", "127.0.0.1", 18080),
+      parties.requestBriefly(undefined, "tcp", "127.0.0.1", 18080),
     );
     await run("nft", "flush", "ruleset");
     await attach("b", 2, [{ ...web, published: 18081 }], fabric);
-    expect(await parties.ask(undefined, "tcp", "127.0.0.1", 18080)).toStartWith("a ");
+    expect(await parties.request(undefined, "tcp", "127.0.0.1", 18080)).toStartWith("a ");
     await run("nft", "flush", "ruleset");
     await fabric.detach("b");
     await fabric.detach("a");
     await fabric.close();
-    expect(await remains(rig.options.statePath)).toEqual([]);
+    expect(await leftovers(rig.options.statePath)).toEqual([]);
   });
 
   test("the fabric avoids an address range that the host uses, and adopts the uplink's MTU", async () => {
@@ -317,8 +317,8 @@ describe.if(runsHere)("host fabric cleanup", () => {
     writeFileSync("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     writeFileSync("/proc/sys/net/ipv6/conf/default/accept_ra", "2");
     const a = await attach("a", 1, [web]);
-    await parties.tell(a.networkNamespace, 80, "a");
-    expect(await parties.ask(undefined, "tcp", a.ipv6, 80)).toStartWith("a ");
+    await parties.serve(a.networkNamespace, 80, "a");
+    expect(await parties.request(undefined, "tcp", a.ipv6, 80)).toStartWith("a ");
     const link =
       readdirSync("/proc/sys/net/ipv6/conf").find((name) => name.startsWith(interfacePrefix)) ?? "";
     expect(readFileSync(`/proc/sys/net/ipv6/conf/${link}/accept_ra`, "utf8")).toBe("0\n");

@@ -7,7 +7,7 @@ import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/networ
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
 import { framed, unframed } from "../../src/adapters/names/packet-head.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { answerWith, machineAnswer } from "../contract/name-server-suite.ts";
+import { responseWith, hostResolverAddress } from "../contract/name-server-suite.ts";
 import { quiet, run } from "./fabric-rig.ts";
 import { freePort } from "../contract/free-port.ts";
 
@@ -59,7 +59,7 @@ export async function makeNameServerRig() {
   const name = (...resolvers: readonly string[]): void =>
     writeFileSync(file, resolvers.map((one) => `nameserver ${one}\n`).join(""));
 
-  await resolve("127.0.0.1", (packet) => answerWith(packet, machineAnswer));
+  await resolve("127.0.0.1", (packet) => responseWith(packet, hostResolverAddress));
   name("127.0.0.1");
   const holderPath = join(directory, "questions");
   let latest: HostNameServer | undefined;
@@ -83,7 +83,7 @@ export async function makeNameServerRig() {
     resolve,
     name,
     ask: async (packet: Uint8Array, isStream: boolean, patienceMs: number) => {
-      const answer = isStream ? askByStream(within, packet) : askByDatagram(within, packet);
+      const answer = isStream ? queryByTcp(within, packet) : queryByUdp(within, packet);
       // The absence of a response can only be detected by waiting.
       return Promise.race([answer, Bun.sleep(patienceMs)]).then((given) => given ?? undefined);
     },
@@ -100,7 +100,7 @@ export async function makeNameServerRig() {
 
 type Within = <T>(open: () => T) => T;
 
-async function askByDatagram(within: Within, packet: Uint8Array): Promise<Uint8Array> {
+async function queryByUdp(within: Within, packet: Uint8Array): Promise<Uint8Array> {
   const { promise, resolve } = Promise.withResolvers<Uint8Array>();
   const socket = await within(() =>
     Bun.udpSocket({
@@ -112,7 +112,7 @@ async function askByDatagram(within: Within, packet: Uint8Array): Promise<Uint8A
   return promise.finally(() => socket.close());
 }
 
-async function askByStream(within: Within, packet: Uint8Array): Promise<Uint8Array> {
+async function queryByTcp(within: Within, packet: Uint8Array): Promise<Uint8Array> {
   const { promise, resolve } = Promise.withResolvers<Uint8Array>();
   let received = new Uint8Array();
   const socket = await within(() =>

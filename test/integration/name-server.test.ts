@@ -2,9 +2,9 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { decode } from "dns-packet";
-import { addressIn, answerWith, machineAnswer, questionFor } from "../contract/name-server-suite.ts";
+import { addressIn, responseWith, hostResolverAddress, queryFor } from "../contract/name-server-suite.ts";
 import { waitFor } from "../wait-for.ts";
-import { patienceMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/patience.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig, type Resolver } from "./name-server-rig.ts";
 
@@ -22,7 +22,7 @@ if (canRun("the host's name server", networkPrograms))
     });
     afterEach(() => rig.dispose());
 
-    const ask = async (isStream = false) => rig.ask(questionFor("example.com"), isStream, patienceMs);
+    const ask = async (isStream = false) => rig.ask(queryFor("example.com"), isStream, longTimeoutMs);
     const codeOf = (answer: Uint8Array | undefined) => (answer?.[3] ?? 0) & 15;
 
     test("fails over to the next resolver, and returns to the first once it responds", async () => {
@@ -35,7 +35,7 @@ if (canRun("the host's name server", networkPrograms))
         };
       await rig.resolve(
         "127.0.0.2",
-        resolver("refuses", (packet) => answerWith(packet, "0.0.0.0", codes.refused)),
+        resolver("refuses", (packet) => responseWith(packet, "0.0.0.0", codes.refused)),
       );
       await rig.resolve(
         "127.0.0.3",
@@ -43,7 +43,7 @@ if (canRun("the host's name server", networkPrograms))
       );
       // The first address has no listener.
       rig.name("127.0.0.4", "127.0.0.2", "127.0.0.1");
-      expect(addressIn(await ask())).toBe(machineAnswer);
+      expect(addressIn(await ask())).toBe(hostResolverAddress);
       expect(asked).toEqual(["refuses"]);
       rig.name("127.0.0.3", "127.0.0.1");
       await waitFor("the change is noticed", async () => {
@@ -52,14 +52,14 @@ if (canRun("the host's name server", networkPrograms))
       });
       // The unresponsive resolver is tried last for a while.
       const before = asked.length;
-      expect(addressIn(await ask())).toBe(machineAnswer);
+      expect(addressIn(await ask())).toBe(hostResolverAddress);
       expect(asked.length).toBe(before);
     });
 
     test("returns SERVFAIL when no resolver responds, and passes on NXDOMAIN", async () => {
       rig.name("127.0.0.4");
       expect(codeOf(await ask())).toBe(codes.failed);
-      await rig.resolve("127.0.0.2", (packet) => answerWith(packet, "0.0.0.0", codes.noSuchName));
+      await rig.resolve("127.0.0.2", (packet) => responseWith(packet, "0.0.0.0", codes.noSuchName));
       rig.name("127.0.0.2", "127.0.0.1");
       await waitFor("NXDOMAIN is passed on", async () =>
         codeOf(await ask()) === codes.noSuchName ? true : undefined,
@@ -68,7 +68,7 @@ if (canRun("the host's name server", networkPrograms))
 
     test("queries IPv6-only resolvers", async () => {
       await rig.resolve("::1", (packet, isStream) =>
-        answerWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
+        responseWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
       );
       rig.name("::1");
       expect(addressIn(await ask())).toBe("192.0.2.9");
@@ -82,7 +82,7 @@ if (canRun("the host's name server", networkPrograms))
 
     test("retries a truncated response over TCP if the client uses TCP", async () => {
       await rig.resolve("127.0.0.2", (packet, isStream) =>
-        answerWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
+        responseWith(packet, isStream ? "192.0.2.8" : "192.0.2.9", isStream ? 0 : cut),
       );
       rig.name("127.0.0.2");
       const byDatagram = await ask();
@@ -93,7 +93,7 @@ if (canRun("the host's name server", networkPrograms))
 
     test("matches each of many concurrent queries to its response", async () => {
       const names = Array.from({ length: 200 }, (_, index) => `host-${index}.example.com`);
-      const answers = await Promise.all(names.map((name) => rig.ask(questionFor(name), false, patienceMs)));
+      const answers = await Promise.all(names.map((name) => rig.ask(queryFor(name), false, longTimeoutMs)));
       const answered = answers.map((answer) => decode(Buffer.from(answer ?? [])).questions?.[0]?.name);
       expect(answered).toEqual(names);
     });

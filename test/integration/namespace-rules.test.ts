@@ -11,7 +11,7 @@ import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/digest.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
-import { fleetPrefix, OverlayRig, type Asker } from "./overlay-rig.ts";
+import { fleetPrefix, OverlayRig, type Caller } from "./overlay-rig.ts";
 
 const published: readonly PortSpec[] = [{ container: 80, published: 8080, protocol: "tcp" }];
 
@@ -30,7 +30,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
   (encryption) => {
     let rig: OverlayRig;
     const endpoints = new Map<string, Endpoint>();
-    const askers = new Map<string, Asker>();
+    const callers = new Map<string, Caller>();
     const services = new Map<string, OverlayService & { readonly ipv4: string }>();
     const parties: readonly Party[] = [
       { name: "shop/web", machine: 0 },
@@ -40,7 +40,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       { name: "data/far", machine: 1, ports: published },
     ];
 
-    const tellService = async (name: string, allow: readonly string[] = []): Promise<void> => {
+    const setService = async (name: string, allow: readonly string[] = []): Promise<void> => {
       const [namespace = "", deployment = ""] = name.split("/");
       const id = deploymentIdOf(namespace, deployment);
       const { ipv6, network } = defined(endpoints.get(name), "an endpoint");
@@ -85,10 +85,10 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         if (!Array.isArray(listed)) throw new Error("no list");
         const endpoint: Endpoint = listed.find((one: Endpoint) => one.id === deployment);
         endpoints.set(name, endpoint);
-        askers.set(name, rig.asker(endpoint.networkNamespace));
+        callers.set(name, rig.caller(endpoint.networkNamespace));
         await rig.serve(endpoint.networkNamespace, 80, deployment);
       }
-      for (const { name } of parties) await tellService(name);
+      for (const { name } of parties) await setService(name);
     });
     afterAll(async () => {
       await rig?.dispose();
@@ -100,13 +100,13 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       to: string,
       protocols = ["tcp", "udp"],
     ): Promise<readonly string[]> => {
-      const asker = defined(askers.get(from), "an asker");
+      const caller = defined(callers.get(from), "an asker");
       const { ipv6, network } = defined(endpoints.get(to), "an endpoint");
       const service = defined(services.get(to), "a service");
       const answers = new Set<string>();
       for (const protocol of protocols)
         for (const address of [ipv6, network?.ipv4, service.ipv4, service.ipv6])
-          for (const answer of Object.keys(await asker.ask(`${protocol} ${address} 80 1`)))
+          for (const answer of Object.keys(await caller.request(`${protocol} ${address} 80 1`)))
             answers.add(answer.split(" ")[0] ?? "");
       return [...answers];
     };
@@ -127,7 +127,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
     test("a published port is reachable from any namespace through any machine", async () => {
       for (const from of ["shop/web", "shop/db"])
         for (const machine of rig.machines) {
-          const asked = await askers.get(from)?.ask(`tcp ${machine.ipv4} 8080 1`);
+          const asked = await callers.get(from)?.request(`tcp ${machine.ipv4} 8080 1`);
           expect(Object.keys(asked ?? {}).map((answer) => answer.split(" ")[0])).toEqual(["far"]);
         }
     });
@@ -137,10 +137,10 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         ["data/far", "ops/mon"],
         ["data/near", "ops/*"],
       ] as const) {
-        await tellService(name, [caller]);
+        await setService(name, [caller]);
         expect(await reach("ops/mon", name)).toEqual([defined(name.split("/")[1], "a name")]);
         expect(await reach("shop/web", name, ["tcp"])).toEqual(["ECONNREFUSED"]);
-        await tellService(name);
+        await setService(name);
         expect(await reach("ops/mon", name, ["tcp"])).toEqual(["ECONNREFUSED"]);
       }
     });
@@ -170,18 +170,18 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       expect(await reach("data/far", "shop/web", ["tcp"])).toEqual(["web"]);
       // A private deployment can always reach itself, and its published ports stay open.
       expect(await reach("data/near", "data/near")).toEqual(["near"]);
-      const published = await askers.get("data/near")?.ask(`tcp ${rig.machines[0]?.ipv4} 8080 1`);
+      const published = await callers.get("data/near")?.request(`tcp ${rig.machines[0]?.ipv4} 8080 1`);
       expect(Object.keys(published ?? {}).map((answer) => answer.split(" ")[0])).toEqual(["far"]);
       for (const name of ["data/far", "data/near"]) {
-        await tellService(name, ["data/near", "shop/*"]);
+        await setService(name, ["data/near", "shop/*"]);
         expect(await reach("shop/web", name)).toEqual([defined(name.split("/")[1], "a name")]);
       }
       expect(await reach("data/near", "data/far")).toEqual(["far"]);
-      await tellService("data/far");
+      await setService("data/far");
       expect(await reach("data/near", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);
       await close();
       expect(await reach("data/near", "data/far")).toEqual(["far"]);
-      await tellService("data/near");
+      await setService("data/near");
       for (const machine of rig.machines) await machine.overlayCall("setOpenNamespaces", []);
     });
 
@@ -189,10 +189,10 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       "flushing the fabric's tables fails closed, and traffic resumes after the repair",
       async () => {
         const machine = defined(rig.machines[0], "a machine");
-        const asker = defined(askers.get("shop/web"), "an asker");
+        const caller = defined(callers.get("shop/web"), "an asker");
         const addressesOf = (name: string) => [endpoints.get(name)?.ipv6, endpoints.get(name)?.network?.ipv4];
         const web = defined(endpoints.get("shop/web"), "an endpoint");
-        expect(Object.keys(await asker.ask(`open ${services.get("shop/db")?.ipv4} 80`))[0]).toStartWith(
+        expect(Object.keys(await caller.request(`open ${services.get("shop/db")?.ipv4} 80`))[0]).toStartWith(
           "db ",
         );
         // Suspend the agent so that it repairs nothing meanwhile.
@@ -210,7 +210,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         await waitFor("the gate is open", async () =>
           (await rig.in(machine.fabric, "nft", "list tables")).includes("-gate") ? true : undefined,
         );
-        expect(Object.keys(await asker.ask("again"))[0]).toStartWith("db ");
+        expect(Object.keys(await caller.request("again"))[0]).toStartWith("db ");
         expect(await reach("shop/web", "shop/db")).toEqual(["db"]);
         expect(await reach("shop/web", "data/near", ["tcp"])).toEqual(["ECONNREFUSED"]);
       },

@@ -28,16 +28,16 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
     const ports = protocols.map((protocol) => ({ container: 7500, protocol }));
     const host = await attach("host", 1, { networkMode: "host", ports });
     const other = await attach("other", 2);
-    await parties.tell(undefined, 7500, "node");
-    await parties.tell(undefined, 7501, "node");
-    await parties.tell(undefined, agentPort, "agent");
+    await parties.serve(undefined, 7500, "node");
+    await parties.serve(undefined, 7501, "node");
+    await parties.serve(undefined, agentPort, "agent");
     for (const protocol of protocols)
       for (const [address, client] of [
         [host.ipv4, host.ipv4],
         [host.ipv6, host.ipv6],
       ] as const) {
-        expect(await parties.ask(other.networkNamespace, protocol, address, 7500)).toBe(`node ${client}`);
-        expect(await parties.ask(undefined, protocol, address, 7500)).toBe(`node ${client}`);
+        expect(await parties.request(other.networkNamespace, protocol, address, 7500)).toBe(`node ${client}`);
+        expect(await parties.request(undefined, protocol, address, 7500)).toBe(`node ${client}`);
       }
     await parties.expectNoResponse(
       protocols.flatMap((protocol) =>
@@ -59,15 +59,19 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
     const published = [{ container: 80, published: 18080, protocol: "tcp" as const }];
     const inner = await attach("inner", 1, { networkMode: "internal", ports: published });
     const other = await attach("other", 2);
-    await parties.tell(inner.networkNamespace, 80, "inner");
-    await parties.tell(other.networkNamespace, 80, "other");
-    await parties.tell(outside, 80, "world");
-    await parties.tell(undefined, 7500, "node");
+    await parties.serve(inner.networkNamespace, 80, "inner");
+    await parties.serve(other.networkNamespace, 80, "other");
+    await parties.serve(outside, 80, "world");
+    await parties.serve(undefined, 7500, "node");
     for (const protocol of protocols) {
-      expect(await parties.ask(inner.networkNamespace, protocol, other.ipv4, 80)).toBe(`other ${inner.ipv4}`);
-      expect(await parties.ask(inner.networkNamespace, protocol, other.ipv6, 80)).toBe(`other ${inner.ipv6}`);
+      expect(await parties.request(inner.networkNamespace, protocol, other.ipv4, 80)).toBe(
+        `other ${inner.ipv4}`,
+      );
+      expect(await parties.request(inner.networkNamespace, protocol, other.ipv6, 80)).toBe(
+        `other ${inner.ipv6}`,
+      );
       for (const host of ["10.99.0.2", "fd99::2"])
-        expect(await parties.ask(other.networkNamespace, protocol, host, 80)).toStartWith("world");
+        expect(await parties.request(other.networkNamespace, protocol, host, 80)).toStartWith("world");
     }
     await parties.expectNoResponse(
       protocols.flatMap((protocol) => [
@@ -77,7 +81,7 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
         ),
       ]),
     );
-    expect(await parties.ask(outside, "tcp", "10.99.0.1", 18080)).toBe("inner 10.99.0.2");
-    expect(await parties.ask(undefined, "tcp", inner.ipv4, 80)).toStartWith("inner");
+    expect(await parties.request(outside, "tcp", "10.99.0.1", 18080)).toBe("inner 10.99.0.2");
+    expect(await parties.request(undefined, "tcp", inner.ipv4, 80)).toStartWith("inner");
   });
 });

@@ -64,7 +64,7 @@ export class NetworkParties {
    * Serves TCP and UDP on a port of a namespace (undefined: this one) until `stop` is called. Each response is `name` and the
    * client's address as the server sees it.
    */
-  async tell(
+  async serve(
     namespace: string | undefined,
     port: number,
     name: string,
@@ -103,18 +103,18 @@ export class NetworkParties {
   }
 
   /** Returns a server's response however long it takes, or undefined if the TCP connection fails. */
-  ask(...request: Request): Promise<string | undefined> {
+  request(...request: Request): Promise<string | undefined> {
     return this.#send(request, hangMs);
   }
 
   /** Returns a server's response, or undefined if none comes soon. Use it where none is expected, or inside `waitFor`. */
-  askBriefly(...request: Request): Promise<string | undefined> {
+  requestBriefly(...request: Request): Promise<string | undefined> {
     return this.#send(request, silenceMs);
   }
 
   /** Sends all requests at the same time, and fails the test if one of them gets a response. */
   async expectNoResponse(requests: readonly Request[]): Promise<void> {
-    const responses = await Promise.all(requests.map((request) => this.askBriefly(...request)));
+    const responses = await Promise.all(requests.map((request) => this.requestBriefly(...request)));
     expect(requests.filter((_, index) => responses[index] !== undefined)).toEqual([]);
   }
 

@@ -98,7 +98,7 @@ for (const program of ociPrograms()) {
       ["-500", "0"],
       ["300", "300"],
     ] as const)
-      test.if(!isSandbox && (own !== "-500" || canGuard()))(
+      test.if(!isSandbox && (own !== "-500" || canLowerOomScore()))(
         `an agent with oom_score_adj ${own} starts containers with ${inside}`,
         async () => {
           const path = "/proc/self/oom_score_adj";
@@ -526,9 +526,9 @@ for (const program of ociPrograms()) {
           expect(session.message).toContain("crun");
           return;
         }
-        expect(await saidBy(session)).toEqual({ exitCode: 0, text: "0\n" });
+        expect(await resultOf(session)).toEqual({ exitCode: 0, text: "0\n" });
         const other = await runtime.exec("three", { args: ["cat", "/dev/shm/word"], env: [] });
-        expect(await saidBy(other)).toEqual({ exitCode: 0, text: "hello\n" });
+        expect(await resultOf(other)).toEqual({ exitCode: 0, text: "hello\n" });
       });
 
       test("supports exec with the default runtime", async () => {
@@ -637,7 +637,7 @@ for (const program of ociPrograms()) {
 }
 
 /** Returns whether this process may lower its own oom_score_adj. */
-function canGuard(): boolean {
+function canLowerOomScore(): boolean {
   const path = "/proc/self/oom_score_adj";
   const before = readFileSync(path, "utf8");
   try {
@@ -650,7 +650,7 @@ function canGuard(): boolean {
   }
 }
 
-async function saidBy(session: ExecSession): Promise<{ readonly exitCode: number; readonly text: string }> {
+async function resultOf(session: ExecSession): Promise<{ readonly exitCode: number; readonly text: string }> {
   const decoder = new TextDecoder();
   let text = "";
   for await (const { data } of session.output) text += decoder.decode(data, { stream: true });

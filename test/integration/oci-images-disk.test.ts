@@ -27,7 +27,7 @@ const noise = (bytes: number): Buffer => {
 };
 
 /** Asserts that every listed layer exists and that nothing is left in staging. */
-async function expectWhole({ root, store }: OciStoreHarness): Promise<void> {
+async function expectConsistent({ root, store }: OciStoreHarness): Promise<void> {
   for (const { layers } of await store.list())
     for (const layer of layers) expect(existsSync(layer)).toBe(true);
   expect(await readdir(join(root, "staging"))).toEqual([]);
@@ -86,11 +86,11 @@ describe.skipIf(isSkipped)("a full disk", () => {
     expect(error.message).toMatch(
       /is \d+ % full and at least \d MB more are needed; images may fill it to 50 %/,
     );
-    expect(servers.at(-1)?.asked).toHaveLength(1);
+    expect(servers.at(-1)?.requests).toHaveLength(1);
     expect(await harness.store.find(kept.reference)).toEqual(kept);
     await rm(filler());
     expect((await harness.store.ensure(reference, { signal })).layers).toHaveLength(1);
-    await expectWhole(harness);
+    await expectConsistent(harness);
   });
 
   test("unused images are evicted oldest first, and only as many as needed", async () => {
@@ -102,7 +102,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await harness.store.ensure(references.at(-1) ?? "", { signal });
     expect(await harness.store.find(oldest)).toBeUndefined();
     for (const reference of [used, ...others]) expect(await harness.store.find(reference)).toBeDefined();
-    await expectWhole(harness);
+    await expectConsistent(harness);
   });
 
   test("a disk that fills during a download keeps no partial layer, and the pull succeeds once space is freed", async () => {
@@ -114,7 +114,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     });
     await expectFull(reference);
     expect(await harness.store.list()).toMatchObject([{ reference: kept.reference }]);
-    await expectWhole(harness);
+    await expectConsistent(harness);
     isFilling = false;
     await rm(filler());
     expect((await harness.store.ensure(reference, { signal })).layers).toHaveLength(1);
@@ -124,7 +124,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
     await open({ diskHighPercent: 100, diskLowPercent: 100 });
     const reference = serve(serveImage([[{ path: "zeros", data: Buffer.alloc(30 * megabyte) }]]));
     await expectFull(reference);
-    await expectWhole(harness);
+    await expectConsistent(harness);
     expect(await readdir(join(harness.root, "layers"))).toEqual([]);
     const small = serve(imageOf(megabyte));
     expect((await harness.store.ensure(small, { signal })).layers).toHaveLength(1);
@@ -138,7 +138,7 @@ describe.skipIf(isSkipped)("a full disk", () => {
       await writeFile(path, Bun.gzipSync(new Uint8Array(30 * megabyte)));
       const error: unknown = await harness.store.load(path, { signal }).catch((reason: unknown) => reason);
       expect(error).toMatchObject({ info: { code: "disk-full" } });
-      await expectWhole(harness);
+      await expectConsistent(harness);
     } finally {
       await rm(elsewhere, { recursive: true });
     }
@@ -186,9 +186,9 @@ describe.skipIf(isSkipped)("an agent killed during a pull", () => {
         const script = join(import.meta.dir, "pull-child.ts");
         const child = Bun.spawn([process.execPath, script, root, reference], { stdout: "pipe" });
         // Over nine rounds, the kill follows each request of a pull, and the end of the pull.
-        const asked = server.asked.length + 1 + ((round * 7) % 9);
+        const asked = server.requests.length + 1 + ((round * 7) % 9);
         const reached = Promise.withResolvers<void>();
-        onRequest = () => void (server.asked.length >= asked && reached.resolve());
+        onRequest = () => void (server.requests.length >= asked && reached.resolve());
         await Promise.race([reached.promise, child.exited]);
         // The fault strikes at a random moment after that request, except in the first round.
         if (round > 0) await Bun.sleep(rng.int(20));
@@ -196,7 +196,7 @@ describe.skipIf(isSkipped)("an agent killed during a pull", () => {
         await child.exited;
         const store = harness.reopen();
         if ((await store.find(reference)) !== undefined) pulled += 1;
-        await expectWhole({ ...harness, store });
+        await expectConsistent({ ...harness, store });
         const blobs = join(root, "blobs/sha256");
         for (const name of await readdir(blobs))
           expect(Bun.CryptoHasher.hash("sha256", await Bun.file(join(blobs, name)).bytes(), "hex")).toBe(

@@ -17,7 +17,7 @@ if (missing.length > 0 && process.env["CI"] !== "true") {
       store: harness.store,
       publish: (name, config) => pushImage(buildSmallImage, registry, name, "1", config),
       missingReference: () => `${registry.host}/suite/missing:1`,
-      cutSource: () => registry.stop(),
+      disconnectRegistry: () => registry.stop(),
       reopen: async () => harness.reopen(),
       dispose: async () => {
         await registry.stop();

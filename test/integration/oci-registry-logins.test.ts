@@ -23,19 +23,22 @@ let server: ImageServer;
 let wanted: string;
 let challenge: string;
 /** The token requests received. */
-let bought: { readonly authorization: string | null; readonly form: Readonly<Record<string, string>> }[];
+let tokenRequests: {
+  readonly authorization: string | null;
+  readonly form: Readonly<Record<string, string>>;
+}[];
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), "muster-logins-"));
   process.env["PATH"] = `${directory}:${path}`;
   wanted = `Basic ${btoa("joe:pass:word")}`;
   challenge = 'Basic realm="here"';
-  bought = [];
+  tokenRequests = [];
   server = startImageServer(image, async (asked, request) => {
     const authorization = request.headers.get("authorization");
     if (asked === "/token") {
       const fields = request.method === "POST" ? new URLSearchParams(await request.text()) : [];
-      bought.push({ authorization, form: Object.fromEntries(fields) });
+      tokenRequests.push({ authorization, form: Object.fromEntries(fields) });
       return Response.json({ access_token: "bought" });
     }
     if (authorization === wanted) return honest(asked);
@@ -106,7 +109,7 @@ test.skipIf(isSkipped)(
       scope: "repository:app:pull",
       refresh_token: "identity",
     };
-    expect(bought).toEqual([
+    expect(tokenRequests).toEqual([
       { authorization: null, form },
       { authorization: null, form },
     ]);

@@ -54,9 +54,9 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     const { store } = await open({ mirrors: { "docker.io": [mirror.host] } });
     const pulled = await store.ensure("app:1", { signal });
     expect(pulled).toMatchObject({ reference: "app:1", digest: image.digest });
-    expect(mirror.asked[0]).toBe("GET /v2/library/app/manifests/1");
+    expect(mirror.requests[0]).toBe("GET /v2/library/app/manifests/1");
     expect(await store.ensure("app:1", { signal, pull: "always" })).toEqual(pulled);
-    expect(mirror.asked.at(-1)).toBe("HEAD /v2/library/app/manifests/1");
+    expect(mirror.requests.at(-1)).toBe("HEAD /v2/library/app/manifests/1");
   });
 
   test.each([
@@ -68,7 +68,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     const registry = serve(image);
     const { store } = await open({ mirrors: { [registry.host]: ["127.0.0.1:1", mirror.host] } });
     expect((await store.ensure(`${registry.host}/app:1`, { signal })).digest).toBe(image.digest);
-    expect(mirror.asked.length).toBeGreaterThan(0);
+    expect(mirror.requests.length).toBeGreaterThan(0);
   });
 
   test("a pull falls back to the registry when a mirror serves a corrupt blob", async () => {

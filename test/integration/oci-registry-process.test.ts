@@ -18,7 +18,7 @@ const isLayer = (path: string): boolean => image.layerDigests.some((digest) => p
  * Returns the registry client processes of `parent` that have `mark` in their arguments. Other tests in this
  * process start some too.
  */
-async function speakers(parent: number, mark: string): Promise<readonly number[]> {
+async function clientPids(parent: number, mark: string): Promise<readonly number[]> {
   const found: number[] = [];
   for (const name of await readdir("/proc")) {
     if (!/^\d+$/.test(name)) continue;
@@ -63,19 +63,19 @@ describe.skipIf(isSkipped)("the registry client process", () => {
 
   const pull = async (name: string): Promise<unknown> =>
     harness.store.ensure(`${server.host}/${name}:1`, { signal: new AbortController().signal });
-  const own = async (): Promise<readonly number[]> => speakers(process.pid, directory);
-  const firstSpeaker = async (among = own): Promise<number> =>
+  const own = async (): Promise<readonly number[]> => clientPids(process.pid, directory);
+  const firstClientPid = async (among = own): Promise<number> =>
     waitFor("a registry client process runs", async () => (await among())[0]);
-  const layerIsAsked = async (): Promise<unknown> =>
-    waitFor("the layer is requested", async () => (server.asked.some(isLayer) ? true : undefined));
+  const layerIsRequested = async (): Promise<unknown> =>
+    waitFor("the layer is requested", async () => (server.requests.some(isLayer) ? true : undefined));
 
   test("serves overlapping pulls, fails them when it dies, and exits after the last", async () => {
     const first = pull("first");
-    const speaker = await firstSpeaker();
-    await layerIsAsked();
+    const speaker = await firstClientPid();
+    await layerIsRequested();
     const second = pull("second");
     await waitFor("the second pull has started", async () =>
-      server.asked.some((path) => path.includes("/second/")) ? true : undefined,
+      server.requests.some((path) => path.includes("/second/")) ? true : undefined,
     );
     // A terminal sends SIGINT to the whole process group, and only the agent should act on it.
     process.kill(speaker, "SIGINT");
@@ -91,8 +91,8 @@ describe.skipIf(isSkipped)("the registry client process", () => {
 
   test("fails its pull when killed, and is restarted for the next", async () => {
     const pulling = pull("app");
-    await layerIsAsked();
-    process.kill(await firstSpeaker(), "SIGKILL");
+    await layerIsRequested();
+    process.kill(await firstClientPid(), "SIGKILL");
     const words = "the registry client process exited with SIGKILL";
     expect(await pulling.catch((error: unknown) => String(error))).toContain(words);
     expect(await readdir(join(harness.root, "staging"))).toEqual([]);
@@ -106,8 +106,8 @@ describe.skipIf(isSkipped)("the registry client process", () => {
       stdio: ["ignore", "ignore", "inherit"],
     });
     try {
-      const speaker = await firstSpeaker(async () => speakers(agent.pid, ""));
-      await layerIsAsked();
+      const speaker = await firstClientPid(async () => clientPids(agent.pid, ""));
+      await layerIsRequested();
       agent.kill("SIGKILL");
       await agent.exited;
       await waitFor("the process has exited", () => isGone(speaker));

@@ -26,17 +26,17 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
   const gate = () => join(rig.options.root, "runtime", "one", "exec.fifo");
   const pid = () => Number(readFileSync(join(rig.options.root, "containers", "one", "pid"), "utf8"));
   const program = () => readFileSync(`/proc/${pid()}/cmdline`, "utf8").split("\0")[0];
-  const runcSays = async (): Promise<unknown> => {
+  const runcStatus = async (): Promise<unknown> => {
     const state = ["runc", `--root=${join(rig.options.root, "runtime")}`, "state", "one"];
     const answer: unknown = JSON.parse(await new Response(Bun.spawn(state).stdout).text());
     return typeof answer === "object" && answer !== null && "status" in answer ? answer.status : answer;
   };
 
   test("the program starts, and runc reports it as running", async () => {
-    expect(await runcSays()).toBe("created");
+    expect(await runcStatus()).toBe("created");
     await runtime.start("one");
     await waitFor("the program starts", async () => program() === "/bin/sleep" || undefined);
-    expect(await runcSays()).toBe("running");
+    expect(await runcStatus()).toBe("running");
   });
 
   test("the next agent completes a start that was interrupted after the program began", async () => {
@@ -49,7 +49,7 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
     const next = rig.open();
     await next.start("one");
     await next.close();
-    expect(await runcSays()).toBe("running");
+    expect(await runcStatus()).toBe("running");
     expect([pid(), program()]).toEqual([before, "/bin/sleep"]);
   });
 
@@ -71,7 +71,7 @@ describe.if(runsHere)("starting through runc's exec.fifo", () => {
     for (const id of readers()) process.kill(id, "SIGKILL");
     await runtime.start("one");
     await waitFor("the program starts", async () => program() === "/bin/sleep" || undefined);
-    expect(await runcSays()).toBe("running");
+    expect(await runcStatus()).toBe("running");
   });
 
   test("removing a container before its start also stops the FIFO's reader", async () => {

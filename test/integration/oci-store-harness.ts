@@ -10,7 +10,7 @@ import {
 import { LineLogger } from "../../src/adapters/system/line-logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { SystemEntropy } from "../../src/adapters/system/system-entropy.ts";
-import { patienceMs } from "../contract/patience.ts";
+import { longTimeoutMs } from "../contract/patience.ts";
 import { helperCommand } from "./muster-command.ts";
 
 export const unpackCommand = helperCommand("internal-unpack", join(import.meta.dir, "unpack-child.ts"));
@@ -45,7 +45,7 @@ export async function openOciStore(options: Partial<OciImageStoreOptions> = {}):
         registryCommand,
         backoffBaseMs: 10,
         // The timeout must not end a transfer that the test expects to be cancelled.
-        stallTimeoutMs: patienceMs,
+        stallTimeoutMs: longTimeoutMs,
         ...options,
       },
     );

@@ -27,9 +27,9 @@ export const serviceOf = (replicas: readonly OverlayReplica[]): OverlayService =
   ports: published,
 });
 
-export interface Asker {
+export interface Caller {
   /** Sends a command line to `service-caller.ts`. Returns each distinct response with its count. */
-  ask(line: string): Promise<Readonly<Record<string, number>>>;
+  request(line: string): Promise<Readonly<Record<string, number>>>;
 }
 
 interface Program {
@@ -85,9 +85,9 @@ export class OverlayMachine {
   }
 
   async view(): Promise<OverlayView> {
-    const { child, tell } = (this.#agent ??= this.#start());
+    const { child, tell: send } = (this.#agent ??= this.#start());
     void child;
-    return JSON.parse(await tell(JSON.stringify({ on: "overlay", call: "view", with: [] })));
+    return JSON.parse(await send(JSON.stringify({ on: "overlay", call: "view", with: [] })));
   }
 
   async attach(replica: number, ports: readonly PortSpec[] = published): Promise<Endpoint> {
@@ -132,11 +132,11 @@ export class OverlayRig {
 
   static async make(encryption: "auto" | "on" = "auto"): Promise<OverlayRig> {
     const rig = new OverlayRig();
-    const ground = await rig.#add("sw");
+    const switchNamespace = await rig.#add("sw");
     await run(
       "ip",
       "-n",
-      ground,
+      switchNamespace,
       "link",
       "add",
       "br0",
@@ -147,14 +147,14 @@ export class OverlayRig {
       "mcast_snooping",
       "0",
     );
-    await run("ip", "-n", ground, "link", "set", "br0", "up");
+    await run("ip", "-n", switchNamespace, "link", "set", "br0", "up");
     for (const number of [1, 2, 3]) {
-      const namespace = await rig.#addHost(ground, `h${number}`, number);
+      const namespace = await rig.#addHost(switchNamespace, `h${number}`, number);
       const start = ({ key, statePath }: OverlayMachine): Program =>
         rig.#program(`/run/netns/${namespace}`, "overlay-machine.ts", key, statePath, encryption);
       rig.machines.push(new OverlayMachine(number, { namespace, directory: rig.#directory, start }));
     }
-    rig.outside = await rig.#addHost(ground, "c", 100);
+    rig.outside = await rig.#addHost(switchNamespace, "c", 100);
     return rig;
   }
 
@@ -189,10 +189,10 @@ export class OverlayRig {
     reader.releaseLock();
   }
 
-  asker(namespace: string): Asker {
+  caller(namespace: string): Caller {
     const path = namespace.startsWith("/") ? namespace : `/run/netns/${namespace}`;
     const program = this.#program(path, "service-caller.ts");
-    return { ask: async (line) => JSON.parse(await program.tell(line)) };
+    return { request: async (line) => JSON.parse(await program.tell(line)) };
   }
 
   async dispose(): Promise<void> {
@@ -214,16 +214,16 @@ export class OverlayRig {
     return namespace;
   }
 
-  async #addHost(ground: string, name: string, number: number): Promise<string> {
+  async #addHost(switchNamespace: string, name: string, number: number): Promise<string> {
     const namespace = await this.#add(name);
     for (const line of [
-      `link add eth0 type veth peer name p${number} netns ${ground}`,
+      `link add eth0 type veth peer name p${number} netns ${switchNamespace}`,
       `addr add 10.77.0.${number}/24 dev eth0`,
       `addr add fd77::${number}/64 dev eth0 nodad`,
       "link set eth0 up",
     ])
       await run("ip", "-n", namespace, ...line.split(" "));
-    await run("ip", "-n", ground, "link", "set", `p${number}`, "master", "br0", "up");
+    await run("ip", "-n", switchNamespace, "link", "set", `p${number}`, "master", "br0", "up");
     return namespace;
   }
 
@@ -233,7 +233,7 @@ export class OverlayRig {
       stdio: ["pipe", "pipe", "inherit"],
     });
     let rest = "";
-    const tell = async (line: string): Promise<string> => {
+    const send = async (line: string): Promise<string> => {
       child.stdin.write(`${line}\n`);
       await child.stdin.flush();
       const reader = child.stdout.getReader();
@@ -251,7 +251,7 @@ export class OverlayRig {
       rest = rest.slice(end + 1);
       return answer;
     };
-    const program = { child, tell };
+    const program = { child, tell: send };
     this.#programs.push(program);
     return program;
   }

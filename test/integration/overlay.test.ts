@@ -8,7 +8,7 @@ import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
-import { deployment, fleetPrefix, OverlayRig, serviceOf, type Asker } from "./overlay-rig.ts";
+import { deployment, fleetPrefix, OverlayRig, serviceOf, type Caller } from "./overlay-rig.ts";
 
 /** The kernel picks a replica at random. This many requests miss one of six less than once in ten million tries. */
 const times = 100;
@@ -51,11 +51,11 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
   });
 
   /** One client process per namespace. */
-  const programs = new Map<string, Asker>();
-  const askers = async (line: string, from: string): Promise<readonly string[]> => {
-    const program = programs.get(from) ?? rig.asker(from);
+  const programs = new Map<string, Caller>();
+  const responders = async (line: string, from: string): Promise<readonly string[]> => {
+    const program = programs.get(from) ?? rig.caller(from);
     programs.set(from, program);
-    const answers = Object.keys(await program.ask(line));
+    const answers = Object.keys(await program.request(line));
     return answers.map((answer) => answer.split(" ")[0] ?? "").toSorted();
   };
   const all = ["r0", "r1", "r2", "r3", "r4", "r5"];
@@ -63,12 +63,12 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
   for (const protocol of ["tcp", "udp"])
     test(`a replica reaches remote replicas, services and published ports over ${protocol}`, async () => {
       const [from, third] = [defined(endpoints[0], "a replica"), defined(endpoints[2], "a replica")];
-      expect(await askers(`${protocol} ${third.ipv4} 80 1`, from.networkNamespace)).toEqual(["r2"]);
-      expect(await askers(`${protocol} ${third.ipv6} 80 1`, from.networkNamespace)).toEqual(["r2"]);
+      expect(await responders(`${protocol} ${third.ipv4} 80 1`, from.networkNamespace)).toEqual(["r2"]);
+      expect(await responders(`${protocol} ${third.ipv6} 80 1`, from.networkNamespace)).toEqual(["r2"]);
       for (const address of [services[0], service6])
-        expect(await askers(`${protocol} ${address} 80 ${times}`, from.networkNamespace)).toEqual(all);
+        expect(await responders(`${protocol} ${address} 80 ${times}`, from.networkNamespace)).toEqual(all);
       for (const address of ["10.77.0.1", "10.77.0.3", "fd77::1", "fd77::3"])
-        expect(await askers(`${protocol} ${address} 8080 ${times}`, from.networkNamespace)).toEqual(all);
+        expect(await responders(`${protocol} ${address} 8080 ${times}`, from.networkNamespace)).toEqual(all);
     });
 
   test("one UDP source port gets responses from the service address and every published address", async () => {
@@ -76,13 +76,15 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     const places = [`${services[0]} 80`, "10.77.0.1 8080", "10.77.0.2 8080", "10.77.0.3 8080"];
     for (let port = 40_000; port < 40_020; port += 1)
       for (const place of places)
-        expect(all).toEqual(expect.arrayContaining([...(await askers(`udp-from ${port} ${place}`, from))]));
+        expect(all).toEqual(
+          expect.arrayContaining([...(await responders(`udp-from ${port} ${place}`, from))]),
+        );
   });
 
   test("every machine forwards external traffic to all replicas and preserves the client's address", async () => {
-    const outside = rig.asker(rig.outside);
+    const outside = rig.caller(rig.outside);
     for (const address of ["10.77.0.1", "fd77::2"]) {
-      const answers = Object.keys(await outside.ask(`tcp ${address} 8080 ${times}`)).toSorted();
+      const answers = Object.keys(await outside.request(`tcp ${address} 8080 ${times}`)).toSorted();
       expect(answers).toEqual(
         all.map((name) => `${name} ${address.startsWith("f") ? "fd77::100" : "10.77.0.100"}`),
       );
@@ -98,7 +100,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       `${services[0]} 80`,
       `${service6} 80`,
     ])
-      expect({ line, answers: await askers(`tcp ${line} ${times}`, namespace) }).toEqual({
+      expect({ line, answers: await responders(`tcp ${line} ${times}`, namespace) }).toEqual({
         line,
         answers: all,
       });
@@ -108,10 +110,10 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     const [machine, from] = [defined(rig.machines[0], "a machine"), defined(endpoints[1], "a replica")];
     const own = await machine.attach(9, [{ container: 80, published: anyPort, protocol: "tcp" }]);
     await rig.serve(own.networkNamespace, 80, "own");
-    const asker = rig.asker(from.networkNamespace);
+    const asker = rig.caller(from.networkNamespace);
     const chosen = own.chosenPorts[0]?.published;
-    expect(await asker.ask(`tcp 10.77.0.1 ${chosen} 1`)).toEqual({ [`own ${from.ipv4}`]: 1 });
-    expect(Object.keys(await asker.ask(`tcp 10.77.0.1 8080 ${times}`))).toContain(`r4 ${from.ipv4}`);
+    expect(await asker.request(`tcp 10.77.0.1 ${chosen} 1`)).toEqual({ [`own ${from.ipv4}`]: 1 });
+    expect(Object.keys(await asker.request(`tcp 10.77.0.1 8080 ${times}`))).toContain(`r4 ${from.ipv4}`);
     await machine.fabricCall("detach", "web-9");
   });
 
@@ -122,13 +124,13 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       await rig.in(rig.outside, "ip", "address", "add", `${host}/32`, "dev", "eth0");
     await rig.serve(`/run/netns/${rig.outside}`, 81, "company");
     await rig.in(machine.namespace, "ip", "route", "add", "10.208.0.0/16", "dev", "eth0");
-    expect(await askers("tcp 10.208.9.9 81 1", from.networkNamespace)).toEqual(["company"]);
+    expect(await responders("tcp 10.208.9.9 81 1", from.networkNamespace)).toEqual(["company"]);
     await machine.overlayCall("setPeers", peers, {
       absent: ["10.208.8.0/23"],
       overlapping: ["10.208.6.0/23"],
     });
-    expect(await askers("tcp 10.208.9.9 81 1", from.networkNamespace)).toEqual(["ECONNREFUSED"]);
-    expect(await askers("tcp 10.208.6.200 81 1", machine.namespace)).toEqual(["company"]);
+    expect(await responders("tcp 10.208.9.9 81 1", from.networkNamespace)).toEqual(["ECONNREFUSED"]);
+    expect(await responders("tcp 10.208.6.200 81 1", machine.namespace)).toEqual(["company"]);
     await rig.in(machine.namespace, "ip", "route", "delete", "10.208.0.0/16");
     await machine.overlayCall("setPeers", peers);
   });
@@ -178,7 +180,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await rig.in(dead.namespace, "nft", deaf);
     await machine.overlayCall("setService", serviceOf(replicas.filter(isOfDead)));
     const asked = ["10.77.0.1", "fd77::1"].map((address) =>
-      rig.asker(rig.outside).ask(`open ${address} 8080`),
+      rig.caller(rig.outside).request(`open ${address} 8080`),
     );
     await waitFor("both are connecting", async () => {
       const said = await rig.in(rig.outside, "ss", "-Htn", "state", "syn-sent");
@@ -200,8 +202,8 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
 
   test("forwarding continues when the agent is killed, and is removed when the machine leaves", async () => {
     const machine = defined(rig.machines[0], "a machine");
-    const outside = rig.asker(rig.outside);
-    const ask = async () => Object.keys(await outside.ask(`tcp 10.77.0.1 8080 ${times}`)).toSorted();
+    const outside = rig.caller(rig.outside);
+    const ask = async () => Object.keys(await outside.request(`tcp 10.77.0.1 8080 ${times}`)).toSorted();
     const before = await ask();
     await machine.kill();
     expect(await ask()).toEqual(before);

@@ -17,12 +17,12 @@ describe.if(canRun("an agent's own addresses", networkPrograms))("an agent's own
     await run("ip", "link", "set", name, "up");
     for (const address of addresses) await run("ip", "address", "add", address, "dev", name, "nodad");
   };
-  const told = (): readonly string[] => reachableAt("[::]:7440", interfacePrefix);
+  const advertised = (): readonly string[] => reachableAt("[::]:7440", interfacePrefix);
 
   test("are the machine's addresses, except those reachable only through its own tunnel", async () => {
     await addLink(machineLink("01234567"), "10.208.2.2/32", "fd12:3456:1::1/128");
-    expect(told()).toEqual(["127.0.0.1:7440", "[::1]:7440"]);
+    expect(advertised()).toEqual(["127.0.0.1:7440", "[::1]:7440"]);
     await addLink("eth0", "10.99.0.1/24", "fd99::1/64");
-    expect(told()).toEqual(["10.99.0.1:7440", "[fd99::1]:7440"]);
+    expect(advertised()).toEqual(["10.99.0.1:7440", "[fd99::1]:7440"]);
   });
 });

@@ -64,21 +64,21 @@ export async function startPebble(proofPort: number) {
     "authority-ca": readFileSync(file("ca"), "utf8"),
     resolver: `${dns}`,
   };
-  const tellDns = (verb: string, body: object) =>
+  const configureDns = (verb: string, body: object) =>
     fetch(`http://${control}/${verb}`, { method: "POST", body: JSON.stringify(body) });
   const answers = (asked: Promise<Response>) =>
     asked.then(
       ({ ok }) => ok,
       () => false,
     );
-  await waitFor("DNS listens", () => answers(tellDns("clear-a", { host: "a.test" })));
+  await waitFor("DNS listens", () => answers(configureDns("clear-a", { host: "a.test" })));
   await waitFor("Pebble listens", () =>
     answers(fetch(values.authority, { tls: { ca: values["authority-ca"] } })),
   );
   const count = (pattern: RegExp): number => readFileSync(file("log"), "utf8").match(pattern)?.length ?? 0;
   return {
     values,
-    tellDns,
+    tellDns: configureDns,
     tlsFiles: { key: Bun.file(file("key")), cert: Bun.file(file("ca")) },
     counts: () => ({
       orders: count(/Added order /g),

@@ -3,7 +3,7 @@
  * at startup.
  */
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
-import { openSpeaker } from "./registry-speaker.ts";
+import { openRegistryClient } from "./registry-speaker.ts";
 
 const reference = parseReference(process.argv[2] ?? "");
-console.log(await openSpeaker().client.digestOf(reference, new AbortController().signal));
+console.log(await openRegistryClient().client.digestOf(reference, new AbortController().signal));

@@ -8,7 +8,7 @@ import { RegistrySession } from "../../src/adapters/images/registry/registry-ses
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { SystemEntropy } from "../../src/adapters/system/system-entropy.ts";
 
-export interface SpeakerOptions extends Partial<RegistryHttpOptions> {
+export interface RegistryClientOptions extends Partial<RegistryHttpOptions> {
   /** Docker's config.json. */
   readonly credentialsPath?: string;
   readonly chunkBytes?: number;
@@ -20,7 +20,7 @@ export interface RegistrySpeaker {
   readonly pusher: RegistryPush;
 }
 
-export function openSpeaker(options: SpeakerOptions = {}): RegistrySpeaker {
+export function openRegistryClient(options: RegistryClientOptions = {}): RegistrySpeaker {
   const ports = { clock: new SystemClock(), entropy: new SystemEntropy() };
   const certificates = new RegistryCertificates({ directory: undefined, systemBundles: [] });
   const http = new RegistryHttp(

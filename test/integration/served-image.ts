@@ -52,7 +52,7 @@ export interface ImageServer {
   /** `127.0.0.1:port` */
   readonly host: string;
   /** The requested paths, in order. */
-  readonly asked: string[];
+  readonly requests: string[];
   stop(): Promise<void>;
 }
 
@@ -61,7 +61,7 @@ export function startImageServer(
   image: ServedImage,
   answer: (path: string, request: Request) => Response | Promise<Response> | undefined = () => undefined,
 ): ImageServer {
-  const asked: string[] = [];
+  const requests: string[] = [];
   const server = Bun.serve({
     hostname: "127.0.0.1",
     port: 0,
@@ -70,11 +70,11 @@ export function startImageServer(
     error: () => new Response(null, { status: 500 }),
     fetch: (request) => {
       const path = new URL(request.url).pathname;
-      asked.push(`${request.method} ${path}`);
+      requests.push(`${request.method} ${path}`);
       return answer(path, request) ?? honest(image, path);
     },
   });
-  return { host: `127.0.0.1:${server.port}`, asked, stop: () => server.stop(true) };
+  return { host: `127.0.0.1:${server.port}`, requests, stop: () => server.stop(true) };
 }
 
 function honest(image: ServedImage, path: string): Response {

@@ -19,12 +19,12 @@ const briefMs = 1_500;
 const hangMs = 120_000;
 /** The kernel completes a handshake whatever the replica's process does. After this time it has lost the second SYN too. */
 const handshakeMs = 2_500;
-let patienceMs = hangMs;
+let timeoutMs = hangMs;
 let kept: Socket | undefined;
 
-function answerOf(listen: (answer: (text: string) => void) => void): Promise<string> {
+function responseOf(listen: (answer: (text: string) => void) => void): Promise<string> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => resolve("silence"), patienceMs);
+    const timer = setTimeout(() => resolve("silence"), timeoutMs);
     listen((text) => {
       clearTimeout(timer);
       resolve(text);
@@ -38,7 +38,7 @@ const codeOf = (error: Error): string => ("code" in error ? String(error.code) :
 const endings = new WeakMap<Socket, string>();
 
 function over(socket: Socket): Promise<string> {
-  return answerOf((answer) => {
+  return responseOf((answer) => {
     const ending = endings.get(socket);
     if (ending !== undefined) return answer(ending);
     socket.removeAllListeners();
@@ -53,7 +53,7 @@ function over(socket: Socket): Promise<string> {
 }
 
 function later(host: string, port: number): Promise<string> {
-  return answerOf((answer) => {
+  return responseOf((answer) => {
     const socket = connect({ host, port, allowHalfOpen: true });
     socket.on("data", (data) => answer(data.toString()));
     socket.on("error", (error) => answer(codeOf(error)));
@@ -62,7 +62,7 @@ function later(host: string, port: number): Promise<string> {
 }
 
 function readAll(socket: Socket): Promise<string> {
-  return answerOf((answer) => {
+  return responseOf((answer) => {
     let bytes = 0;
     socket.removeAllListeners();
     socket.on("data", (data) => (bytes += data.length));
@@ -87,7 +87,7 @@ async function byTcp(host: string, port: number): Promise<string> {
 
 async function byUdp(host: string, port: number, localPort = 0): Promise<string> {
   const socket = createSocket(host.includes(":") ? "udp6" : "udp4");
-  const answer = await answerOf((answer) => {
+  const answer = await responseOf((answer) => {
     socket.on("message", (data) => answer(data.toString()));
     socket.on("error", (error) => answer(codeOf(error)));
     // Only a connected UDP socket receives ECONNREFUSED.
@@ -97,8 +97,8 @@ async function byUdp(host: string, port: number, localPort = 0): Promise<string>
   return answer;
 }
 
-async function carryOut(line: string): Promise<Readonly<Record<string, number>>> {
-  patienceMs = line.startsWith("briefly ") ? briefMs : hangMs;
+async function runCommand(line: string): Promise<Readonly<Record<string, number>>> {
+  timeoutMs = line.startsWith("briefly ") ? briefMs : hangMs;
   const [verb = "", ...rest] = line.replace(/^briefly /, "").split(" ");
   const answers: Record<string, number> = {};
   const count = (answer: string): void => void (answers[answer] = (answers[answer] ?? 0) + 1);
@@ -118,4 +118,4 @@ async function carryOut(line: string): Promise<Readonly<Record<string, number>>>
 }
 
 for await (const line of createInterface({ input: process.stdin }))
-  process.stdout.write(`${JSON.stringify(await carryOut(line))}\n`);
+  process.stdout.write(`${JSON.stringify(await runCommand(line))}\n`);

@@ -94,18 +94,18 @@ async function openSession(token: string, path: string, request: object) {
 }
 
 /** Starts a fake agent, for tests that inspect or delay requests. It accepts the token `editor`. */
-function playAgent(
+function startFakeAgent(
   answer: (request: Request) => Response | Promise<Response>,
   websocket: Bun.WebSocketHandler<undefined> = { message: quiet },
 ): Request[] {
-  const asked: Request[] = [];
+  const requests: Request[] = [];
   const unix = join(directory, `played-${crypto.randomUUID().slice(0, 8)}.sock`);
   const server = Bun.serve({
     unix,
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     websocket,
     fetch(request, self) {
-      asked.push(new Request(request.url, { headers: request.headers }));
+      requests.push(new Request(request.url, { headers: request.headers }));
       if (request.headers.get("muster-token") !== editor)
         return Response.json({ problem: { code: "unauthorized", message: "unknown" } }, { status: 401 });
       if (request.url.endsWith("/v1/self")) return Response.json({ caller: "ci" });
@@ -114,7 +114,7 @@ function playAgent(
   });
   cleanUps.push(() => void server.stop(true));
   serve(unix);
-  return asked;
+  return requests;
 }
 
 /** Returns the value once it is positive and has stayed the same for five polls. */
@@ -156,17 +156,17 @@ test("only the API's documented headers are forwarded, in both directions", asyn
   expect(read.headers.has("muster-secret")).toBe(true);
   expect(await statusOf(editor, value, { method: "PUT", headers: { "if-match": '"999"' } })).toBe(412);
 
-  const asked = playAgent(() => new Response("", { headers: { "set-cookie": "a=b" } }));
+  const requests = startFakeAgent(() => new Response("", { headers: { "set-cookie": "a=b" } }));
   const answer = await ask(editor, "/v1/nodes", { headers: { cookie: "a=b", "muster-as": "ann" } });
   expect(answer.headers.has("set-cookie")).toBe(false);
-  const arrived = [...defined(asked.at(-1), "a request").headers.keys()];
+  const arrived = [...defined(requests.at(-1), "a request").headers.keys()];
   expect(arrived.filter((name) => /cookie|muster|authorization|forwarded/.test(name))).toEqual([
     "muster-token",
   ]);
 });
 
 test("requests without a token, over plain HTTP, or with a foreign host or origin never reach the agent", async () => {
-  const asked = playAgent(() => new Response());
+  const requests = startFakeAgent(() => new Response());
   for (const path of [
     "/v1/status",
     "/metrics",
@@ -185,18 +185,18 @@ test("requests without a token, over plain HTTP, or with a foreign host or origi
     expect(await statusOf(editor, "/session", { headers: { origin } })).toBe(403);
   const page = await ask(undefined, "/", { headers: { host: "Fleet.Example.org:8443" } });
   expect([await page.text(), Object.fromEntries(page.headers)]).toMatchObject(["<p>page", securityHeaders]);
-  expect(asked).toEqual([]);
+  expect(requests).toEqual([]);
 });
 
 test("unknown tokens from one network are rate-limited without affecting valid tokens", async () => {
-  const asked = playAgent(() => new Response());
+  const requests = startFakeAgent(() => new Response());
   const from = (address: string) => ({ headers: { "x-forwarded-for": address } });
   const statuses: number[] = [];
   for (let n = 0; n < unknownTokenLimits.refusals + 5; n++)
     for (const _twice of [1, 2])
       statuses.push(await statusOf(unknown(n), "/v1/nodes", from(`2001:db8::${n}`)));
   expect(statuses.filter((status) => status === 429).length).toBe(10);
-  expect(asked.length).toBe(unknownTokenLimits.refusals);
+  expect(requests.length).toBe(unknownTokenLimits.refusals);
   expect(await statusOf(editor, "/v1/nodes", from("2001:db8:0:1::1"))).toBe(200);
   expect(await statusOf(editor, "/v1/nodes", from("2001:db8::1"))).toBe(200);
 });
@@ -238,7 +238,7 @@ test("a rejected session gets a response with the reason", async () => {
 test("an idle stream gets keepalive lines, never inside a line, and a failure is propagated", async () => {
   const { promise, resolve } = Promise.withResolvers<ReadableStreamDefaultController<string>>();
   const headers = { "content-type": "application/x-ndjson" };
-  playAgent(
+  startFakeAgent(
     () => new Response(new ReadableStream({ start: (to) => (resolve(to), to.enqueue("{")) }), { headers }),
   );
   const { body } = await ask(editor, "/v1/deployments/shop/web/logs?follow=true");
@@ -268,7 +268,7 @@ test("uploads and session output are subject to backpressure", async () => {
     while (printed < 2 * heldPiecesMax && (printed++, socket.send(piece)) > 0);
   };
   const { promise: mayRead, resolve: read } = Promise.withResolvers<void>();
-  playAgent(async (request) => mayRead.then(async () => Response.json((await request.bytes()).length)), {
+  startFakeAgent(async (request) => mayRead.then(async () => Response.json((await request.bytes()).length)), {
     message: print,
     drain: print,
   });

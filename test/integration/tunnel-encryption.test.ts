@@ -76,7 +76,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       await tunnel.join(node.place);
       return tunnel;
     };
-    const tell = async (tunnels: readonly Tunnel[]): Promise<void> => {
+    const exchangePeers = async (tunnels: readonly Tunnel[]): Promise<void> => {
       const peers = rig.nodes.map(({ peer }, index) => {
         const key = tunnels[index]?.state().key;
         return key === undefined ? peer : { ...peer, key };
@@ -96,12 +96,12 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
      * unresponsive peers again (a peer that learns a key late does not respond at first), and report a device
      * that could not be created earlier.
      */
-    const untilAll = (what: string, tunnels: readonly Tunnel[], isSo: (tunnel: Tunnel) => boolean) =>
+    const untilAll = (what: string, tunnels: readonly Tunnel[], condition: (tunnel: Tunnel) => boolean) =>
       waitFor(what, async () => {
-        if (tunnels.every(isSo)) return true;
+        if (tunnels.every(condition)) return true;
         const keys = tunnels.map((tunnel) => tunnel.state().key).join();
         for (const tunnel of tunnels) await tunnel.repair();
-        if (tunnels.map((tunnel) => tunnel.state().key).join() !== keys) await tell(tunnels);
+        if (tunnels.map((tunnel) => tunnel.state().key).join() !== keys) await exchangePeers(tunnels);
         return undefined;
       });
     const allEncrypted = (tunnels: readonly Tunnel[]): Promise<true> =>
@@ -121,7 +121,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       })();
       for (const [index, node] of rig.nodes.entries()) {
         tunnels[index] = await upgrade(node);
-        await tell(tunnels);
+        await exchangePeers(tunnels);
         if (node !== third) expect(tunnels[0]?.state().encryption).not.toBe("wireguard");
       }
       await allEncrypted(tunnels);
@@ -147,7 +147,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     test("no packet between two machines is lost while a third joins and leaves, and their agents restart", async () => {
       rig = await makeTunnelRig(6);
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
-      await tell(tunnels);
+      await exchangePeers(tunnels);
       await allEncrypted(tunnels);
       const [first, second] = rig.nodes;
       const pair = [first, second].map(({ peer }, index) => ({
@@ -165,7 +165,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
               tunnels[index] = await upgrade(node);
             }
           }
-          await tell(tunnels);
+          await exchangePeers(tunnels);
           expect(await wireguardPeers(first)).toHaveLength(2);
         }
       });
@@ -175,14 +175,14 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     test("a device is updated with its node's current key and a peer's current address", async () => {
       rig = await makeTunnelRig(4);
       const before = await Promise.all(rig.nodes.map(upgrade));
-      await tell(before);
+      await exchangePeers(before);
       await allEncrypted(before);
       const [first, second, third] = rig.nodes;
       for (const tunnel of before) tunnel.close();
       opened = [];
       rmSync(join(directory, "key-2"));
       const after = await Promise.all(rig.nodes.map(upgrade));
-      await tell(after);
+      await exchangePeers(after);
       expect(after[1]?.state().key).not.toBe(before[1]?.state().key);
       expect(await ping(first, second.replica.ipv6)).toBe(true);
 
@@ -199,7 +199,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       // This MTU passes unencrypted packets of the size that WireGuard can carry over a 1,500-byte link.
       await ip(rig.kernel, "link set p2 mtu 1450");
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
-      await tell(tunnels);
+      await exchangePeers(tunnels);
       // WireGuard pads to a multiple of 16 bytes.
       await untilAll("the tunnel's packets fit", tunnels, (tunnel) => {
         const { encryption, mtuBytes } = tunnel.state();
@@ -210,7 +210,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     test("a blocked WireGuard port is reported", async () => {
       rig = await makeTunnelRig(4);
       const tunnels = await Promise.all(rig.nodes.map(upgrade));
-      await tell(tunnels);
+      await exchangePeers(tunnels);
       await allEncrypted(tunnels);
       const [first, second] = rig.nodes;
       const port = parseAdvertisedKey(tunnels[1]?.state().key ?? "")?.port;
@@ -231,14 +231,14 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
       rig = await makeTunnelRig(4);
       const start = () => Promise.all(rig.nodes.map(upgrade));
       const before = await start();
-      await tell(before);
+      await exchangePeers(before);
       await allEncrypted(before);
       for (const tunnel of before) expect(tunnel.state()).toMatchObject({ mtuBytes: 1_370, problems: [] });
       const keys = before.map((tunnel) => tunnel.state().key);
       for (const tunnel of before) tunnel.close();
       opened = [];
       const after = await start();
-      await tell(after);
+      await exchangePeers(after);
       expect(after.map((tunnel) => tunnel.state().key)).toEqual(keys);
       expect(after.map((tunnel) => tunnel.state().encryption)).toEqual([
         "wireguard",

@@ -25,8 +25,8 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
     tunnel.settled();
   };
   /** Returns the tunnel's complete kernel state as text. */
-  const remains = async ({ fabric, machine }: RigNode): Promise<string> => {
-    const looks = [
+  const kernelState = async ({ fabric, machine }: RigNode): Promise<string> => {
+    const commands = [
       "ip -o -d link show type vxlan",
       "ip addr show",
       "ip route show table all",
@@ -37,12 +37,12 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
       "bridge fdb show",
       "nft list ruleset",
     ];
-    const said = await Promise.all([
-      ...looks.map((look) => inside(fabric, ...look.split(" "))),
+    const outputs = await Promise.all([
+      ...commands.map((look) => inside(fabric, ...look.split(" "))),
       inside(machine, "nft", "list", "ruleset"),
     ]);
     // Strip what varies: the index of a recreated device, and the expiry times of entries.
-    return said
+    return outputs
       .join("\n")
       .replace(/^\d+: |@if\d+/gm, "")
       .replace(/\bexpires \S+/g, "");
@@ -53,9 +53,9 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
     await own.tunnel.remove();
     const clean = rig.reopen(own);
     await setUp(clean, own, [second]);
-    const expected = await remains(own);
+    const expected = await kernelState(own);
     await clean.remove();
-    const before = await remains(own);
+    const before = await kernelState(own);
 
     // The setup makes about eighty changes. The seed chooses the changes before which the agent dies.
     const stride = 10;
@@ -71,10 +71,10 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
       );
       const next = rig.reopen(own);
       await setUp(next, own, [second]);
-      expect([steps, await remains(own)]).toEqual([steps, expected]);
+      expect([steps, await kernelState(own)]).toEqual([steps, expected]);
       expect(await next.repair()).toEqual([]);
       await next.remove();
-      expect([steps, await remains(own)]).toEqual([steps, before]);
+      expect([steps, await kernelState(own)]).toEqual([steps, before]);
     }
     expect(steps).toBeGreaterThan(20);
   });

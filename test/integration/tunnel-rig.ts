@@ -57,16 +57,16 @@ export interface TunnelRig {
   dispose(): Promise<void>;
 }
 
-interface Life {
+interface ChangeBudget {
   left: number;
   spend(): void;
 }
 
 /** A netlink socket that fails once its simulated agent has used up its budget of changes. */
-class MortalSocket extends NetlinkSocket {
-  readonly #life: Life;
+class CrashingSocket extends NetlinkSocket {
+  readonly #life: ChangeBudget;
 
-  constructor(libc: NetworkCalls, kind: number, life: Life) {
+  constructor(libc: NetworkCalls, kind: number, life: ChangeBudget) {
     super(libc, kind);
     this.#life = life;
   }
@@ -140,7 +140,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
     const life = { left: changesMax, spend: () => (changes += 1) };
     const sideOf = (namespace: string) => ({
       runNft: (script: string) => nft(namespace, script),
-      openNetlink: (kind: number) => within(namespace, () => new MortalSocket(libc, kind, life)),
+      openNetlink: (kind: number) => within(namespace, () => new CrashingSocket(libc, kind, life)),
     });
     const tunnel = new Tunnel(
       {
@@ -159,9 +159,9 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
     return tunnel;
   };
 
-  const ground = await add("sw");
+  const switchNamespace = await add("sw");
   await ip(
-    ground,
+    switchNamespace,
     "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0",
     "link set br0 up",
   );
@@ -176,7 +176,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
       await add(`f${number}`, fabricSettings),
       await add(`r${number}`, withoutDad),
     ];
-    await wireMachine(ground, machine, number);
+    await wireMachine(switchNamespace, machine, number);
     await wireFabric(machine, fabric, place);
     await wireReplica(fabric, own, replica);
     const tunnel = openTunnel(machine, fabric);
@@ -187,7 +187,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
   const nodes = await Promise.all([makeNode(1), makeNode(2), makeNode(3)]);
   return {
     nodes,
-    kernel: ground,
+    kernel: switchNamespace,
     connect: async () => {
       await Promise.all(
         nodes.map(async ({ tunnel }) => {
@@ -216,16 +216,16 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
   };
 }
 
-async function wireMachine(ground: string, machine: string, number: number): Promise<void> {
+async function wireMachine(switchNamespace: string, machine: string, number: number): Promise<void> {
   await ip(
     machine,
     "link set lo up",
-    `link add eth0 type veth peer name p${number} netns ${ground}`,
+    `link add eth0 type veth peer name p${number} netns ${switchNamespace}`,
     `addr add 10.77.0.${number}/24 dev eth0`,
     `addr add fd77::${number}/64 dev eth0 nodad`,
     "link set eth0 up",
   );
-  await ip(ground, `link set p${number} master br0 up`);
+  await ip(switchNamespace, `link set p${number} master br0 up`);
 }
 
 /**

@@ -18,7 +18,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
   });
 
   /** Returns the state of the path from `from` to `to`, after one round of an agent's periodic checks. */
-  const wayOf = async (from: RigNode, to: RigNode): Promise<OverlayWay | undefined> => {
+  const pathOf = async (from: RigNode, to: RigNode): Promise<OverlayWay | undefined> => {
     for (const { tunnel } of rig.nodes) await tunnel.repair();
     await from.tunnel.measure();
     return from.tunnel.state().ways.find(({ node }) => node === to.place.node);
@@ -29,7 +29,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     const [first, second, third] = rig.nodes;
     for (const to of [second, third])
       await waitFor("the path is measured", async () => {
-        const way = await wayOf(first, to);
+        const way = await pathOf(first, to);
         return way?.roundTripMs !== undefined && way.roundTripMs < 1_000;
       });
 
@@ -38,17 +38,17 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
       `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
     );
     await waitFor("the blocked direction is known", async () => {
-      const there = await wayOf(first, third);
+      const there = await pathOf(first, third);
       return there !== undefined && there.roundTripMs === undefined && there.isHeard ? there : undefined;
     });
     const back = await waitFor("the other end gets no reply either", async () => {
-      const way = await wayOf(third, first);
+      const way = await pathOf(third, first);
       return way !== undefined && way.roundTripMs === undefined ? way : undefined;
     });
     expect(back).toMatchObject({ address: "10.77.0.1", port, isHeard: false });
-    expect((await wayOf(first, second))?.roundTripMs).toBeNumber();
+    expect((await pathOf(first, second))?.roundTripMs).toBeNumber();
 
     await inside(third.machine, "nft", "delete", "table", "inet", "shut");
-    await waitFor("the peer responds again", async () => (await wayOf(first, third))?.roundTripMs);
+    await waitFor("the peer responds again", async () => (await pathOf(first, third))?.roundTripMs);
   });
 });

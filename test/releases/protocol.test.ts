@@ -29,31 +29,31 @@ function topmost(lines: readonly string[]): readonly string[] {
 }
 
 test(`every addition to version ${closed} is listed for version ${open}`, () => {
-  const advice = `Version ${closed} is closed: its machines drop these, or stumble over them.
+  const hint = `Version ${closed} is closed: its machines drop these, or stumble over them.
 Hold them back until all machines know version ${open}, list them in docs/internals/protocols/upgrades.md (which says how),
 and name them in test/releases/open-version.txt. The end of a line names a field at all its places.`;
-  expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), advice).toEqual([]);
+  expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), hint).toEqual([]);
 });
 
 test(`all of version ${closed} is still read`, () => {
-  const advice = `Machines of version ${closed} send and store these: keep them in the schemas.
+  const hint = `Machines of version ${closed} send and store these: keep them in the schemas.
 Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
   const lines = new Set(today.lines);
-  expect(topmost([...released].filter((line) => !lines.has(line))), advice).toEqual([]);
+  expect(topmost([...released].filter((line) => !lines.has(line))), hint).toEqual([]);
 });
 
 test("every schema of src/wire is covered", () => {
-  const advice =
+  const hint =
     "No known message or record has these: give each a row in `wholes` of test/releases/protocol.ts.";
-  expect(today.unreached, advice).toEqual([]);
+  expect(today.unreached, hint).toEqual([]);
 });
 
 test(`everything listed for version ${open} is new, and nodes advertise that version`, () => {
-  const advice =
+  const hint =
     "No schema has these beyond the closed version: take them out of test/releases/open-version.txt.";
   expect(
     named.filter((name) => !added.some((line) => covers(name, line))),
-    advice,
+    hint,
   ).toEqual([]);
   if (named.length > 0)
     expect(protocolVersions[1], "Raise protocolVersions in src/model/protocol.ts.").toBe(open);

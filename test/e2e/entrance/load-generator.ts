@@ -8,20 +8,20 @@ import { connect as connectH2, type ClientHttp2Session } from "node:http2";
 import { connect, type TLSSocket } from "node:tls";
 import { createRng } from "../../../src/core/rng.ts";
 import { isLong, runSeed } from "../../rounds.ts";
-import type { Way, Visits } from "./visitors.ts";
+import type { ConnectionKind, Visits } from "./visitors.ts";
 
 const [host = "", rootFile = "", streams = "", ...addresses] = process.argv.slice(2);
 const ca = await Bun.file(rootFile).text();
 const pauseMs = isLong ? 25 : 60;
-const answerWaitMs = 15_000;
+const responseTimeoutMs = 15_000;
 /**
  * The limit of requests in flight per protocol and address. A lab may have a tenth of a CPU, and would
  * otherwise never catch up.
  */
-const underWayMax = 16;
+const inFlightMax = 16;
 const rng = createRng(runSeed);
 
-const done: Record<Way, number> = { fresh: 0, kept: 0, h2: 0, socket: 0, events: 0 };
+const done: Record<ConnectionKind, number> = { fresh: 0, kept: 0, h2: 0, socket: 0, events: 0 };
 const goodbyes = { socket: 0, events: 0 };
 const failures: Visits["failures"][number][] = [];
 const versions = new Set<string>();
@@ -36,7 +36,7 @@ function secure(address: string, protocol: string): TLSSocket {
 
 function inTime<T>(work: Promise<T>): Promise<T> {
   const { promise: late, reject } = Promise.withResolvers<never>();
-  const timer = setTimeout(() => reject(new Error("no answer")), answerWaitMs);
+  const timer = setTimeout(() => reject(new Error("no answer")), responseTimeoutMs);
   return Promise.race([work, late]).finally(() => clearTimeout(timer));
 }
 
@@ -56,7 +56,7 @@ async function request(send: (method: string, body: string) => Promise<string>):
 /**
  * Sends a raw HTTP/1.1 request, because HTTP clients silently retry when a keep-alive connection is closed.
  */
-function askH1(socket: TLSSocket, method: string, body: string): Promise<string> {
+function requestH1(socket: TLSSocket, method: string, body: string): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   let text = "";
   const closed = (): void => reject(new Error("closed"));
@@ -80,7 +80,7 @@ function h1(address: string, isKept: boolean): () => Promise<void> {
       let socket = idle.shift();
       while (socket?.destroyed === true) socket = idle.shift();
       socket ??= secure(address, "http/1.1").on("error", () => {});
-      const answer = await askH1(socket, method, body);
+      const answer = await requestH1(socket, method, body);
       if (isKept) idle.push(socket);
       else socket.destroy();
       return answer;
@@ -155,7 +155,7 @@ async function eventStream(address: string): Promise<void> {
 }
 
 /** Requests do not wait for each other, so that a hanging request does not hide later failures. */
-async function repeat(way: Way, address: string, visit: () => Promise<void>): Promise<void> {
+async function repeat(way: ConnectionKind, address: string, visit: () => Promise<void>): Promise<void> {
   const isStream = way === "socket" || way === "events";
   const attempt = async (beganMs: number): Promise<void> => {
     try {
@@ -169,7 +169,7 @@ async function repeat(way: Way, address: string, visit: () => Promise<void>): Pr
   while (!over.signal.aborted) {
     const begun: Promise<unknown> = attempt(Date.now()).then(() => underWay.delete(begun));
     underWay.add(begun);
-    if (underWay.size >= (isStream ? 1 : underWayMax)) await Promise.race(underWay);
+    if (underWay.size >= (isStream ? 1 : inFlightMax)) await Promise.race(underWay);
     await Bun.sleep(way === "fresh" ? 4 * pauseMs : pauseMs);
   }
   await Promise.all(underWay);

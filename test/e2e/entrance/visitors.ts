@@ -3,15 +3,15 @@ import { join } from "node:path";
 import { addressOf, type IngressLab } from "../entrance-lab.ts";
 
 /** The connection types: one per request, HTTP/1.1 keep-alive, HTTP/2, WebSocket and event stream. */
-export type Way = "fresh" | "kept" | "h2" | "socket" | "events";
+export type ConnectionKind = "fresh" | "kept" | "h2" | "socket" | "events";
 
 export interface Visits {
   /** The number of responses, or of messages for streams. */
-  readonly done: Readonly<Record<Way, number>>;
+  readonly done: Readonly<Record<ConnectionKind, number>>;
   /** The number of streams that a replica closed when it stopped. */
   readonly goodbyes: { readonly socket: number; readonly events: number };
   readonly failures: readonly {
-    readonly way: Way;
+    readonly way: ConnectionKind;
     readonly address: string;
     readonly beganMs: number;
     readonly tookMs: number;

@@ -3,7 +3,10 @@ import { afterEach, expect, test } from "bun:test";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openSpeaker, type SpeakerOptions } from "../../../../test/integration/registry-speaker.ts";
+import {
+  openRegistryClient,
+  type RegistryClientOptions,
+} from "../../../../test/integration/registry-speaker.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { sha256 } from "../oci/digest.ts";
 import { parseReference } from "../oci/reference.ts";
@@ -31,8 +34,8 @@ function serve(answer: Answer, hostname = "127.0.0.1"): string {
   return `${hostname}:${server.port}`;
 }
 
-const askFor = (host: string, options: SpeakerOptions = {}) =>
-  openSpeaker(options).client.manifest(parseReference(`${host}/app:1`), "1", signal);
+const askFor = (host: string, options: RegistryClientOptions = {}) =>
+  openRegistryClient(options).client.manifest(parseReference(`${host}/app:1`), "1", signal);
 
 async function refusal(attempt: Promise<unknown>): Promise<ImageError> {
   const error: unknown = await attempt.catch((reason: unknown) => reason);
@@ -46,7 +49,7 @@ test.each([403, 404, 405, 500])("a tag is resolved with GET when HEAD returns %i
     asked.push(method);
     return method === "HEAD" ? new Response(null, { status }) : undefined;
   });
-  const found = await openSpeaker().client.digestOf(parseReference(`${host}/app:1`), signal);
+  const found = await openRegistryClient().client.digestOf(parseReference(`${host}/app:1`), signal);
   expect(found).toBe(digest);
   expect(asked).toEqual(["HEAD", "GET"]);
 });
@@ -158,7 +161,8 @@ test("requests to loopback bypass the HTTP proxy", async () => {
   expect(proxied).toEqual([]);
 });
 
-const http = (...plainHttpRegistries: string[]): RegistryHttp => openSpeaker({ plainHttpRegistries }).http;
+const http = (...plainHttpRegistries: string[]): RegistryHttp =>
+  openRegistryClient({ plainHttpRegistries }).http;
 
 test("a plain HTTP exemption matches any spelling of the registry", () => {
   const exempt = http("10.9.9.9:80", "Reg.Example:5030");

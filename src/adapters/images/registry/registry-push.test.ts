@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openSpeaker } from "../../../../test/integration/registry-speaker.ts";
+import { openRegistryClient } from "../../../../test/integration/registry-speaker.ts";
 import { runSeed } from "../../../../test/rounds.ts";
 import { createRng } from "../../../core/rng.ts";
 import { sha256 } from "../oci/digest.ts";
@@ -77,7 +77,7 @@ async function push(): Promise<void> {
   };
   const image = { manifest, manifestBytes: Buffer.from(JSON.stringify(manifest)), files, repositories: {} };
   const destination = parseReference(`127.0.0.1:${server?.port}/app:1`);
-  await openSpeaker().pusher.push(destination, image, signal, () => {});
+  await openRegistryClient().pusher.push(destination, image, signal, () => {});
 }
 
 const error = (status: number, message: string): Response =>
