@@ -43,4 +43,4 @@ const accessChange: Checked<AccessChange> = v.strictObject({
   ),
 });
 
-export const accessAnswers = { access, accessChange };
+export const accessResponses = { access, accessChange };

@@ -6,7 +6,7 @@ import { timingSafeEqual } from "node:crypto";
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { rootCaller } from "../model/rights/caller.ts";
 import { ProblemError } from "../model/problem.ts";
-import type { WhoCalls } from "./requests.ts";
+import type { Authenticator } from "./requests.ts";
 
 const tokenPattern = /^[\w-]{43}$/;
 
@@ -18,10 +18,10 @@ export function accessToken(path: string): string {
   const known = readToken(path);
   if (known !== undefined) return known;
   const token = Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString("base64url");
-  const aside = `${path}.new`;
-  rmSync(aside, { force: true });
-  writeFileSync(aside, `${token}\n`, { mode: 0o600, flag: "wx" });
-  renameSync(aside, path);
+  const temporaryPath = `${path}.new`;
+  rmSync(temporaryPath, { force: true });
+  writeFileSync(temporaryPath, `${token}\n`, { mode: 0o600, flag: "wx" });
+  renameSync(temporaryPath, path);
   return token;
 }
 
@@ -39,13 +39,13 @@ function readToken(path: string): string | undefined {
  * Returns an authenticator that treats a request with `Authorization: Bearer TOKEN` as root and rejects all
  * others.
  */
-export function holderOf(token: string): WhoCalls {
+export function bearerAuthenticator(token: string): Authenticator {
   const digest = (text: string): Buffer => new Bun.CryptoHasher("sha256").update(text).digest();
   const wanted = digest(token);
   return (request) => {
     // The scheme name is case-insensitive (RFC 9110, section 11.1).
-    const shown = /^bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "")?.[1] ?? "";
-    if (timingSafeEqual(digest(shown), wanted)) return rootCaller;
+    const presented = /^bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "")?.[1] ?? "";
+    if (timingSafeEqual(digest(presented), wanted)) return rootCaller;
     throw new ProblemError({
       code: "unauthorized",
       message: "requests over TCP require the API token",

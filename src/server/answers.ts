@@ -46,13 +46,13 @@ import {
 } from "../wire/views.ts";
 import { watchedDeploymentOf } from "../wire/watch.ts";
 import { prerequisitesSchema, specSchema } from "./bodies.ts";
-import { accessAnswers } from "./access-answers.ts";
+import { accessResponses } from "./access-answers.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quota-answers.ts";
 import { portSchema } from "./template-body.ts";
 import { problemSchema } from "./trouble-answer.ts";
-import { volumeAnswersOf } from "./volume-answers.ts";
-import { storeAnswers } from "./store-answers.ts";
-import { watchAnswersOf } from "./watch-answer.ts";
+import { volumeResponsesOf } from "./volume-answers.ts";
+import { storeResponses } from "./store-answers.ts";
+import { watchResponsesOf } from "./watch-answer.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -205,7 +205,7 @@ const usage: Checked<UsageView> = strictObject({
   unreachable: texts,
 });
 
-export const answers = {
+export const responses = {
   advice,
   problem: strictObject({ problem }),
   empty,
@@ -313,7 +313,7 @@ export const answers = {
   event,
   usage,
   pastUsage: pastUsageOf(rules),
-  ...watchAnswersOf({
+  ...watchResponsesOf({
     port: rules.port,
     deployment: watchedDeploymentOf(rules),
     node,
@@ -372,7 +372,7 @@ export const answers = {
     }),
   ),
   quotaOrder: quotaOrderSchema,
-  ...accessAnswers,
+  ...accessResponses,
   name: nameViewOf(rules),
   trace: traceViewOf(rules),
   images: of<readonly StoredImage[]>(array(strictObject(stored))),
@@ -410,6 +410,6 @@ export const answers = {
       strictObject({ kind: literal("done"), image: strictObject(image) }),
     ]),
   ),
-  ...volumeAnswersOf(rules),
-  ...storeAnswers,
+  ...volumeResponsesOf(rules),
+  ...storeResponses,
 };

@@ -9,7 +9,7 @@ import { AgentUnreachable } from "../client/failures.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/waiting/wait.ts";
 import { accessToken } from "./access-token.ts";
-import { AnswerCheck } from "./testing/response-harness.ts";
+import { ResponseValidator } from "./testing/response-harness.ts";
 import { createApi } from "./server.ts";
 import { containerResourcesDefault, singleContainer } from "../model/template.ts";
 
@@ -37,10 +37,10 @@ const spec: DeploymentSpec = {
 const key = { namespace: "default", name: "web" };
 
 let endCheck: () => void = () => {};
-let check: AnswerCheck;
+let check: ResponseValidator;
 
 beforeAll(async () => {
-  check = new AnswerCheck(JSON.parse(await (await raw("/v1/openapi.json")).text()));
+  check = new ResponseValidator(JSON.parse(await (await raw("/v1/openapi.json")).text()));
   endCheck = check.install();
   world.powerOff(world.node(2));
   expect(await world.until(() => agent.fleet.status().members.dead === 1, 30_000)).toBe(true);

@@ -26,8 +26,8 @@ import { canonicalSpec } from "../manifest/tables/spec-fields.ts";
 import { canonicalUpdate, orderConflict } from "../manifest/schemas/update-schema.ts";
 import { choice as choiceOf, expected, listOf } from "../manifest/schemas/text-schemas.ts";
 import { isFreeLabel, labelValuePattern, taintPattern } from "../manifest/node-words.ts";
-import { flag, text, texts, whole } from "./body-values.ts";
-import { jobFaults, jobSchema } from "./job-body.ts";
+import { flag, text, texts, integerInRange } from "./body-values.ts";
+import { jobValidationErrors, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../model/scale.ts";
 
@@ -52,7 +52,7 @@ const placeSchema = closedObject({
   on: v.optional(constraintsSchema, []),
   prefer: v.optional(constraintsSchema, []),
   tolerate: v.optional(listOf('a list such as ["gpu"]', parsed(parseTaint), constraintsMax), []),
-  perNode: v.exactOptional(whole(1, replicasMax)),
+  perNode: v.exactOptional(integerInRange(1, replicasMax)),
   everywhere: v.exactOptional(flag),
   priority: v.exactOptional(choiceOf(priorities)),
 });
@@ -73,9 +73,9 @@ export const prerequisitesSchema: Checked<Prerequisites> = v.pipe(
 );
 
 const updateSchema = closedObject({
-  parallel: v.exactOptional(whole(1, replicasMax)),
-  watchMs: v.exactOptional(whole(0, spanMsMax)),
-  readyWithinMs: v.exactOptional(whole(0, spanMsMax)),
+  parallel: v.exactOptional(integerInRange(1, replicasMax)),
+  watchMs: v.exactOptional(integerInRange(0, spanMsMax)),
+  readyWithinMs: v.exactOptional(integerInRange(0, spanMsMax)),
   order: v.exactOptional(choiceOf(updateOrders)),
   onFailure: v.exactOptional(choiceOf(failureActions)),
 });
@@ -85,13 +85,13 @@ export const specSchema = v.pipe(
   closedObject({
     namespace: nameSchema,
     name: nameSchema,
-    replicas: whole(0, replicasMax),
+    replicas: integerInRange(0, replicasMax),
     template: templateSchema,
     scale: v.exactOptional(
       closedObject({
-        min: whole(1, replicasMax),
-        max: whole(1, replicasMax),
-        cpuPercent: whole(1, cpuPercentMax),
+        min: integerInRange(1, replicasMax),
+        max: integerInRange(1, replicasMax),
+        cpuPercent: integerInRange(1, cpuPercentMax),
       }),
     ),
     allow: v.exactOptional(callersSchema),
@@ -112,7 +112,7 @@ export const specSchema = v.pipe(
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
     if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });
-    for (const message of dataset.typed ? jobFaults(dataset.value) : []) addIssue({ message });
+    for (const message of dataset.typed ? jobValidationErrors(dataset.value) : []) addIssue({ message });
   }),
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
@@ -128,19 +128,22 @@ export const specSchema = v.pipe(
   ),
 );
 
-export const scaleSchema = closedObject({ replicas: whole(0, replicasMax) });
+export const scaleSchema = closedObject({ replicas: integerInRange(0, replicasMax) });
 export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });
 /** A union, because only `undo` has a version. */
 export const rolloutSchema = v.union(
   [
-    closedObject({ kind: v.literal("undo"), to: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)) }),
+    closedObject({
+      kind: v.literal("undo"),
+      to: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
+    }),
     closedObject({ kind: v.literal("pause") }),
     closedObject({ kind: v.literal("resume") }),
   ],
   expected('{"kind": "undo"} with an optional version in `to`, {"kind": "pause"} or {"kind": "resume"}'),
 );
 export const inviteSchema = closedObject({
-  ttlMs: whole(inviteTtlMsMin, inviteTtlMsMax),
+  ttlMs: integerInRange(inviteTtlMsMin, inviteTtlMsMax),
   once: v.exactOptional(flag),
 });
 /** An invite id or a prefix of one. */
@@ -154,7 +157,9 @@ export const downSchema = closedObject({
   halt: v.exactOptional(flag),
 });
 
-const terminal = v.exactOptional(closedObject({ columns: whole(1, 65_535), rows: whole(1, 65_535) }));
+const terminal = v.exactOptional(
+  closedObject({ columns: integerInRange(1, 65_535), rows: integerInRange(1, 65_535) }),
+);
 
 /** The first message of an exec session. */
 export const execSchema = closedObject({
@@ -214,7 +219,7 @@ export const marksBody = closedObject({
   ),
   taints: v.optional(v.record(taintText, flag), {}),
 });
-const amount = whole(0, Number.MAX_SAFE_INTEGER);
+const amount = integerInRange(0, Number.MAX_SAFE_INTEGER);
 const quotaSchema = closedObject(quotaFieldsOf(amount));
 export const namespaceSchema = v.pipe(
   closedObject({ name: nameSchema, isOpen: v.exactOptional(flag), quota: v.exactOptional(quotaSchema) }),
@@ -226,7 +231,7 @@ export const namespaceSchema = v.pipe(
 const demandSchema = v.pipe(
   closedObject({
     name: nameSchema,
-    replicas: whole(0, replicasMax),
+    replicas: integerInRange(0, replicasMax),
     limits: closedObject(limitFieldsOf(amount)),
     place: v.exactOptional(placeSchema),
   }),
@@ -327,7 +332,7 @@ export const volumeQuery = closedObject({
  * Above this many values, validation stops at the first error. Each value can have a dozen errors, and
  * collecting them all would cost the agent seconds and gigabytes.
  */
-const valuesToldMax = 1_000;
+const fullReportValuesMax = 1_000;
 
 /** Returns the validated value, or throws ProblemError `invalid-request` with the path of every error. */
 export function checked<Schema extends v.GenericSchema>(
@@ -361,12 +366,12 @@ export interface BodyRules {
  */
 function hasMoreValues(json: string, valuesMax: number): boolean {
   let values = 0;
-  let isInText = false;
+  let isInString = false;
   for (let at = 0; at < json.length && values <= valuesMax; at++) {
-    const sign = json[at];
-    if (sign === '"') isInText = !isInText;
-    else if (isInText && sign === "\\") at++;
-    else if (!isInText && (sign === "," || sign === "[" || sign === "{")) values++;
+    const char = json[at];
+    if (char === '"') isInString = !isInString;
+    else if (isInString && char === "\\") at++;
+    else if (!isInString && (char === "," || char === "[" || char === "{")) values++;
   }
   return values > valuesMax;
 }
@@ -376,13 +381,13 @@ const depthMax = 128;
 
 function isTooDeep(json: string): boolean {
   let depth = 0;
-  let isInText = false;
+  let isInString = false;
   for (let at = 0; at < json.length && depth <= depthMax; at++) {
-    const sign = json[at];
-    if (sign === '"') isInText = !isInText;
-    else if (isInText) at += Number(sign === "\\");
-    else if (sign === "[" || sign === "{") depth++;
-    else if (sign === "]" || sign === "}") depth--;
+    const char = json[at];
+    if (char === '"') isInString = !isInString;
+    else if (isInString) at += Number(char === "\\");
+    else if (char === "[" || char === "{") depth++;
+    else if (char === "]" || char === "}") depth--;
   }
   return depth > depthMax;
 }
@@ -425,5 +430,5 @@ export function checkedJson<Schema extends v.GenericSchema>(
   }
   if (reserved !== undefined)
     throw new ProblemError({ code: "invalid-request", message: `${reserved} cannot be used as a name` });
-  return checked(schema, value, "body", { isFirstEnough: values > valuesToldMax });
+  return checked(schema, value, "body", { isFirstEnough: values > fullReportValuesMax });
 }

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { listLengthMax } from "../manifest/fields.ts";
 import { expected, textOf } from "../manifest/schemas/text-schemas.ts";
 
-export function whole(min: number, max: number) {
+export function integerInRange(min: number, max: number) {
   const message = expected(`a whole number from ${min} to ${max}`);
   return v.pipe(
     v.number(message),

@@ -35,4 +35,4 @@ const configContent = v.strictObject({
   binary: v.exactOptional(v.pipe(v.literal(true), v.description("The content is in base64."))),
 });
 
-export const configAnswers = { configs, configHistory, configWrite, configContent };
+export const configResponses = { configs, configHistory, configWrite, configContent };

@@ -9,31 +9,31 @@ import type { Caller, Need } from "../model/rights/caller.ts";
 import { givenUpProblem, ProblemError } from "../model/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import type { Checked } from "../wire/template.ts";
-import type { answers } from "./answers.ts";
+import type { responses } from "./answers.ts";
 import { checked, type BodyRules } from "./bodies.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import type { RequestMeter } from "./request-meter.ts";
 import {
   abortWith,
-  isGivenUp,
+  isClientGone,
   jsonOfBody,
   keyOf,
   namespaceOf,
   queryOf,
-  refuseQuery,
+  assertNoQuery,
   upgraded,
   type ApiServer,
 } from "./requests.ts";
 import { apiFor } from "./rights/api-for.ts";
-import { admitted } from "./rights/programs.ts";
+import { authorize } from "./rights/programs.ts";
 import { redacted } from "./rights/redact.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
-import type { Witness } from "./witness.ts";
+import type { RequestObserver } from "./witness.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
 /** Describes a request's query and body, and how to read them. */
-export interface Taken<Kind extends string, Given> {
+export interface RequestInput<Kind extends string, Given> {
   readonly kind: Kind;
   readonly query?: GenericSchema;
   /** The schema of a JSON body, or the media type of a non-JSON body. */
@@ -46,19 +46,19 @@ export interface Taken<Kind extends string, Given> {
 }
 
 /** A request without input. Any query parameter is rejected. */
-export const nothing: Taken<"nothing", undefined> = {
+export const noInput: RequestInput<"nothing", undefined> = {
   kind: "nothing",
   read(request) {
-    refuseQuery(request);
+    assertNoQuery(request);
     return undefined;
   },
 };
 
-export function query<T>(schema: Checked<T>): Taken<"query", T> {
+export function query<T>(schema: Checked<T>): RequestInput<"query", T> {
   return { kind: "query", query: schema, read: (request) => checked(schema, queryOf(request), "query") };
 }
 
-export function body<T>(schema: Checked<T>, rules?: BodyRules): Taken<"body", T> {
+export function body<T>(schema: Checked<T>, rules?: BodyRules): RequestInput<"body", T> {
   return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, rules) };
 }
 
@@ -67,7 +67,7 @@ export const archiveType = "application/x-tar";
 /** A tar archive of any length, and a query. */
 export function archive<T>(
   schema: Checked<T>,
-): Taken<"archive", { readonly query: T; readonly archive: ReadableStream<Uint8Array> }> {
+): RequestInput<"archive", { readonly query: T; readonly archive: ReadableStream<Uint8Array> }> {
   return {
     kind: "archive",
     query: schema,
@@ -89,13 +89,13 @@ export function archive<T>(
  * The name of a response schema. Endpoints refer to schemas by name, because only the OpenAPI document needs
  * the schemas themselves.
  */
-export type AnswerName = keyof typeof answers;
-type AnswerOf<Name extends AnswerName> = InferOutput<(typeof answers)[Name]>;
+export type ResponseName = keyof typeof responses;
+type ResponseOf<Name extends ResponseName> = InferOutput<(typeof responses)[Name]>;
 
-export type AnswerDoc =
-  | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: AnswerName }
+export type ResponseDoc =
+  | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: ResponseName }
   /** A stream of values. The schema describes one value. */
-  | { readonly kind: "lines" | "events"; readonly schema: AnswerName }
+  | { readonly kind: "lines" | "events"; readonly schema: ResponseName }
   | { readonly kind: "text" | "bytes"; readonly type: string }
   | { readonly kind: "websocket" };
 
@@ -103,26 +103,26 @@ interface Connection {
   readonly request: Request;
   readonly server: ApiServer;
   readonly abort: AbortController;
-  readonly witness: Witness;
+  readonly witness: RequestObserver;
   /** Removes the parts of a value that the caller may not read. */
   readonly redact: <T>(value: T) => T;
 }
 
-export interface Answer<Result> {
-  readonly doc: AnswerDoc;
+export interface Responder<Result> {
+  readonly doc: ResponseDoc;
   respond(result: Result, connection: Connection): Promise<Response | undefined> | Response;
 }
 
-export function json<Name extends AnswerName>(
+export function json<Name extends ResponseName>(
   schema: Name,
   {
     status = 200,
     headers,
   }: {
     readonly status?: 200 | 201;
-    readonly headers?: (result: AnswerOf<Name>) => Readonly<Record<string, string>>;
+    readonly headers?: (result: ResponseOf<Name>) => Readonly<Record<string, string>>;
   } = {},
-): Answer<AnswerOf<Name>> {
+): Responder<ResponseOf<Name>> {
   return {
     doc: { kind: "json", status, schema },
     respond: (result, { redact }) =>
@@ -131,10 +131,10 @@ export function json<Name extends AnswerName>(
 }
 
 /** `isVerbatim` selects the lines that are sent without redaction. */
-export function lines<Name extends AnswerName>(
+export function lines<Name extends ResponseName>(
   schema: Name,
-  { isVerbatim }: { readonly isVerbatim?: (line: AnswerOf<Name>) => boolean } = {},
-): Answer<AsyncIterable<AnswerOf<Name>>> {
+  { isVerbatim }: { readonly isVerbatim?: (line: ResponseOf<Name>) => boolean } = {},
+): Responder<AsyncIterable<ResponseOf<Name>>> {
   return {
     doc: { kind: "lines", schema },
     respond: (items, { abort, redact }) => linesResponse(redactedItems(items, redact, isVerbatim), abort),
@@ -162,34 +162,34 @@ function redactedError(error: unknown, redact: Connection["redact"]): unknown {
 /**
  * A server-sent event stream. `id` returns the event id, which a reconnecting client sends as Last-Event-ID.
  */
-export function events<Name extends AnswerName>(
+export function events<Name extends ResponseName>(
   schema: Name,
-  id: (event: AnswerOf<Name>) => string,
-): Answer<AsyncIterable<AnswerOf<Name>>> {
+  id: (event: ResponseOf<Name>) => string,
+): Responder<AsyncIterable<ResponseOf<Name>>> {
   return {
     doc: { kind: "events", schema },
     respond: (items, { abort, redact }) => eventsResponse(redactedItems(items, redact), abort, id),
   };
 }
 
-export const archiveAnswer: Answer<AsyncIterable<Uint8Array>> = {
+export const archiveResponse: Responder<AsyncIterable<Uint8Array>> = {
   doc: { kind: "bytes", type: archiveType },
   respond: (pieces, { abort }) => bytesResponse(pieces, abort, archiveType),
 };
 
 /** `type` is the media type, with its parameters. */
-export function text(type: string): Answer<string> {
+export function text(type: string): Responder<string> {
   return {
     doc: { kind: "text", type: type.replace(/;.*/, "") },
     respond: (result) => new Response(result, { headers: { "content-type": type } }),
   };
 }
 
-export const session: Answer<ExecSocket> = {
+export const session: Responder<ExecSocket> = {
   doc: { kind: "websocket" },
   respond(socket, { request, server, witness }) {
-    void socket.begun.then((problem) => witness.ended(problem));
-    if (witness.withdrawn !== undefined) socket.endWith(witness.withdrawn);
+    void socket.started.then((problem) => witness.ended(problem));
+    if (witness.withdrawn !== undefined) socket.closeOnAbort(witness.withdrawn);
     return upgraded(server, request, socket);
   },
 };
@@ -227,9 +227,9 @@ interface Description<M extends Method, Path extends string, Kind extends string
   readonly needs: Need;
   /** A one-line summary for the OpenAPI document. */
   readonly summary: string;
-  readonly takes: Taken<Kind, Given>;
+  readonly takes: RequestInput<Kind, Given>;
   readonly headers?: readonly HeaderDoc[];
-  readonly answer: Answer<Result>;
+  readonly answer: Responder<Result>;
 }
 
 export interface HeaderDoc {
@@ -245,7 +245,7 @@ export interface Endpoint<
   Result = unknown,
 > extends Description<M, Path, Kind, Given, Result> {
   serve(
-    parts: ApiParts & { readonly caller: Caller; readonly witness: Witness },
+    parts: ApiParts & { readonly caller: Caller; readonly witness: RequestObserver },
     request: BunRequest<string>,
     server: ApiServer,
   ): Promise<Response | undefined>;
@@ -264,23 +264,24 @@ export function endpoint<
   readonly handle: (call: Call<Given>) => Promise<Result> | Result;
 }): Endpoint<M, Path, Kind, Given, Result> {
   const { takes, answer } = description;
-  const goesOn = ["lines", "events", "bytes"].includes(answer.doc.kind);
-  const isLong = takes.kind === "archive" || goesOn;
+  const isStreaming = ["lines", "events", "bytes"].includes(answer.doc.kind);
+  const isLong = takes.kind === "archive" || isStreaming;
   return {
     ...description,
     async serve(parts, request, server) {
-      const caller = admitted(parts.caller, description, request.params);
+      const caller = authorize(parts.caller, description, request.params);
       const { withdrawn } = parts.witness;
       const given = await takes.read(request, withdrawn);
       // Check again, because access may have been revoked while the body was arriving.
       withdrawn?.throwIfAborted();
       const abort = isLong ? abortWith(request, server) : new AbortController();
-      if (goesOn && withdrawn !== undefined) {
+      if (isStreaming && withdrawn !== undefined) {
         const end = (): void => abort.abort(withdrawn.reason);
         withdrawn.addEventListener("abort", end, { signal: abort.signal });
       }
       parts.witness.read(given, abort.signal);
-      if (description.method !== "GET" && (await isGivenUp(request))) throw new ProblemError(givenUpProblem);
+      if (description.method !== "GET" && (await isClientGone(request)))
+        throw new ProblemError(givenUpProblem);
       const call = {
         ...parts,
         caller,
@@ -295,13 +296,13 @@ export function endpoint<
           return keyOf(request);
         },
         signal: abort.signal,
-        isGivenUp: () => isGivenUp(request),
+        isGivenUp: () => isClientGone(request),
       };
       const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);
       // Skip redaction, because such a request asks for the exact stored content.
-      const shown = description.needs === "reveal" ? <T>(value: T): T => value : redact;
+      const redactResponse = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
-        const connection = { request, server, abort, witness: parts.witness, redact: shown };
+        const connection = { request, server, abort, witness: parts.witness, redact: redactResponse };
         return await answer.respond(await handle(call), connection);
       } catch (error) {
         abort.abort();

@@ -18,7 +18,7 @@ test("empty input frames and repeated EOFs are not queued", async () => {
   const peer = { send: () => 1, close() {} };
   const socket = new ExecSocket(async () => ok(session));
   const ended = socket.message(peer, "{}");
-  await socket.begun;
+  await socket.started;
   for (const length of [0, 0, 3, 0])
     await socket.message(peer, encodeFrame({ kind: "stdin", data: new Uint8Array(length) }));
   for (let count = 0; count < 3; count += 1) await socket.message(peer, encodeFrame({ kind: "stdin-end" }));

@@ -31,14 +31,14 @@ type Phase =
 
 export class ExecSocket {
   readonly #begin: BeginSession;
-  readonly #begun = Promise.withResolvers<Problem | undefined>();
+  readonly #started = Promise.withResolvers<Problem | undefined>();
   #phase: Phase = { kind: "waiting" };
   #input: Promise<void> = Promise.resolve();
   #inputBytes = 0;
   #hasInputEnded = false;
   #drained: (() => void) | undefined;
-  #withdrawn: AbortSignal | undefined;
-  readonly #gone = new AbortController();
+  #revoked: AbortSignal | undefined;
+  readonly #disconnected = new AbortController();
 
   constructor(begin: BeginSession) {
     this.#begin = begin;
@@ -48,13 +48,13 @@ export class ExecSocket {
    * Resolves when the session has started, or with the problem that prevented it. Never resolves if no first
    * message arrives.
    */
-  get begun(): Promise<Problem | undefined> {
-    return this.#begun.promise;
+  get started(): Promise<Problem | undefined> {
+    return this.#started.promise;
   }
 
   /** Closes the session when the signal aborts, and sends the abort reason to the peer. */
-  endWith(withdrawn: AbortSignal): void {
-    this.#withdrawn = withdrawn;
+  closeOnAbort(revoked: AbortSignal): void {
+    this.#revoked = revoked;
   }
 
   async message(peer: ExecPeer, data: string | Uint8Array): Promise<void> {
@@ -84,7 +84,7 @@ export class ExecSocket {
   }
 
   closed(): void {
-    this.#gone.abort();
+    this.#disconnected.abort();
     if (this.#phase.kind === "running") this.#phase.session.kill();
     this.#phase = { kind: "closed" };
     this.drain();
@@ -92,13 +92,13 @@ export class ExecSocket {
 
   async #start(peer: ExecPeer, json: string): Promise<void> {
     try {
-      const withdrawn = this.#withdrawn;
-      withdrawn?.throwIfAborted();
-      const end = (): void => this.#refuse(peer, withdrawn?.reason);
-      withdrawn?.addEventListener("abort", end, { signal: this.#gone.signal });
+      const revoked = this.#revoked;
+      revoked?.throwIfAborted();
+      const end = (): void => this.#refuse(peer, revoked?.reason);
+      revoked?.addEventListener("abort", end, { signal: this.#disconnected.signal });
       const started = await this.#begin(json);
       if (!started.ok) throw new ProblemError(started.error);
-      this.#begun.resolve(undefined);
+      this.#started.resolve(undefined);
       // The peer may have disconnected while the process was starting.
       if (this.#isClosed()) {
         started.value.kill();
@@ -108,7 +108,7 @@ export class ExecSocket {
       peer.send(JSON.stringify({ started: true }));
       await this.#pump(peer, started.value);
     } catch (error) {
-      this.#begun.resolve(problemOf(error));
+      this.#started.resolve(problemOf(error));
       this.#refuse(peer, error);
     }
   }

@@ -5,7 +5,7 @@ import { ProblemError } from "../model/problem.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import type { HeaderDoc } from "./endpoint.ts";
 
-const personalIdDigits = 32;
+const scopedIdDigits = 32;
 
 export const idempotent: HeaderDoc = {
   name: "Idempotency-Key",
@@ -27,7 +27,7 @@ export function writeOptions(call: {
   if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
   // A cohort ignores a request id that it has seen before, so scope the key to the caller. It then cannot
   // collide with another caller's key or one of the agent's own.
-  const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, personalIdDigits);
+  const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, scopedIdDigits);
   return { requestId, isGivenUp, by: caller.name };
 }
 

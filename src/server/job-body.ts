@@ -20,21 +20,21 @@ import {
   parseTimeZone,
 } from "../manifest/schemas/job-schema.ts";
 import { choice } from "../manifest/schemas/text-schemas.ts";
-import { whole } from "./body-values.ts";
+import { integerInRange } from "./body-values.ts";
 import { parsed } from "./template-body.ts";
 
 export const jobSchema = closedObject({
   schedule: v.exactOptional(parsed(parseScheduleText)),
   timeZone: v.optional(parsed(parseTimeZone), jobDefaults.timeZone),
-  tries: v.optional(whole(1, triesMax), jobDefaults.tries),
-  timeLimitMs: v.exactOptional(whole(jobSpanMsMin, jobSpanMsMax)),
+  tries: v.optional(integerInRange(1, triesMax), jobDefaults.tries),
+  timeLimitMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
   overlap: v.optional(choice(overlaps), jobDefaults.overlap),
-  startWithinMs: v.exactOptional(whole(jobSpanMsMin, jobSpanMsMax)),
-  completions: v.optional(whole(1, completionsMax), jobDefaults.completions),
-  parallel: v.optional(whole(1, parallelMax), jobDefaults.parallel),
+  startWithinMs: v.exactOptional(integerInRange(jobSpanMsMin, jobSpanMsMax)),
+  completions: v.optional(integerInRange(1, completionsMax), jobDefaults.completions),
+  parallel: v.optional(integerInRange(1, parallelMax), jobDefaults.parallel),
 } satisfies FieldsOf<JobSpec>);
 
-export function jobFaults(spec: Parameters<typeof jobConflicts>[0]): readonly string[] {
+export function jobValidationErrors(spec: Parameters<typeof jobConflicts>[0]): readonly string[] {
   const { job, template } = spec;
   const faults = jobConflicts(spec).map(({ path, message }) => `${formatPath(path)} ${message}`);
   return job === undefined || template.restart === restartOfJob(job)

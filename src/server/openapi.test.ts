@@ -4,7 +4,7 @@ import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { singleContainer } from "../model/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/waiting/wait.ts";
-import { AnswerCheck, operationOf, schemaFaults } from "./testing/response-harness.ts";
+import { ResponseValidator, operationOf, schemaErrors } from "./testing/response-harness.ts";
 import { convertAll } from "./json-schema.ts";
 import type { ApiDocument } from "./openapi.ts";
 import { endpoints } from "./routes.ts";
@@ -73,7 +73,7 @@ describe("the OpenAPI document", () => {
   test("has body schemas that accept valid bodies and reject clearly invalid ones", () => {
     const operation = operationOf(document, "PUT", "/v1/deployments/a/b");
     const schema = operation?.requestBody?.content["application/json"]?.schema;
-    expect(schemaFaults(schema, spec, document)).toEqual([]);
+    expect(schemaErrors(schema, spec, document)).toEqual([]);
     const wrong = [
       { ...spec, replicas: -1 },
       { ...spec, replicas: 1.5 },
@@ -83,7 +83,7 @@ describe("the OpenAPI document", () => {
       { ...spec, template: { ...spec.template, containers: [] } },
       { ...spec, template: { ...spec.template, restart: "sometimes" } },
     ];
-    for (const body of wrong) expect(schemaFaults(schema, body, document).length).toBeGreaterThan(0);
+    for (const body of wrong) expect(schemaErrors(schema, body, document).length).toBeGreaterThan(0);
   });
 
   test("lists the query parameters from the endpoint's schema", () => {
@@ -119,18 +119,18 @@ describe("responses", () => {
     const lines = logs.trimEnd().split("\n");
     expect(lines.length).toBeGreaterThan(1);
     const logSchema = schemaOf("/v1/deployments/default/web/logs", "application/x-ndjson");
-    for (const line of lines) expect(schemaFaults(logSchema, JSON.parse(line), document)).toEqual([]);
+    for (const line of lines) expect(schemaErrors(logSchema, JSON.parse(line), document)).toEqual([]);
     const events = await (await fetch("http://muster/v1/deployments/default/web/events", { unix })).text();
     const data = [...events.matchAll(/^data: (.*)$/gm)].map(([, json = ""]) => json);
     expect(data.length).toBeGreaterThan(0);
     const eventSchema = schemaOf("/v1/deployments/default/web/events", "text/event-stream");
-    for (const json of data) expect(schemaFaults(eventSchema, JSON.parse(json), document)).toEqual([]);
+    for (const json of data) expect(schemaErrors(eventSchema, JSON.parse(json), document)).toEqual([]);
   });
 
   test("are flagged if they do not match the document", async () => {
-    const check = new AnswerCheck(document);
+    const check = new ResponseValidator(document);
     const lie = Response.json({ ...node.agent.fleet.status(), uptimeMs: "long", secret: 1, name: undefined });
-    await check.look("GET", "http://muster/v1/status", lie);
+    await check.validate("GET", "http://muster/v1/status", lie);
     expect(check.faults.map((fault) => fault.replace(/^.*? 200: /, ""))).toEqual([
       `$: must have required property 'name' {"missingProperty":"name"}`,
       '$: must NOT have additional properties {"additionalProperty":"secret"}',
@@ -139,7 +139,7 @@ describe("responses", () => {
   });
 
   test("match the document for each endpoint called", async () => {
-    const check = new AnswerCheck(document);
+    const check = new ResponseValidator(document);
     const end = check.install();
     try {
       await client.status();

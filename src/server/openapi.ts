@@ -1,20 +1,20 @@
 /** Generates the OpenAPI 3.1 document from the endpoint table and its validation schemas. */
 import type { GenericSchema } from "valibot";
 import { leastRole, type Need } from "../model/rights/caller.ts";
-import { answers } from "./answers.ts";
+import { responses } from "./answers.ts";
 import { specSchema } from "./bodies.ts";
 import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";
-import type { AnswerDoc, Endpoint, HeaderDoc } from "./endpoint.ts";
+import type { ResponseDoc, Endpoint, HeaderDoc } from "./endpoint.ts";
 import { templateSchema } from "./template-body.ts";
 
 /** Schemas that appear once in the document and are referenced elsewhere. */
 const named = {
   DeploymentSpec: specSchema,
   ReplicaTemplate: templateSchema,
-  Problem: answers.problem,
-  Advice: answers.advice,
-  Deployment: answers.deployment,
-  Write: answers.write,
+  Problem: responses.problem,
+  Advice: responses.advice,
+  Deployment: responses.deployment,
+  Write: responses.write,
 };
 
 export interface ApiDocument {
@@ -51,7 +51,7 @@ type Content = Readonly<Record<string, { readonly schema?: JsonSchema }>>;
 
 export function openApiDocument(endpoints: readonly Endpoint[], version: string): ApiDocument {
   const bodies = endpoints.flatMap(({ takes }) => (typeof takes.body === "object" ? [takes.body] : []));
-  const schemas = convertAll([...bodies, ...Object.values(answers)], named);
+  const schemas = convertAll([...bodies, ...Object.values(responses)], named);
   const paths: Record<string, Record<string, Operation>> = {};
   for (const endpoint of endpoints) {
     const written = endpoint.path.replace(/:(\w+)/g, "{$1}");
@@ -111,7 +111,7 @@ function operation(
       default: {
         description:
           "The error, its location, and a suggested next step. Nothing was changed, unless the message says that the change may still take effect.",
-        content: { "application/json": { schema: schemas.of(answers.problem) } },
+        content: { "application/json": { schema: schemas.of(responses.problem) } },
       },
     },
   };
@@ -125,13 +125,13 @@ function bodyContent(body: GenericSchema | string, schemas: Converted): Content 
   return typeof body === "string" ? { [body]: {} } : { "application/json": { schema: schemas.of(body) } };
 }
 
-function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] {
+function success(answer: ResponseDoc, schemas: Converted): Operation["responses"] {
   switch (answer.kind) {
     case "json":
       return {
         [answer.status]: {
           description: "Done.",
-          content: { "application/json": { schema: schemas.of(answers[answer.schema]) } },
+          content: { "application/json": { schema: schemas.of(responses[answer.schema]) } },
         },
       };
     case "lines":
@@ -139,7 +139,7 @@ function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] 
         200: {
           description:
             'One JSON value of this schema per line. If the stream fails, the last line is {"problem"}.',
-          content: { "application/x-ndjson": { schema: schemas.of(answers[answer.schema]) } },
+          content: { "application/x-ndjson": { schema: schemas.of(responses[answer.schema]) } },
         },
       };
     case "events":
@@ -147,7 +147,7 @@ function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] 
         200: {
           description:
             "Server-sent events whose data has this schema. If the stream fails, the last event is named problem.",
-          content: { "text/event-stream": { schema: schemas.of(answers[answer.schema]) } },
+          content: { "text/event-stream": { schema: schemas.of(responses[answer.schema]) } },
         },
       };
     case "text":

@@ -27,7 +27,7 @@ export class RequestMeter {
   readonly #rows = new Map<string, RouteCount>();
 
   /** Records a request. `route` is the route pattern, never the actual path. */
-  seen(
+  observe(
     request: { readonly method: string; readonly route: string; readonly status: number },
     ms: number,
   ): void {
@@ -83,7 +83,7 @@ function metered(
   return async (request, server) => {
     const startedAt = performance.now();
     const response = await handle(request, server);
-    meter.seen({ ...of, status: response?.status ?? switchingProtocols }, performance.now() - startedAt);
+    meter.observe({ ...of, status: response?.status ?? switchingProtocols }, performance.now() - startedAt);
     return response;
   };
 }

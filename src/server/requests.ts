@@ -22,11 +22,11 @@ export const asHeader = "Muster-As";
  * Authenticates a request, or throws ProblemError. Called for every request, so a permission change takes
  * effect immediately.
  */
-export type WhoCalls = (request: Request) => Caller;
+export type Authenticator = (request: Request) => Caller;
 type Handle = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
 
 /** Wraps a handler so that an exception becomes an error response. */
-export function answering(handle: Handle): Handle {
+export function withErrorResponses(handle: Handle): Handle {
   return async (request, server) => {
     try {
       server.timeout(request, idleTimeoutSeconds);
@@ -44,7 +44,7 @@ export function queryOf(request: Request): unknown {
 }
 
 /** Throws if the request has any query parameter. */
-export function refuseQuery(request: Request): void {
+export function assertNoQuery(request: Request): void {
   checked(noQuery, queryOf(request), "query");
 }
 
@@ -54,7 +54,7 @@ export async function jsonOfBody<T extends v.GenericSchema>(
   schema: T,
   rules: BodyRules = {},
 ): Promise<v.InferOutput<T>> {
-  refuseQuery(request);
+  assertNoQuery(request);
   return checkedJson(schema, await bodyOf(request, rules.bytesMax ?? bodyBytesMax), rules);
 }
 
@@ -82,7 +82,7 @@ export async function bytesOfBody(request: Request, bytesMax: number, tooLarge: 
  * disconnect at the same time, but the server reports the disconnect only after it polls its sockets again.
  * Waiting two event loop iterations guarantees such a poll.
  */
-export async function isGivenUp({ signal }: Request): Promise<boolean> {
+export async function isClientGone({ signal }: Request): Promise<boolean> {
   await nextTurn();
   await nextTurn();
   return signal.aborted;

@@ -16,10 +16,10 @@ import type { ApiParts, Endpoint } from "./endpoint.ts";
 import { fleetEndpoints } from "./endpoints/fleet-endpoints.ts";
 import { problemOf } from "./problem-status.ts";
 import { meteredRoutes, type Routes } from "./request-meter.ts";
-import { answering, asHeader, type WhoCalls } from "./requests.ts";
+import { withErrorResponses, asHeader, type Authenticator } from "./requests.ts";
 import { networkEndpoints } from "./endpoints/network-endpoints.ts";
 import { storageEndpoints } from "./endpoints/storage-endpoints.ts";
-import { noWitness } from "./witness.ts";
+import { noObserver } from "./witness.ts";
 import { watchEndpoints } from "./endpoints/watch-endpoints.ts";
 import { moveEndpoints } from "./endpoints/move-endpoints.ts";
 import { programEndpoints } from "./endpoints/program-endpoints.ts";
@@ -78,23 +78,27 @@ export type CheckedRoutes<None extends never = Mismatched> = None;
 export function createRoutes(
   served: readonly Endpoint[],
   parts: Omit<ApiParts, "endpoints">,
-  whoCalls: WhoCalls,
-  witnessOf = noWitness,
+  authenticate: Authenticator,
+  observerOf = noObserver,
 ): Routes {
   const routes: Record<string, Routes[string]> = {};
   for (const one of served) {
-    const serve = answering(async (request, server) => {
+    const serve = withErrorResponses(async (request, server) => {
       refuseBrowser(request);
-      const caller = whoCalls(request);
-      const witness = witnessOf(one, request, caller);
+      const caller = authenticate(request);
+      const observer = observerOf(one, request, caller);
       try {
-        refuseStandIn(caller, request);
-        const response = await one.serve({ ...parts, endpoints: served, caller, witness }, request, server);
+        rejectUnauthorizedImpersonation(caller, request);
+        const response = await one.serve(
+          { ...parts, endpoints: served, caller, witness: observer },
+          request,
+          server,
+        );
         // No response means that the request was upgraded to a session, which notifies the observer itself.
-        if (response !== undefined) witness.ended();
+        if (response !== undefined) observer.ended();
         return response;
       } catch (error) {
-        witness.ended(problemOf(error));
+        observer.ended(problemOf(error));
         throw error;
       }
     });
@@ -107,7 +111,7 @@ export function createRoutes(
  * Rejects an impersonation header from a caller that may not use it. Ignoring the header would run the
  * request with more permissions than the sender expects.
  */
-function refuseStandIn(caller: Caller, { headers }: Request): void {
+function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): void {
   const header = [asHeader, tokenHeader].find((one) => headers.has(one));
   if (header === undefined || caller.through !== undefined) return;
   throw new ProblemError({

@@ -7,7 +7,7 @@ import { chmodSync } from "node:fs";
 import { rootCaller } from "../model/rights/caller.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
-import { holderOf } from "./access-token.ts";
+import { bearerAuthenticator } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
@@ -15,10 +15,10 @@ import { serveUserSockets, type UserSocketsOptions } from "./people/people-socke
 import { ProgramSockets, type ProgramsOptions } from "./programs/program-sockets.ts";
 import { problemResponse } from "./problem-status.ts";
 import { RequestMeter, type Routes } from "./request-meter.ts";
-import type { WhoCalls } from "./requests.ts";
+import type { Authenticator } from "./requests.ts";
 import { createRoutes, endpoints } from "./routes.ts";
 import { clearSocketFile } from "./socket-file.ts";
-import type { WitnessOf } from "./witness.ts";
+import type { RequestObserverFactory } from "./witness.ts";
 
 export interface ApiOptions {
   readonly socketPath: string;
@@ -56,8 +56,8 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   await clearSocketFile(options.socketPath);
   const meter = new RequestMeter();
   const parts = { api, meter };
-  const handlersFor = (whoCalls: WhoCalls, witnessOf?: WitnessOf) =>
-    handlers(createRoutes(endpoints, parts, whoCalls, witnessOf), meter);
+  const handlersFor = (authenticate: Authenticator, observerOf?: RequestObserverFactory) =>
+    handlers(createRoutes(endpoints, parts, authenticate, observerOf), meter);
   const servers: Server<ExecSocket>[] = [];
   // Restrict the umask, because otherwise anyone could open the socket between its creation and the chmod.
   const umask = process.umask(0o177);
@@ -92,8 +92,8 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
       );
     }
   };
-  const serve = (unix: string, whoCalls: WhoCalls, witnessOf?: WitnessOf) =>
-    Bun.serve<ExecSocket, string>({ unix, ...handlersFor(whoCalls, witnessOf) });
+  const serve = (unix: string, authenticate: Authenticator, observerOf?: RequestObserverFactory) =>
+    Bun.serve<ExecSocket, string>({ unix, ...handlersFor(authenticate, observerOf) });
   let programs: ProgramSockets | undefined;
   let port: number | undefined;
   let metricsPort: number | undefined;
@@ -101,7 +101,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     const { loopback, metrics } = options;
     if (loopback !== undefined) {
       const { token, ...at } = loopback;
-      port = listen(at, handlersFor(holderOf(token)), "--api-port");
+      port = listen(at, handlersFor(bearerAuthenticator(token)), "--api-port");
     }
     if (metrics !== undefined) {
       const routes = createRoutes(scrapeEndpoints, parts, () => rootCaller);
@@ -119,11 +119,11 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     metricsPort,
     async close(graceMs) {
       const stopped = Promise.all(servers.map((server) => server.stop(false)));
-      const cut = setTimeout(() => {
+      const forceCloseTimer = setTimeout(() => {
         for (const server of servers) void server.stop(true);
       }, graceMs);
       await Promise.all([stopped, users?.close(graceMs), programs?.close(graceMs)]);
-      clearTimeout(cut);
+      clearTimeout(forceCloseTimer);
     },
   };
 }
@@ -143,18 +143,21 @@ export function handlers(routes: Routes, meter: RequestMeter) {
     routes,
     fetch(request: Request): Response {
       const { pathname } = new URL(request.url);
-      const taken = known.find(({ pattern }) => pattern.test(pathname))?.methods;
-      const answer = problemResponse({
+      const allowedMethods = known.find(({ pattern }) => pattern.test(pathname))?.methods;
+      const response = problemResponse({
         code: "not-found",
         message: `there is no ${request.method} ${pathname}`,
         next: "docs/reference/api.md lists every path",
         isUnknownRoute: true,
       });
-      const status = taken === undefined ? answer.status : methodNotAllowed;
-      meter.seen({ method: "any", route: "none", status }, 0);
-      if (taken === undefined) return answer;
-      answer.headers.set("allow", [...taken, ...(taken.includes("GET") ? ["HEAD"] : [])].join(", "));
-      return new Response(answer.body, { status, headers: answer.headers });
+      const status = allowedMethods === undefined ? response.status : methodNotAllowed;
+      meter.observe({ method: "any", route: "none", status }, 0);
+      if (allowedMethods === undefined) return response;
+      response.headers.set(
+        "allow",
+        [...allowedMethods, ...(allowedMethods.includes("GET") ? ["HEAD"] : [])].join(", "),
+      );
+      return new Response(response.body, { status, headers: response.headers });
     },
     websocket: {
       // No idle timeout: a session may be silent indefinitely, and Bun responds to pings automatically.

@@ -15,7 +15,7 @@ export function checkSocketPath(path: string): void {
 }
 
 /** True when a process listens at `path`, even one too busy to accept. */
-export async function isAnswering(path: string): Promise<boolean> {
+export async function isListening(path: string): Promise<boolean> {
   if (!existsSync(path)) return false;
   try {
     const socket = await Bun.connect({ unix: path, socket: { data() {} } });
@@ -29,7 +29,7 @@ export async function isAnswering(path: string): Promise<boolean> {
 /** Removes a stale socket at `path`. Throws `conflict` if a process is still listening there. */
 export async function clearSocketFile(path: string): Promise<void> {
   checkSocketPath(path);
-  if (await isAnswering(path))
+  if (await isListening(path))
     throw new ProblemError({
       code: "conflict",
       message: `an agent is already listening on ${path}`,

@@ -13,7 +13,7 @@ const spoolBytesMax = 64_000_000_000;
 /** Maximum fraction of the free disk space to use, because other processes write there too. */
 const shareMax = 0.9;
 const tarHeaderBytes = 512;
-const roomNext =
+const diskSpaceHint =
   "give the path of the archive on the agent's machine instead, or set TMPDIR to a directory with more free space";
 
 /** A temporary file, which is deleted on disposal. */
@@ -22,14 +22,14 @@ export interface Spooled extends AsyncDisposable {
 }
 
 /**
- * Writes the chunks to a temporary file. `called` is the archive's name in error messages. Errors from
- * `pieces` are rethrown unchanged.
+ * Writes the chunks to a temporary file. `label` is the archive's name in error messages. Errors from
+ * `chunks` are rethrown unchanged.
  */
-export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): Promise<Spooled> {
+export async function spool(chunks: AsyncIterable<Uint8Array>, label: string): Promise<Spooled> {
   const notWritten = (error: unknown): never => {
     if (!(error instanceof Error && "syscall" in error)) throw error;
-    const message = `${called} could not be written to ${tmpdir()}: ${error.message}`;
-    throw new ProblemError({ code: "internal", message, next: roomNext }, { cause: error });
+    const message = `${label} could not be written to ${tmpdir()}: ${error.message}`;
+    throw new ProblemError({ code: "internal", message, next: diskSpaceHint }, { cause: error });
   };
   const directory = await mkdtemp(join(tmpdir(), "muster-load-")).catch(notWritten);
   const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
@@ -38,7 +38,7 @@ export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): 
     const { bavail, bsize } = await statfs(directory);
     const bytesMax = Math.min(spoolBytesMax, bavail * bsize * shareMax);
     await using file = await open(path, "wx", 0o600);
-    for await (const piece of checked(pieces, bytesMax, called)) await file.appendFile(piece);
+    for await (const piece of checked(chunks, bytesMax, label)) await file.appendFile(piece);
   } catch (error) {
     await remove();
     notWritten(error);
@@ -51,19 +51,19 @@ export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): 
  * shorter than a tar header is left for the agent to reject.
  */
 export async function* checked(
-  pieces: AsyncIterable<Uint8Array>,
+  chunks: AsyncIterable<Uint8Array>,
   bytesMax: number,
-  called: string,
+  label: string,
 ): AsyncGenerator<Uint8Array> {
   let first = Buffer.alloc(0);
   let bytes = 0;
-  for await (const piece of pieces) {
+  for await (const piece of chunks) {
     if (first.length < tarHeaderBytes) {
       first = Buffer.concat([first, piece.subarray(0, tarHeaderBytes)]);
       if (first.length >= tarHeaderBytes && !beginsArchive(first))
         throw new ProblemError({
           code: "invalid-request",
-          message: `${called} is not an image archive: it is neither a tar file nor a compressed file`,
+          message: `${label} is not an image archive: it is neither a tar file nor a compressed file`,
           next: "pipe in the output of docker save or muster image save",
         });
     }
@@ -71,8 +71,8 @@ export async function* checked(
     if (bytes > bytesMax)
       throw new ProblemError({
         code: "invalid-request",
-        message: `${called} exceeds the ${formatBytes(Math.floor(bytesMax))} that it may use in ${tmpdir()}`,
-        next: roomNext,
+        message: `${label} exceeds the ${formatBytes(Math.floor(bytesMax))} that it may use in ${tmpdir()}`,
+        next: diskSpaceHint,
       });
     yield piece;
   }

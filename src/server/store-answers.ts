@@ -4,7 +4,7 @@ import * as v from "valibot";
 import type { StoreView, ValuesView, ValueWritten } from "../model/store.ts";
 import { countSchema as count } from "../wire/scalars.ts";
 import type { Checked } from "../wire/template.ts";
-import { configAnswers } from "./config-answers.ts";
+import { configResponses } from "./config-answers.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
 
 const freshness = v.strictObject({ source: v.picklist(["steward", "member"]), node: v.string() });
@@ -39,7 +39,7 @@ const lockConfirmed = v.strictObject({});
 
 const savedStore = v.strictObject({ store: savedStoreSchema, isStale: v.boolean() });
 
-export const storeAnswers = {
+export const storeResponses = {
   savedStore,
   lockLine,
   lockConfirmed,
@@ -49,5 +49,5 @@ export const storeAnswers = {
   values,
   valueWritten,
   storeDeleted,
-  ...configAnswers,
+  ...configResponses,
 };

@@ -24,7 +24,7 @@ import {
   textOf,
   type NamedParser,
 } from "../manifest/schemas/text-schemas.ts";
-import { flag, text, texts, whole } from "./body-values.ts";
+import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { configNameSchema } from "../wire/template.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
@@ -69,7 +69,7 @@ function parsedMap(parse: NamedParser) {
 /** Returns a schema for a size in bytes, where 0 means no limit. */
 function bytes(min: number) {
   return v.pipe(
-    whole(0, Number.MAX_SAFE_INTEGER),
+    integerInRange(0, Number.MAX_SAFE_INTEGER),
     v.check((value) => value === 0 || value >= min, `expected 0 or at least ${min}`),
   );
 }
@@ -127,21 +127,21 @@ const rules: TemplateRules = {
   ),
   ulimits: parsedMap(values.parseUlimit),
   sysctls: parsedMap(parseSysctl),
-  port: whole(1, 65_535),
-  publishedPort: whole(anyPort, 65_535),
+  port: integerInRange(1, 65_535),
+  publishedPort: integerInRange(anyPort, 65_535),
   address: parsed(fields.parseAddress),
-  cpu: whole(0, Number.MAX_SAFE_INTEGER),
+  cpu: integerInRange(0, Number.MAX_SAFE_INTEGER),
   memory: bytes(memoryBytesMin),
   size: bytes(sizeBytesMin),
-  sharedMemory: whole(sizeBytesMin, Number.MAX_SAFE_INTEGER),
-  pids: whole(1, values.pidsMax),
-  mode: whole(0, 0o7777),
-  logBytes: whole(logBytesMin, Number.MAX_SAFE_INTEGER),
-  logFiles: whole(1, fields.logFilesMax),
-  delay: whole(0, fields.spanMsMax),
-  span: whole(1, fields.spanMsMax),
-  threshold: whole(1, 1_000),
-  stopTimeout: whole(0, fields.stopTimeoutMsMax),
+  sharedMemory: integerInRange(sizeBytesMin, Number.MAX_SAFE_INTEGER),
+  pids: integerInRange(1, values.pidsMax),
+  mode: integerInRange(0, 0o7777),
+  logBytes: integerInRange(logBytesMin, Number.MAX_SAFE_INTEGER),
+  logFiles: integerInRange(1, fields.logFilesMax),
+  delay: integerInRange(0, fields.spanMsMax),
+  span: integerInRange(1, fields.spanMsMax),
+  threshold: integerInRange(1, 1_000),
+  stopTimeout: integerInRange(0, fields.stopTimeoutMsMax),
 };
 
 export const portSchema = portOf(rules);

@@ -5,7 +5,7 @@ import { moveViewOf, oldCopyViewOf } from "../wire/moving.ts";
 import type { Checked } from "../wire/template.ts";
 import { volumeViewOf, type ViewRules } from "../wire/views.ts";
 
-export function volumeAnswersOf(rules: ViewRules) {
+export function volumeResponsesOf(rules: ViewRules) {
   const volumes = array(volumeViewOf(rules));
   const move = moveViewOf(rules);
   const unreachable = array(string());

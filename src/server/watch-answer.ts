@@ -10,7 +10,7 @@ import type { NodeView } from "../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../model/watch.ts";
 import type { Checked } from "../wire/template.ts";
 
-export function watchAnswersOf(is: Parameters<typeof watchLineOf>[0]) {
+export function watchResponsesOf(is: Parameters<typeof watchLineOf>[0]) {
   return { watchLine: watchLineOf(is), took: v.strictObject({ isKnown: v.boolean() }) };
 }
 

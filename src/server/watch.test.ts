@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { rootCaller } from "../model/rights/caller.ts";
 import { singleContainer } from "../model/template.ts";
 import type { WatchLine } from "../model/watch.ts";
-import { answers } from "./answers.ts";
+import { responses } from "./answers.ts";
 
 const node = await createMemoryNode({ images: ["app"] });
 const root = userAt(node, rootCaller);
@@ -28,7 +28,7 @@ async function linesOf({ body }: Response): Promise<readonly WatchLine[]> {
   }
   const lines = text.split("\n").slice(0, -1);
   return lines
-    .map((line) => v.parse(answers.watchLine, JSON.parse(line)))
+    .map((line) => v.parse(responses.watchLine, JSON.parse(line)))
     .filter((line) => !("beat" in line));
 }
 
@@ -93,5 +93,5 @@ test.each([
 test("the response schema accepts the route of a deployment with the field api", () => {
   const is = { settings: {}, ports: [], hasApi: true, replicas: [], draining: [] } as const;
   const line: WatchLine = { route: "shop/web", n: 1, version: "1", is };
-  expect(v.parse(answers.watchLine, line)).toEqual(line);
+  expect(v.parse(responses.watchLine, line)).toEqual(line);
 });

@@ -3,7 +3,7 @@ import type { Caller, Need } from "../model/rights/caller.ts";
 import type { Problem } from "../model/problem.ts";
 
 /** The observer of one request. */
-export interface Witness {
+export interface RequestObserver {
   /**
    * Aborts with a ProblemError when the caller loses the permissions that authorized the request. If
    * undefined, the connection is closed instead.
@@ -18,13 +18,17 @@ export interface Witness {
   ended(problem?: Problem): void;
 }
 
-export interface WitnessedRoute {
+export interface ObservedRoute {
   readonly method: string;
   readonly path: string;
   readonly needs: Need;
 }
 
 /** Returns the observer for a request. May reject the request by throwing ProblemError. */
-export type WitnessOf = (route: WitnessedRoute, request: Request, caller: Caller) => Witness;
+export type RequestObserverFactory = (
+  route: ObservedRoute,
+  request: Request,
+  caller: Caller,
+) => RequestObserver;
 
-export const noWitness: WitnessOf = () => ({ read() {}, ended() {} });
+export const noObserver: RequestObserverFactory = () => ({ read() {}, ended() {} });

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { DeploymentSpec } from "../../src/model/spec.ts";
 import { singleContainer } from "../../src/model/template.ts";
-import { AnswerCheck, operationOf, schemaFaults } from "../../src/server/testing/response-harness.ts";
+import { ResponseValidator, operationOf, schemaErrors } from "../../src/server/testing/response-harness.ts";
 import type { ApiDocument } from "../../src/server/openapi.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { waitFor } from "../wait-for.ts";
@@ -266,7 +266,7 @@ test.skipIf(!isAble)("a real agent's responses match its OpenAPI document", asyn
   const document: ApiDocument = JSON.parse(
     await (await fetch("http://muster/v1/openapi.json", { unix })).text(),
   );
-  const check = new AnswerCheck(document);
+  const check = new ResponseValidator(document);
   const end = check.install();
   try {
     const template = singleContainer({
@@ -284,7 +284,7 @@ test.skipIf(!isAble)("a real agent's responses match its OpenAPI document", asyn
       sinceIndex: 0,
       signal: controller.signal,
     })) {
-      expect(schemaFaults(eventSchema, event, document)).toEqual([]);
+      expect(schemaErrors(eventSchema, event, document)).toEqual([]);
       if (event.kind === "backoff") break;
     }
     controller.abort();

@@ -7,7 +7,7 @@ import { claimDataDirectory, hasIdentity } from "../../node/data-directory.ts";
 import { accessToken } from "../../server/access-token.ts";
 import { noUsersDirectory } from "../../api/socket-names.ts";
 import type { Api } from "../../server/server.ts";
-import { checkSocketPath, isAnswering } from "../../server/socket-file.ts";
+import { checkSocketPath, isListening } from "../../server/socket-file.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { RestoredFleet } from "../../backup/restored-fleet.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -115,7 +115,7 @@ async function start(
 ): Promise<void> {
   const socketPath = socketOf(given, context);
   checkSocketPath(socketPath);
-  if (await isAnswering(socketPath)) throw await socketInUseError(socketPath);
+  if (await isListening(socketPath)) throw await socketInUseError(socketPath);
   if (process.getuid?.() !== 0)
     throw new ProblemError({
       code: "unsupported",

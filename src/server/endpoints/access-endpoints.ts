@@ -5,8 +5,8 @@ import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/rights/token.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { nameSchema } from "../bodies.ts";
-import { text, whole } from "../body-values.ts";
-import { body, endpoint, json, nothing, query } from "../endpoint.ts";
+import { text, integerInRange } from "../body-values.ts";
+import { body, endpoint, json, noInput, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 
 export const accessEndpoints = [
@@ -15,7 +15,7 @@ export const accessEndpoints = [
     path: "/v1/access",
     needs: "operate",
     summary: "List users who have access, and those whose access was revoked",
-    takes: nothing,
+    takes: noInput,
     answer: json("access"),
     handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.takenBack() }),
   }),
@@ -31,7 +31,7 @@ export const accessEndpoints = [
         role: choice(roles),
         namespaces: v.exactOptional(v.array(nameSchema, expected('a list such as ["shop"]'))),
         token: v.exactOptional(v.boolean(expected("true or false"))),
-        ttlMs: v.exactOptional(whole(tokenTtlMsMin, tokenTtlMsMax)),
+        ttlMs: v.exactOptional(integerInRange(tokenTtlMsMin, tokenTtlMsMax)),
       }),
     ),
     answer: json("accessChange", { status: 201 }),

@@ -6,8 +6,8 @@ import * as v from "valibot";
 import type { ConfigKind } from "../../model/config.ts";
 import { configNameSchema } from "../../wire/template.ts";
 import { closedObject } from "../../manifest/check.ts";
-import { whole } from "../body-values.ts";
-import { body, endpoint, json, nothing, query } from "../endpoint.ts";
+import { integerInRange } from "../body-values.ts";
+import { body, endpoint, json, noInput, query } from "../endpoint.ts";
 import { writeOptions } from "../idempotent.ts";
 import { valueOf } from "../requests.ts";
 
@@ -26,7 +26,7 @@ const setBody = closedObject({
 const undoBody = closedObject({
   ...named,
   ...discarding,
-  to: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)),
+  to: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
 });
 const contentQuery = closedObject({
   ...named,
@@ -41,7 +41,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       path,
       needs: "look",
       summary: `List the ${kind}s of a namespace and the deployments that use them, without contents`,
-      takes: nothing,
+      takes: noInput,
       answer: json("configs"),
       handle: async ({ api, namespace }) => valueOf(await api.configs.list(kind, namespace)),
     }),

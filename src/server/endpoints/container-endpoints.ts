@@ -9,7 +9,7 @@ import {
   forwardSchema,
   logsQuery,
 } from "../bodies.ts";
-import { archive, archiveAnswer, endpoint, json, lines, query, session } from "../endpoint.ts";
+import { archive, archiveResponse, endpoint, json, lines, query, session } from "../endpoint.ts";
 import { ExecSocket } from "../exec-socket.ts";
 import { valueOf } from "../requests.ts";
 
@@ -67,7 +67,7 @@ export const containerEndpoints = [
     needs: "enter",
     summary: "Download a file or directory from a container as a tar archive",
     takes: query(filesQuery),
-    answer: archiveAnswer,
+    answer: archiveResponse,
     handle: async ({ api, key, given: { path, ...choice } }) =>
       valueOf(await api.containers.copyOut(key, choice, path)),
   }),

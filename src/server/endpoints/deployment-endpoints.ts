@@ -17,7 +17,7 @@ import {
   scaleSchema,
   specSchema,
 } from "../bodies.ts";
-import { body, endpoint, events, json, nothing, query, type HeaderDoc } from "../endpoint.ts";
+import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../endpoint.ts";
 import { idempotent, writeOptions } from "../idempotent.ts";
 import { pinsHeader, pinsOf } from "../pins-header.ts";
 import { valueOf } from "../requests.ts";
@@ -56,7 +56,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name",
     needs: "look",
     summary: "Get a deployment",
-    takes: nothing,
+    takes: noInput,
     answer: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
     handle: async ({ api, key }) =>
       withProblems(withPlaceholders(valueOf(await api.deployments.find(key))), { nowMs: Date.now() }),
@@ -70,8 +70,8 @@ export const deploymentEndpoints = [
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader],
     answer: json("write"),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
-      refuseOther(spec, key);
-      refuseWithheld(spec);
+      assertSameDeployment(spec, key);
+      assertNotRedacted(spec);
       const options = {
         ...writeOptions({ caller, headers, isGivenUp }),
         createOnly: headers.get("if-none-match") === "*",
@@ -91,8 +91,8 @@ export const deploymentEndpoints = [
     takes: body(specSchema),
     answer: json("spec"),
     async handle({ api, key, given: spec }) {
-      refuseOther(spec, key);
-      refuseWithheld(spec);
+      assertSameDeployment(spec, key);
+      assertNotRedacted(spec);
       return valueOf(await api.deployments.sealed(spec));
     },
   }),
@@ -101,7 +101,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name",
     needs: "change",
     summary: "Delete a deployment permanently",
-    takes: nothing,
+    takes: noInput,
     headers: [idempotent],
     answer: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
@@ -176,7 +176,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/runs",
     needs: "look",
     summary: "List the retained runs of a job, newest first",
-    takes: nothing,
+    takes: noInput,
     answer: json("runs"),
     handle: async ({ api, key }) => valueOf(await api.deployments.runs(key)),
   }),
@@ -185,7 +185,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/runs",
     needs: "change",
     summary: "Start a run of a job now",
-    takes: nothing,
+    takes: noInput,
     headers: [idempotent],
     answer: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
@@ -202,7 +202,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/runs/end",
     needs: "change",
     summary: "Stop the active run of a job",
-    takes: nothing,
+    takes: noInput,
     headers: [idempotent],
     answer: json("write"),
     handle: async ({ api, caller, key, headers, isGivenUp }) =>
@@ -219,7 +219,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/cohort",
     needs: "look",
     summary: "Get a deployment's cohort: its nodes, and how many failures it tolerates",
-    takes: nothing,
+    takes: noInput,
     answer: json("cohort"),
     handle: async ({ api, key }) => valueOf(await api.deployments.cohort(key)),
   }),
@@ -242,7 +242,7 @@ export const deploymentEndpoints = [
   }),
 ] as const;
 
-function refuseOther(spec: DeploymentKey, key: DeploymentKey): void {
+function assertSameDeployment(spec: DeploymentKey, key: DeploymentKey): void {
   if (spec.namespace === key.namespace && spec.name === key.name) return;
   throw new ProblemError({
     code: "invalid-request",
@@ -250,7 +250,7 @@ function refuseOther(spec: DeploymentKey, key: DeploymentKey): void {
   });
 }
 
-function refuseWithheld(spec: DeploymentSpec): void {
+function assertNotRedacted(spec: DeploymentSpec): void {
   if (!hasWithheld(spec)) return;
   throw new ProblemError({
     code: "invalid-spec",

@@ -10,7 +10,7 @@ import {
   pastUsageQuery,
   scopeQuery,
 } from "../bodies.ts";
-import { body, endpoint, json, nothing, query, text } from "../endpoint.ts";
+import { body, endpoint, json, noInput, query, text } from "../endpoint.ts";
 import { idempotent, writeOptions } from "../idempotent.ts";
 import { valueOf } from "../requests.ts";
 import { openApiDocument } from "../openapi.ts";
@@ -22,7 +22,7 @@ const metricsEndpoint = endpoint({
   path: "/metrics",
   needs: "look",
   summary: "Get metrics in the Prometheus text format",
-  takes: nothing,
+  takes: noInput,
   answer: text(metricsContentType),
   handle: async ({ api, meter }) => metricsText([...(await api.fleet.metrics()), ...meter.families()]),
 });
@@ -35,7 +35,7 @@ export const scrapeEndpoints = [
     path: "/targets",
     needs: "look",
     summary: "List machines and replicas to scrape, for Prometheus http_sd_configs",
-    takes: nothing,
+    takes: noInput,
     answer: text("application/json"),
     handle: async ({ api }) => JSON.stringify(await api.fleet.targets()),
   }),
@@ -48,7 +48,7 @@ export const fleetEndpoints = [
     path: "/v1/openapi.json",
     needs: "look",
     summary: "Get this OpenAPI document",
-    takes: nothing,
+    takes: noInput,
     answer: text("application/json"),
     handle: ({ api, endpoints }) => JSON.stringify(openApiDocument(endpoints, api.fleet.status().version)),
   }),
@@ -57,7 +57,7 @@ export const fleetEndpoints = [
     path: "/v1/status",
     needs: "look",
     summary: "Get the status of the responding node",
-    takes: nothing,
+    takes: noInput,
     answer: json("status"),
     handle: ({ api }) => api.fleet.status(),
   }),
@@ -66,7 +66,7 @@ export const fleetEndpoints = [
     path: "/v1/self",
     needs: "look",
     summary: "Get the caller's identity and permissions",
-    takes: nothing,
+    takes: noInput,
     answer: json("self"),
     handle: ({ api, caller: { name, role, namespaces, program } }) => ({
       caller: name,
@@ -81,7 +81,7 @@ export const fleetEndpoints = [
     path: "/v1/nodes",
     needs: "look",
     summary: "List the nodes of the fleet",
-    takes: nothing,
+    takes: noInput,
     answer: json("nodes"),
     handle: ({ api }) => api.fleet.nodes(),
   }),
@@ -130,7 +130,7 @@ export const fleetEndpoints = [
     path: "/v1/invites",
     needs: "operate",
     summary: "List the valid invites of all responding nodes",
-    takes: nothing,
+    takes: noInput,
     answer: json("invites"),
     handle: ({ api }) => api.fleet.invites.list(),
   }),

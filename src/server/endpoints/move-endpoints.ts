@@ -7,7 +7,7 @@ import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import { replicasMax } from "../../model/spec.ts";
 import { nameSchema, nodeText } from "../bodies.ts";
 import { closedObject } from "../../manifest/check.ts";
-import { whole } from "../body-values.ts";
+import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 
@@ -17,11 +17,11 @@ const moveBody = v.pipe(
   closedObject({
     namespace: nameSchema,
     name: v.exactOptional(nameSchema),
-    replica: v.exactOptional(whole(0, 2 * replicasMax)),
+    replica: v.exactOptional(integerInRange(0, 2 * replicasMax)),
     volume: v.exactOptional(nameSchema),
     from: v.exactOptional(nodeId),
     to: v.exactOptional(nodeText),
-    withinMs: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)),
+    withinMs: v.exactOptional(integerInRange(1, Number.MAX_SAFE_INTEGER)),
     discardUnnamed: v.exactOptional(v.boolean("expected true or false")),
   }),
   v.check(
@@ -34,7 +34,7 @@ const moveBody = v.pipe(
   ),
 );
 
-function askerOf({ name }: Caller): { readonly by?: string } {
+function requesterOf({ name }: Caller): { readonly by?: string } {
   return byField(name === rootCaller.name ? undefined : name);
 }
 
@@ -46,7 +46,7 @@ export const moveEndpoints = [
     summary: "Start moving a deployment's data, or a shared volume, to another machine",
     takes: body(moveBody),
     answer: json("move"),
-    handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, askerOf(caller))),
+    handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, requesterOf(caller))),
   }),
   endpoint({
     method: "GET",
@@ -69,6 +69,6 @@ export const moveEndpoints = [
       }),
     ),
     answer: json("move"),
-    handle: async ({ api, caller, given }) => valueOf(await api.moves.cancel(given, askerOf(caller))),
+    handle: async ({ api, caller, given }) => valueOf(await api.moves.cancel(given, requesterOf(caller))),
   }),
 ] as const;

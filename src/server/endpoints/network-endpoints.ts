@@ -1,6 +1,6 @@
 /** Endpoints for the overlay network, namespaces and DNS names. */
 import { intentSchema, nameQuery, namespaceSchema, scopeQuery, traceQuery } from "../bodies.ts";
-import { body, endpoint, json, nothing, query } from "../endpoint.ts";
+import { body, endpoint, json, noInput, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 
 export const networkEndpoints = [
@@ -18,7 +18,7 @@ export const networkEndpoints = [
     path: "/v1/namespaces",
     needs: "look",
     summary: "List namespaces with their network isolation, quotas and quota usage",
-    takes: nothing,
+    takes: noInput,
     answer: json("namespaces"),
     handle: ({ api }) => api.quotas.namespaces(),
   }),

@@ -13,7 +13,7 @@ import {
 } from "../../model/usage/program-gauge.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
-import { whole } from "../body-values.ts";
+import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json } from "../endpoint.ts";
 
 function line(lengthMax: number) {
@@ -48,7 +48,7 @@ const problemsBody = closedObject({
       "two problems have the same id",
     ),
   ),
-  ttlMs: v.exactOptional(whole(problemTtlMs.min, problemTtlMs.max)),
+  ttlMs: v.exactOptional(integerInRange(problemTtlMs.min, problemTtlMs.max)),
 });
 
 const gaugeName = v.pipe(

@@ -13,7 +13,7 @@ import {
   uploadQuery,
   volumeQuery,
 } from "../bodies.ts";
-import { archive, archiveAnswer, body, endpoint, json, lines, nothing, query } from "../endpoint.ts";
+import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 import { spool } from "../spooled-archive.ts";
 
@@ -23,7 +23,7 @@ export const storageEndpoints = [
     path: "/v1/images",
     needs: "look",
     summary: "List the images on this node",
-    takes: nothing,
+    takes: noInput,
     answer: json("images"),
     handle: ({ api }) => api.images.list(),
   }),
@@ -103,7 +103,7 @@ export const storageEndpoints = [
     needs: "operate",
     summary: "Export images as an archive",
     takes: body(saveSchema),
-    answer: archiveAnswer,
+    answer: archiveResponse,
     handle: ({ api, given }) => api.images.save(given.references),
   }),
   endpoint({
@@ -130,7 +130,7 @@ export const storageEndpoints = [
     path: "/v1/volumes",
     needs: "look",
     summary: "List the volumes on this node, including those of deleted deployments",
-    takes: nothing,
+    takes: noInput,
     answer: json("volumes"),
     handle: ({ api }) => api.volumes.list(),
   }),
@@ -139,7 +139,7 @@ export const storageEndpoints = [
     path: "/v1/volumes/all",
     needs: "look",
     summary: "List the volumes of all responding nodes",
-    takes: nothing,
+    takes: noInput,
     answer: json("allVolumes"),
     handle: ({ api }) => api.volumes.listAll(),
   }),

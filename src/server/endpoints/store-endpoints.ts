@@ -19,11 +19,11 @@ import {
   body,
   endpoint,
   json,
-  nothing,
+  noInput,
   query,
-  type Answer,
+  type Responder,
   type HeaderDoc,
-  type Taken,
+  type RequestInput,
 } from "../endpoint.ts";
 import { idempotent, writeOptions } from "../idempotent.ts";
 import { bytesOfBody, queryOf, valueOf } from "../requests.ts";
@@ -34,7 +34,7 @@ const prefixSchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax, expected(
 const stale = v.exactOptional(queryFlag);
 const putQuery = closedObject({ secret: v.exactOptional(queryFlag) });
 
-const content: Taken<
+const content: RequestInput<
   "content",
   { readonly query: { readonly secret?: boolean }; readonly content: Uint8Array }
 > = {
@@ -47,7 +47,7 @@ const content: Taken<
   }),
 };
 
-const valueAnswer: Answer<ReadValue> = {
+const valueResponse: Responder<ReadValue> = {
   doc: { kind: "bytes", type: bytesType },
   respond: ({ bytes, version, secret, isStale }) =>
     new Response(bytes, {
@@ -119,7 +119,7 @@ export const storeEndpoints = [
     path: "/v1/stores/:namespace/:name",
     needs: "change",
     summary: "Delete a store and all its data",
-    takes: nothing,
+    takes: noInput,
     headers: [idempotent],
     answer: json("storeDeleted"),
     handle: async (call) => valueOf(await call.api.stores.delete(call.key, writeOptions(call))),
@@ -162,7 +162,7 @@ export const storeEndpoints = [
     needs: "reveal",
     summary: "Get the bytes of a value; the ETag is its version",
     takes: query(closedObject({ stale })),
-    answer: valueAnswer,
+    answer: valueResponse,
     handle: async (call) => valueOf(await call.api.stores.get(call.key, keyIn(call), call.given)),
   }),
   endpoint({
@@ -184,7 +184,7 @@ export const storeEndpoints = [
     path: "/v1/stores/:namespace/:name/values/:key",
     needs: "change",
     summary: "Delete a value",
-    takes: nothing,
+    takes: noInput,
     headers: writeHeaders,
     answer: json("valueWritten"),
     handle: async (call) =>

@@ -10,7 +10,7 @@ import { closedObject } from "../../manifest/check.ts";
 import { fullNamePattern } from "../../manifest/order.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
 import { nameSchema, queryCount } from "../bodies.ts";
-import { whole } from "../body-values.ts";
+import { integerInRange } from "../body-values.ts";
 import { body, endpoint, json, lines, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 
@@ -83,7 +83,7 @@ const watchBody: Checked<WatchRequest> = closedObject({
       value: versionsBy(valueName),
     }),
   ),
-  tail: v.exactOptional(whole(0, Number.MAX_SAFE_INTEGER)),
+  tail: v.exactOptional(integerInRange(0, Number.MAX_SAFE_INTEGER)),
 } satisfies FieldsOf<WatchRequest>);
 
 const watchQuery = closedObject({
@@ -138,7 +138,7 @@ function ackEndpoint<const Path extends string>(path: Path, summary: string) {
     path,
     needs: "look",
     summary,
-    takes: body(closedObject({ n: whole(0, Number.MAX_SAFE_INTEGER) })),
+    takes: body(closedObject({ n: integerInRange(0, Number.MAX_SAFE_INTEGER) })),
     answer: json("took"),
     handle: ({ api, caller, given: { n } }) => {
       if (hasRole(caller, "operator")) return { isKnown: api.watch.ack(n, undefined) };
@@ -158,12 +158,14 @@ function watch(call: {
   if (named?.includes("route") !== true) {
     if (program !== undefined) throw invalid("program can be used only with the kind route");
     const kinds = named?.filter((kind) => kind !== "route");
-    return oneByOne(valueOf(api.watch.open({ ...given, ...(kinds === undefined ? {} : { kinds }), signal })));
+    return flattenBatches(
+      valueOf(api.watch.open({ ...given, ...(kinds === undefined ? {} : { kinds }), signal })),
+    );
   }
   if (given.namespace !== undefined || given.tail !== undefined)
     throw invalid("namespace and tail cannot be used with the kind route");
   const have = given.have?.route ?? {};
-  return oneByOne(valueOf(api.watch.routes({ program: programOf(caller, program), have, signal })));
+  return flattenBatches(valueOf(api.watch.routes({ program: programOf(caller, program), have, signal })));
 }
 
 /**
@@ -186,6 +188,6 @@ function invalid(message: string): ProblemError {
   return new ProblemError({ code: "invalid-request", message });
 }
 
-async function* oneByOne(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<WatchLine> {
+async function* flattenBatches(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<WatchLine> {
   for await (const batch of batches) yield* batch;
 }

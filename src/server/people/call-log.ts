@@ -5,10 +5,10 @@
 import type { Problem } from "../../model/problem.ts";
 import { withoutTokens } from "../../model/rights/token.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
-import type { WitnessedRoute } from "../witness.ts";
+import type { ObservedRoute } from "../witness.ts";
 
 export interface LoggedCall {
-  readonly route: WitnessedRoute;
+  readonly route: ObservedRoute;
   readonly request: Pick<Request, "url">;
   /** The request's query or body. Undefined if the request was refused before it was read. */
   readonly given: unknown;
@@ -26,7 +26,7 @@ const namingFields = [
   ...["kind", "replicas", "replica", "container", "port", "path", "reference", "volume"],
 ];
 /** Routes that require the editor role but change nothing. `muster plan` calls them. */
-const questions = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
+const readOnlyRoutes = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
 /** A lock holder repeats this request every two seconds. */
 const lockConfirmation = "POST /v1/stores/:namespace/:name/locks/:lock";
 const textMax = 200;
@@ -35,23 +35,23 @@ const textMax = 200;
  * out of the log.
  */
 const refusalsMax = 20;
-const refusalsSpanMs = 60_000;
+const refusalWindowMs = 60_000;
 
-export class CallLog {
+export class AuditLog {
   readonly #logger: Logger;
-  readonly #who: string;
+  readonly #subject: string;
   #refusals = 0;
-  #span: Timer | undefined;
+  #windowTimer: Timer | undefined;
 
   constructor(logger: Logger, name: string, kind: "person" | "program" = "person") {
     this.#logger = logger.child({ [kind]: name });
-    this.#who = `a ${kind}`;
+    this.#subject = `a ${kind}`;
   }
 
   served({ route: { needs, method, path }, request, given, problem, person: user }: LoggedCall): void {
     const isRefused = problem?.code === "forbidden";
     const isRoutine =
-      needs === "look" || questions.includes(path) || `${method} ${path}` === lockConfirmation;
+      needs === "look" || readOnlyRoutes.includes(path) || `${method} ${path}` === lockConfirmation;
     if (isRoutine && !isRefused) return;
     const fields = {
       request: `${method} ${withoutTokens(new URL(request.url).pathname).slice(0, textMax)}`,
@@ -60,22 +60,23 @@ export class CallLog {
     };
     if (isRefused) return this.refused(problem, fields);
     const outcome = problem?.code ?? "ok";
-    if (needs === "enter") this.#logger.info(`${this.#who} enters a container`, { ...fields, outcome });
-    else if (method !== "GET") this.#logger.info(`${this.#who} asked for a change`, { ...fields, outcome });
+    if (needs === "enter") this.#logger.info(`${this.#subject} enters a container`, { ...fields, outcome });
+    else if (method !== "GET")
+      this.#logger.info(`${this.#subject} asked for a change`, { ...fields, outcome });
   }
 
   refused({ message }: Problem, fields: LogFields = {}): void {
-    this.#span ??= setTimeout(() => this.flush(), refusalsSpanMs).unref();
+    this.#windowTimer ??= setTimeout(() => this.flush(), refusalWindowMs).unref();
     if (++this.#refusals <= refusalsMax)
-      this.#logger.info(`${this.#who} was refused`, { ...fields, reason: message.slice(0, 2 * textMax) });
+      this.#logger.info(`${this.#subject} was refused`, { ...fields, reason: message.slice(0, 2 * textMax) });
   }
 
   /** Logs how many refusals were suppressed, and resets the rate limit. */
   flush(): void {
     if (this.#refusals > refusalsMax)
-      this.#logger.info(`${this.#who} was refused more often`, { times: this.#refusals - refusalsMax });
-    clearTimeout(this.#span);
-    this.#span = undefined;
+      this.#logger.info(`${this.#subject} was refused more often`, { times: this.#refusals - refusalsMax });
+    clearTimeout(this.#windowTimer);
+    this.#windowTimer = undefined;
     this.#refusals = 0;
   }
 }

@@ -31,14 +31,14 @@ export class UserSocketDirectory {
   constructor(path: string) {
     this.#path = path;
     this.#private = join(path, privateName);
-    this.#lock = this.#take();
+    this.#lock = this.#acquire();
   }
 
   /** Returns a new socket path that only the agent can open. Recreates the directory if it was deleted. */
   privatePath(): string {
     if (!this.#lock.isHeld()) {
       const lost = this.#lock;
-      this.#lock = this.#take();
+      this.#lock = this.#acquire();
       lost.release();
     }
     return join(this.#private, `${++this.#count}`);
@@ -73,7 +73,7 @@ export class UserSocketDirectory {
    * Removes the socket file. Never throws, because the user's connections must still be closed afterwards and
    * a leftover file is harmless.
    */
-  withdraw(name: string): void {
+  unpublish(name: string): void {
     try {
       if (this.#lock.isHeld()) rmSync(this.#socketOf(name));
     } catch {
@@ -86,15 +86,15 @@ export class UserSocketDirectory {
     this.#lock.release();
   }
 
-  #take(): FileLock {
+  #acquire(): FileLock {
     const path = this.#path;
-    makeSafe(path, { isShared: false });
+    ensureSafeDirectory(path, { isShared: false });
     const entries = readdirSync(path);
     // The sockets in the directory are about to be removed, so they must not belong to other programs.
     if (entries.length > 0 && !entries.includes(privateName))
       throw new Error(`${path} has other files in it`);
     mkdirSync(this.#private, { recursive: true, mode: 0o700 });
-    makeSafe(this.#private, { isShared: false });
+    ensureSafeDirectory(this.#private, { isShared: false });
     chmodSync(this.#private, 0o700);
     const lock = tryLock(join(this.#private, lockName));
     if (lock === undefined) throw new Error(`another agent is using ${path}`);
@@ -118,8 +118,8 @@ export class UserSocketDirectory {
  * Creates and checks each path component from the root down, so that an already checked component cannot be
  * swapped for a symlink.
  */
-function makeSafe(path: string, { isShared }: { readonly isShared: boolean }): void {
-  if (dirname(path) !== path) makeSafe(dirname(path), { isShared: true });
+function ensureSafeDirectory(path: string, { isShared }: { readonly isShared: boolean }): void {
+  if (dirname(path) !== path) ensureSafeDirectory(dirname(path), { isShared: true });
   if (lstatSync(path, { throwIfNoEntry: false }) === undefined)
     mkdirSync(path, { recursive: true, mode: 0o755 });
   const found = lstatSync(path);

@@ -61,7 +61,7 @@ export class UserSockets {
    * Users whose socket error was already logged, with "" for the account lookup. A persistent error is logged
    * once.
    */
-  readonly #faults = new Set<string>();
+  readonly #loggedErrors = new Set<string>();
   #uids: ReadonlyMap<string, number> = new Map();
   #lookUp: "idle" | "running" | "wanted-again" = "idle";
   #timer: Timer | undefined;
@@ -76,11 +76,11 @@ export class UserSockets {
   /** Waits only for root's socket, so that agent startup does not depend on a directory server. */
   async start(): Promise<void> {
     this.#users.listen(() => {
-      void this.#settle();
-      void this.#look();
+      void this.#reconcile();
+      void this.#pollAccounts();
     });
-    await this.#settle();
-    void this.#look();
+    await this.#reconcile();
+    void this.#pollAccounts();
   }
 
   async close(graceMs: number): Promise<void> {
@@ -95,7 +95,7 @@ export class UserSockets {
    * Returns the grants that belong to accounts. Token grants are excluded, because an account with the same
    * name is a different user.
    */
-  #named(): readonly Caller[] {
+  #accountGrants(): readonly Caller[] {
     return this.#users.current().filter(({ name, token }) => name !== rootCaller.name && token === undefined);
   }
 
@@ -103,39 +103,41 @@ export class UserSockets {
    * Looks up the accounts and reconciles the sockets. Only one lookup runs at a time, and a failed one keeps
    * the cached accounts.
    */
-  async #look(): Promise<void> {
+  async #pollAccounts(): Promise<void> {
     if (this.#isClosed) return;
     if (this.#lookUp !== "idle") return void (this.#lookUp = "wanted-again");
     clearTimeout(this.#timer);
     this.#lookUp = "running";
-    const names = this.#named().map(({ name }) => name);
-    await this.#trying("", "the machine's accounts cannot be looked up", async () => {
+    const names = this.#accountGrants().map(({ name }) => name);
+    await this.#logFailureOnce("", "the machine's accounts cannot be looked up", async () => {
       this.#uids = names.length === 0 ? new Map() : await this.#accounts.lookUp(names);
     });
-    await this.#settle();
+    await this.#reconcile();
     const pauseMs = this.#lookUp === "running" ? this.#accounts.pauseMs : 0;
     this.#lookUp = "idle";
-    if (!this.#isClosed) this.#timer = setTimeout(() => void this.#look(), pauseMs);
+    if (!this.#isClosed) this.#timer = setTimeout(() => void this.#pollAccounts(), pauseMs);
   }
 
   /**
    * Reconciles the sockets with the grants. All decisions are made before the first await, so concurrent
    * calls do not conflict.
    */
-  async #settle(): Promise<void> {
+  async #reconcile(): Promise<void> {
     if (this.#isClosed) return;
     const wanted = new Map([[rootCaller.name, { caller: rootCaller, uid: process.geteuid?.() ?? 0 }]]);
-    for (const caller of this.#named()) {
+    for (const caller of this.#accountGrants()) {
       const uid = this.#uids.get(caller.name);
       if (uid !== undefined) wanted.set(caller.name, { caller, uid });
     }
     const steps = [...new Set([...wanted.keys(), ...this.#sockets.keys()])].map((name) =>
-      this.#trying(name, "cannot maintain a user's socket", () => this.#keep(name, wanted.get(name))),
+      this.#logFailureOnce(name, "cannot maintain a user's socket", () =>
+        this.#reconcileSocket(name, wanted.get(name)),
+      ),
     );
     await Promise.all(steps);
   }
 
-  async #keep(
+  async #reconcileSocket(
     name: string,
     wanted: { readonly caller: Caller; readonly uid: number } | undefined,
   ): Promise<void> {
@@ -144,30 +146,30 @@ export class UserSockets {
       socket.caller = wanted.caller;
       if (socket.isIntact) return;
     }
-    if (socket !== undefined) this.#shut(name, socket, wanted !== undefined);
+    if (socket !== undefined) this.#closeSocket(name, socket, wanted !== undefined);
     if (wanted === undefined) return;
     const opened = new UserSocket(this.#parts, wanted.caller, wanted.uid);
     this.#sockets.set(name, opened);
     try {
       await opened.open();
     } catch (error) {
-      if (this.#sockets.get(name) === opened) this.#shut(name, opened, true);
+      if (this.#sockets.get(name) === opened) this.#closeSocket(name, opened, true);
       throw error;
     }
   }
 
-  #shut(name: string, socket: UserSocket, keepsAccess: boolean): void {
+  #closeSocket(name: string, socket: UserSocket, keepsAccess: boolean): void {
     this.#sockets.delete(name);
-    void socket.withdraw({ keepsAccess });
+    void socket.revoke({ keepsAccess });
   }
 
-  async #trying(user: string, message: string, step: () => Promise<void>): Promise<void> {
+  async #logFailureOnce(user: string, message: string, step: () => Promise<void>): Promise<void> {
     try {
       await step();
-      this.#faults.delete(user);
+      this.#loggedErrors.delete(user);
     } catch (error) {
-      if (this.#faults.has(user)) return;
-      this.#faults.add(user);
+      if (this.#loggedErrors.has(user)) return;
+      this.#loggedErrors.add(user);
       this.#parts.logger.warn(message, { person: user || undefined, reason: errorMessage(error) });
     }
   }

@@ -6,9 +6,9 @@ import { setMaxListeners } from "node:events";
 import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { ApiServer, WhoCalls } from "../requests.ts";
-import type { WitnessOf } from "../witness.ts";
-import { CallLog } from "./call-log.ts";
+import type { ApiServer, Authenticator } from "../requests.ts";
+import type { RequestObserverFactory } from "../witness.ts";
+import { AuditLog } from "./call-log.ts";
 import type { UserSocketDirectory } from "./people-directory.ts";
 import { Relay } from "./relay.ts";
 
@@ -17,13 +17,17 @@ export const connectionsMax = 300;
 /** One user's share of the node's limit on watch streams. */
 export const watchesMax = 20;
 /** Time for a response that was already written to pass through the relay. */
-const lastAnswerMs = 100;
+const responseFlushMs = 100;
 
 export interface UserSocketParts {
   readonly directory: UserSocketDirectory;
   readonly logger: Logger;
   /** Serves the API on a unix socket. */
-  readonly serve: (path: string, whoCalls: WhoCalls, witnessOf?: WitnessOf) => ApiServer;
+  readonly serve: (
+    path: string,
+    authenticate: Authenticator,
+    observerOf?: RequestObserverFactory,
+  ) => ApiServer;
 }
 
 export class UserSocket {
@@ -34,7 +38,7 @@ export class UserSocket {
    */
   caller: Caller;
   readonly #directory: UserSocketDirectory;
-  readonly #log: CallLog;
+  readonly #log: AuditLog;
   readonly #server: ApiServer;
   readonly #relay: Relay;
   /**
@@ -43,19 +47,19 @@ export class UserSocket {
    */
   readonly #accessChanges = new Set<Promise<void>>();
   readonly #watches = new Set<Request>();
-  readonly #withdrawal = new AbortController();
+  readonly #revocation = new AbortController();
   #stage: "opening" | "open" | "closed" = "opening";
 
   constructor({ directory, logger, serve }: UserSocketParts, caller: Caller, uid: number) {
     // Every stream of the user adds a listener.
-    setMaxListeners(0, this.#withdrawal.signal);
+    setMaxListeners(0, this.#revocation.signal);
     this.uid = uid;
     this.caller = caller;
     this.#directory = directory;
-    this.#log = new CallLog(logger, caller.name);
+    this.#log = new AuditLog(logger, caller.name);
     const isRoot = caller === rootCaller;
     const target = directory.privatePath();
-    this.#server = serve(target, () => this.#whoCalls(), isRoot ? undefined : this.#witnessOf);
+    this.#server = serve(target, () => this.#authenticate(), isRoot ? undefined : this.#observerOf);
     this.#relay = new Relay({
       target,
       connectionsMax: isRoot ? Infinity : connectionsMax,
@@ -79,18 +83,18 @@ export class UserSocket {
 
   /** Stops accepting requests, waits up to `graceMs` for those in flight, then closes their connections. */
   async close(graceMs: number): Promise<void> {
-    if (this.#stage === "open") this.#directory.withdraw(this.caller.name);
+    if (this.#stage === "open") this.#directory.unpublish(this.caller.name);
     this.#stage = "closed";
     const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
     if (this.#accessChanges.size > 0) {
       await Promise.all(this.#accessChanges);
-      await Bun.sleep(lastAnswerMs);
+      await Bun.sleep(responseFlushMs);
     }
     const { promise: graceOver, resolve } = Promise.withResolvers<void>();
     const timer = setTimeout(resolve, graceMs);
     await Promise.race([ended, graceOver]);
     clearTimeout(timer);
-    this.#relay.cut();
+    this.#relay.closeConnections();
     void this.#server.stop(true);
     this.#log.flush();
   }
@@ -99,21 +103,21 @@ export class UserSocket {
    * Closes the socket, and ends streams and sessions with a `forbidden` error, so that their clients do not
    * reconnect.
    */
-  withdraw({ keepsAccess }: { readonly keepsAccess: boolean }): Promise<void> {
+  revoke({ keepsAccess }: { readonly keepsAccess: boolean }): Promise<void> {
     const { name } = this.caller;
-    const closed = this.close(lastAnswerMs);
+    const closed = this.close(responseFlushMs);
     const words = keepsAccess
       ? {
           message: `the access of ${name} has changed, and the agent has ended this request`,
           next: "run the command again",
         }
       : { message: `${name} has no access on this machine any more`, next: "ask an operator for access" };
-    this.#withdrawal.abort(new ProblemError({ code: "forbidden", ...words }));
+    this.#revocation.abort(new ProblemError({ code: "forbidden", ...words }));
     return closed;
   }
 
-  #whoCalls(): Caller {
-    this.#withdrawal.signal.throwIfAborted();
+  #authenticate(): Caller {
+    this.#revocation.signal.throwIfAborted();
     if (this.#stage !== "closed") return this.caller;
     throw new ProblemError({
       code: "stopping",
@@ -122,23 +126,23 @@ export class UserSocket {
     });
   }
 
-  readonly #witnessOf: WitnessOf = (route, request) => {
+  readonly #observerOf: RequestObserverFactory = (route, request) => {
     if (route.path === "/v1/watch") {
       if (this.#watches.size >= watchesMax) throw new ProblemError(this.#tooMany(`${watchesMax} watches at`));
       this.#watches.add(request);
     }
-    const { promise: answered, resolve } = Promise.withResolvers<void>();
+    const { promise: responded, resolve } = Promise.withResolvers<void>();
     let given: unknown;
     return {
-      withdrawn: this.#withdrawal.signal,
+      withdrawn: this.#revocation.signal,
       read: (read, over) => {
         given = read;
         over.addEventListener("abort", () => this.#watches.delete(request));
-        if (route.path === "/v1/access" && route.method !== "GET") this.#accessChanges.add(answered);
+        if (route.path === "/v1/access" && route.method !== "GET") this.#accessChanges.add(responded);
       },
       ended: (problem) => {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
-        this.#accessChanges.delete(answered);
+        this.#accessChanges.delete(responded);
         resolve();
         this.#log.served({ route, request, given, problem });
       },

@@ -27,12 +27,12 @@ export class Relay {
   readonly #options: RelayOptions;
   readonly #server: Server;
   /** Maps each client connection to its connection to the HTTP server. */
-  readonly #joined = new Map<Socket, Socket>();
+  readonly #connections = new Map<Socket, Socket>();
   readonly #refused = new Set<Socket>();
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    this.#server = createServer((socket) => this.#take(socket));
+    this.#server = createServer((socket) => this.#accept(socket));
   }
 
   async listen(path: string): Promise<void> {
@@ -42,12 +42,12 @@ export class Relay {
   }
 
   get connections(): number {
-    return this.#joined.size;
+    return this.#connections.size;
   }
 
   /** Closes all current connections. */
-  cut(): void {
-    for (const socket of [...this.#joined].flat()) socket.destroy();
+  closeConnections(): void {
+    for (const socket of [...this.#connections].flat()) socket.destroy();
     for (const socket of this.#refused) socket.destroy();
   }
 
@@ -56,20 +56,20 @@ export class Relay {
     return new Promise((resolve) => this.#server.close(() => resolve()));
   }
 
-  #take(outer: Socket): void {
-    outer.on("error", () => outer.destroy());
-    if (this.#joined.size >= this.#options.connectionsMax || this.#options.isFull?.() === true)
-      return this.#refuse(outer);
-    const inner = connect(this.#options.target);
-    this.#joined.set(outer, inner);
+  #accept(client: Socket): void {
+    client.on("error", () => client.destroy());
+    if (this.#connections.size >= this.#options.connectionsMax || this.#options.isFull?.() === true)
+      return this.#refuse(client);
+    const upstream = connect(this.#options.target);
+    this.#connections.set(client, upstream);
     // Flush the server's final bytes to the client, such as the rejection of an upload that it did not read.
-    inner.on("error", () => outer.destroySoon());
-    inner.on("end", () => outer.destroySoon());
-    outer.on("close", () => {
-      this.#joined.delete(outer);
-      inner.destroy();
+    upstream.on("error", () => client.destroySoon());
+    upstream.on("end", () => client.destroySoon());
+    client.on("close", () => {
+      this.#connections.delete(client);
+      upstream.destroy();
     });
-    outer.pipe(inner).pipe(outer);
+    client.pipe(upstream).pipe(client);
   }
 
   #refuse(socket: Socket): void {

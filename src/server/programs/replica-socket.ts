@@ -5,13 +5,13 @@
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { CallLog } from "../people/call-log.ts";
+import { AuditLog } from "../people/call-log.ts";
 import { connectionsMax, type UserSocketParts } from "../people/person-socket.ts";
 import { Relay } from "../people/relay.ts";
 import { problemOf } from "../problem-status.ts";
 import type { ApiServer } from "../requests.ts";
-import type { WitnessOf } from "../witness.ts";
-import { StandIns, type KnownAccess } from "./stand-ins.ts";
+import type { RequestObserverFactory } from "../witness.ts";
+import { Impersonation, type KnownAccess } from "./stand-ins.ts";
 
 /** Connection limit for all replicas on a machine together. Each replica has the same limit as a user. */
 const allConnectionsMax = 3_000;
@@ -31,20 +31,20 @@ export interface ReplicaSocketParts extends Pick<UserSocketParts, "serve"> {
 export class ReplicaSocket {
   readonly caller: Caller;
   readonly #parts: ReplicaSocketParts;
-  readonly #log: CallLog;
+  readonly #log: AuditLog;
   readonly #server: ApiServer;
   readonly #relay: Relay;
   /** Open watch requests, each with the name of its caller. */
   readonly #watches = new Map<Request, string>();
-  readonly #standIns: StandIns;
+  readonly #impersonation: Impersonation;
 
   /** `target` is a path for the HTTP server, which only the agent can open. */
   constructor(parts: ReplicaSocketParts, caller: Caller, target: string) {
     this.caller = caller;
     this.#parts = parts;
-    this.#standIns = new StandIns(caller, parts.access);
-    this.#log = new CallLog(parts.logger, caller.name, "program");
-    this.#server = parts.serve(target, (request) => this.#whoCalls(request), this.#witnessOf);
+    this.#impersonation = new Impersonation(caller, parts.access);
+    this.#log = new AuditLog(parts.logger, caller.name, "program");
+    this.#server = parts.serve(target, (request) => this.#authenticate(request), this.#observerOf);
     const areAllTaken = (): boolean =>
       parts.all().reduce((sum, one) => sum + one.#relay.connections, 0) >= allConnectionsMax;
     this.#relay = new Relay({
@@ -65,7 +65,7 @@ export class ReplicaSocket {
   }
 
   accessChanged(): void {
-    this.#standIns.accessChanged();
+    this.#impersonation.accessChanged();
   }
 
   /**
@@ -77,28 +77,28 @@ export class ReplicaSocket {
     const timer = setTimeout(resolve, graceMs);
     await Promise.race([ended, graceOver]);
     clearTimeout(timer);
-    this.#relay.cut();
+    this.#relay.closeConnections();
     void this.#server.stop(true);
     this.#log.flush();
   }
 
-  #whoCalls({ headers }: Request): Caller {
+  #authenticate({ headers }: Request): Caller {
     try {
-      return this.#standIns.callerOf(headers);
+      return this.#impersonation.callerOf(headers);
     } catch (error) {
       this.#log.refused(problemOf(error));
       throw error;
     }
   }
 
-  readonly #witnessOf: WitnessOf = (route, request, caller) => {
+  readonly #observerOf: RequestObserverFactory = (route, request, caller) => {
     if (route.path === "/v1/watch") {
-      this.#refuseWatch(caller);
+      this.#checkWatchLimits(caller);
       this.#watches.set(request, caller.name);
     }
     let given: unknown;
     return {
-      withdrawn: this.#standIns.withdrawalOf(caller),
+      withdrawn: this.#impersonation.revocationSignalOf(caller),
       read: (read, over) => {
         given = read;
         over.addEventListener("abort", () => this.#watches.delete(request));
@@ -124,7 +124,7 @@ export class ReplicaSocket {
    * Throws if a watch limit is reached. Each impersonated user has a separate per-replica limit, so that one
    * token cannot use up the watches of all.
    */
-  #refuseWatch({ name }: Caller): void {
+  #checkWatchLimits({ name }: Caller): void {
     if ([...this.#watches.values()].filter((one) => one === name).length >= watchesMax.replica)
       throw new ProblemError(this.#tooMany(`${name} has ${watchesMax.replica} watches at this agent`));
     const all = this.#parts.all();

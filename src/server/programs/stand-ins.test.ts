@@ -13,7 +13,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { forHolderOf } from "../../client/ways.ts";
 import { watchesMax } from "./replica-socket.ts";
-import { StandIns } from "./stand-ins.ts";
+import { Impersonation } from "./stand-ins.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-tokens-"));
 const users = `${directory}-people`;
@@ -177,7 +177,7 @@ test("an expired token ends its streams and cannot be extended", async () => {
 
 test("an agent that has not loaded the grants yet does not report a token as unknown", () => {
   const program = programCaller({ deployment: "muster/ui", replica: 0, api: "fleet" });
-  const standIns = new StandIns(program, { current: () => [], hasCaughtUp: () => false });
+  const standIns = new Impersonation(program, { current: () => [], hasCaughtUp: () => false });
   expect(() => standIns.callerOf(new Headers({ [tokenHeader]: "any" }))).toThrow("has just started");
   expect(standIns.callerOf(new Headers())).toBe(program);
 });

@@ -16,11 +16,11 @@ import { asHeader } from "../requests.ts";
 
 export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;
 
-export class StandIns {
+export class Impersonation {
   readonly #program: Caller;
   readonly #access: KnownAccess;
   /** By user name, the widest grant under which a stream or session may have been authorized. */
-  readonly #letIn = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
+  readonly #authorized = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
 
   constructor(program: Caller, access: KnownAccess) {
     this.#program = program;
@@ -34,27 +34,27 @@ export class StandIns {
     const grant = this.#program.program?.api === "fleet" ? this.#grantOf(headers) : undefined;
     if (grant === undefined) return this.#program;
     const { name, role, namespaces } = grant;
-    if (!this.#letIn.has(name)) this.#letIn.set(name, { grant, withdrawn: new AbortController() });
+    if (!this.#authorized.has(name)) this.#authorized.set(name, { grant, withdrawn: new AbortController() });
     return { name, role, ...(namespaces === undefined ? {} : { namespaces }), through: this.#program.name };
   }
 
   /**
    * Returns a signal that aborts with a ProblemError when this caller's permissions are narrowed or revoked.
    */
-  withdrawalOf({ name, through }: Caller): AbortSignal | undefined {
-    return through === undefined ? undefined : this.#letIn.get(name)?.withdrawn.signal;
+  revocationSignalOf({ name, through }: Caller): AbortSignal | undefined {
+    return through === undefined ? undefined : this.#authorized.get(name)?.withdrawn.signal;
   }
 
   accessChanged(): void {
     const grants = new Map(this.#access.current().map((grant) => [grant.name, grant]));
-    for (const [name, one] of this.#letIn) {
+    for (const [name, one] of this.#authorized) {
       const now = grants.get(name);
       const isSameHolder = now !== undefined && now.token?.sha256 === one.grant.token?.sha256;
       if (isSameHolder && covers(now, one.grant)) {
         one.grant = now;
         continue;
       }
-      this.#letIn.delete(name);
+      this.#authorized.delete(name);
       one.withdrawn.abort(
         new ProblemError(
           isSameHolder || one.grant.token === undefined
@@ -79,15 +79,15 @@ export class StandIns {
         message: "this agent has just started and has not loaded the access grants yet",
         next: "retry in a few seconds",
       });
-    if (token === null) return name === null ? undefined : this.#ofAccount(name);
-    if (name === null) return this.#ofToken(token);
+    if (token === null) return name === null ? undefined : this.#accountGrant(name);
+    if (name === null) return this.#tokenGrant(token);
     throw new ProblemError({
       code: "invalid-request",
       message: `send ${asHeader} or ${tokenHeader}, not both`,
     });
   }
 
-  #ofAccount(name: string): Grant {
+  #accountGrant(name: string): Grant {
     if (!accountPattern.test(name))
       throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
     const grant = this.#access.current().find((one) => one.name === name);
@@ -112,7 +112,7 @@ export class StandIns {
    * Returns the token's grant. Compares against every digest in constant time, so the duration depends only
    * on the number of grants.
    */
-  #ofToken(token: string): Grant {
+  #tokenGrant(token: string): Grant {
     const shown = Buffer.from(sha256Hex(token));
     const [grant] = this.#access
       .current()

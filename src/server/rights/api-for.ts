@@ -20,10 +20,10 @@ import type { WatchLine } from "../../model/watch.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { namespacesOfTrace } from "../../node/network/traces.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import { ownLines, refuseUnbounded } from "./programs.ts";
+import { ownLines, refuseScaleWithoutQuota } from "./programs.ts";
 import { redacted } from "./redact.ts";
-import { refusalFor, refuseBelow } from "./refusals.ts";
-import { isImageOf, ownOf, shownMetrics, shownNetwork } from "./shown.ts";
+import { refusalFor, requirePermission } from "./refusals.ts";
+import { isImageOf, inCallerNamespaces, filterMetrics, filterNetwork } from "./shown.ts";
 import { storesFor } from "./stores.ts";
 import { refuseNewWildcards } from "./wildcards.ts";
 
@@ -65,7 +65,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
         (await api.quotas.namespaces()).filter(({ name }) => hasNamespace(caller, name)),
       of: refuse,
       wildcards: refuse,
-      plan: (namespace, intent) => told(caller, api.quotas.plan(namespace, intent)),
+      plan: (namespace, intent) => withCallerErrors(caller, api.quotas.plan(namespace, intent)),
       set: refuse,
     },
     configs: configsFor(api.configs, caller),
@@ -78,15 +78,17 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
 }
 
 function watchFor(api: WatchApi, caller: Caller): WatchApi {
-  async function* shown(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<readonly WatchLine[]> {
+  async function* filtered(
+    batches: AsyncIterable<readonly WatchLine[]>,
+  ): AsyncGenerator<readonly WatchLine[]> {
     for await (const lines of batches) yield isSelfOnly(caller) ? ownLines(caller, lines) : lines;
   }
   return {
     open(query) {
-      refuseBelow(caller, "look", query.namespace);
+      requirePermission(caller, "look", query.namespace);
       const { namespaces: within } = caller;
       const opened = api.open(within === undefined ? query : { ...query, within });
-      return opened.ok ? ok(shown(opened.value)) : opened;
+      return opened.ok ? ok(filtered(opened.value)) : opened;
     },
     // The endpoint already limits a caller to its own program. A deployment that names a program shares its
     // routes with it, across namespaces.
@@ -106,41 +108,45 @@ function operatorsOnly(caller: Caller): () => never {
 /**
  * Rewrites an error outcome for this caller. Sessions send the error themselves, so it must be redacted here.
  */
-async function told<T>(caller: Caller, asked: Promise<Outcome<T, Problem>>): Promise<Outcome<T, Problem>> {
-  const outcome = await asked;
+async function withCallerErrors<T>(
+  caller: Caller,
+  pending: Promise<Outcome<T, Problem>>,
+): Promise<Outcome<T, Problem>> {
+  const outcome = await pending;
   return outcome.ok ? outcome : refused(refusalFor(caller, redacted(caller, outcome.error)));
 }
 
 function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): DeploymentsApi {
-  const written = <T extends object>(asked: Promise<Outcome<T, Problem>>) => told(caller, asked);
+  const written = <T extends object>(pending: Promise<Outcome<T, Problem>>) =>
+    withCallerErrors(caller, pending);
   /**
    * Rejects references to namespaces that the caller may not use: waiting for a deployment reveals its state,
    * and anti-affinity takes machines away from it. References that an operator added earlier may stay.
    */
-  const refuseStrangers = async (spec: DeploymentSpec): Promise<void> => {
+  const checkForeignReferences = async (spec: DeploymentSpec): Promise<void> => {
     const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
     if (beyond.length === 0) return;
     const held = await api.inspect(spec);
     const had = held.ok ? referencesOf(held.value.spec) : [];
     const added = beyond.find(({ name, need }) => !had.some((one) => one.name === name && one.need === need));
-    if (added !== undefined) refuseBelow(caller, "change", namespaceOf(added.name));
+    if (added !== undefined) requirePermission(caller, "change", namespaceOf(added.name));
   };
   return {
     async declare(spec, options) {
-      await refuseStrangers(spec);
+      await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
       return written(api.declare(spec, { ...options, ...confined }));
     },
     async sealed(spec) {
-      await refuseStrangers(spec);
+      await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
-      return told(caller, api.sealed(spec, confined));
+      return withCallerErrors(caller, api.sealed(spec, confined));
     },
     // Only operators may change a program's deployment, but the program may scale and restart itself, because
     // neither changes what it runs.
     async scale(key, replicas, options) {
       if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
-      if ((await quotas.of(key.namespace)) === undefined) refuseUnbounded(caller, key.namespace);
+      if ((await quotas.of(key.namespace)) === undefined) refuseScaleWithoutQuota(caller, key.namespace);
       return written(api.scale(key, replicas, options));
     },
     restart(key, options) {
@@ -149,22 +155,23 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
     },
     steer: (key, change, options) => written(api.steer(key, change, { ...options, ...confined })),
-    runs: (key) => told(caller, api.runs(key)),
+    runs: (key) => withCallerErrors(caller, api.runs(key)),
     steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
     recover: (key, mayRunTwice) => written(api.recover(key, mayRunTwice, confined)),
     delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
-    forgetData: (key, node, options) => told(caller, api.forgetData(key, node, { ...options, ...confined })),
+    forgetData: (key, node, options) =>
+      withCallerErrors(caller, api.forgetData(key, node, { ...options, ...confined })),
     tags: (references) => api.tags(references),
     async list(namespace) {
-      refuseBelow(caller, "look", namespace);
-      const asked = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
-      const views = await Promise.all(asked.map((one) => api.list(one)));
+      requirePermission(caller, "look", namespace);
+      const pending = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
+      const views = await Promise.all(pending.map((one) => api.list(one)));
       return views.flat().filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
     },
-    find: (key) => told(caller, api.find(key)),
-    inspect: (key) => told(caller, api.inspect(key)),
+    find: (key) => withCallerErrors(caller, api.find(key)),
+    inspect: (key) => withCallerErrors(caller, api.inspect(key)),
     cohort: (key) => api.cohort(key),
-    events: (key, query) => told(caller, api.events(key, query)),
+    events: (key, query) => withCallerErrors(caller, api.events(key, query)),
   };
 }
 
@@ -189,23 +196,23 @@ function namespaceOf(deployment: string): string {
 
 function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
   return {
-    logs: (key, query) => told(caller, api.logs(key, query)),
-    exec: (key, choice, request) => told(caller, api.exec(key, choice, request, confined)),
-    attach: (key, choice, terminal) => told(caller, api.attach(key, choice, terminal, confined)),
-    forward: (key, choice, port) => told(caller, api.forward(key, choice, port, confined)),
-    copyOut: (key, choice, path) => told(caller, api.copyOut(key, choice, path, confined)),
-    copyIn: (key, choice, copy) => told(caller, api.copyIn(key, choice, copy, confined)),
+    logs: (key, query) => withCallerErrors(caller, api.logs(key, query)),
+    exec: (key, choice, request) => withCallerErrors(caller, api.exec(key, choice, request, confined)),
+    attach: (key, choice, terminal) => withCallerErrors(caller, api.attach(key, choice, terminal, confined)),
+    forward: (key, choice, port) => withCallerErrors(caller, api.forward(key, choice, port, confined)),
+    copyOut: (key, choice, path) => withCallerErrors(caller, api.copyOut(key, choice, path, confined)),
+    copyIn: (key, choice, copy) => withCallerErrors(caller, api.copyIn(key, choice, copy, confined)),
     restart: (key, replica, container) =>
-      told(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
+      withCallerErrors(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
     async usage(scope) {
       const { nodes, ...rest } = await api.usage(scope);
       return {
         ...rest,
-        nodes: nodes.map((node) => ({ ...node, containers: ownOf(caller, node.containers) })),
+        nodes: nodes.map((node) => ({ ...node, containers: inCallerNamespaces(caller, node.containers) })),
       };
     },
     async pastUsage(query) {
-      refuseBelow(caller, "look", query.namespace);
+      requirePermission(caller, "look", query.namespace);
       return api.pastUsage(query, caller.namespaces);
     },
   };
@@ -219,11 +226,11 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   return {
     status: () => api.status(),
     nodes: () => api.nodes(),
-    metrics: async () => (await api.metrics()).map((family) => shownMetrics(caller, family)),
+    metrics: async () => (await api.metrics()).map((family) => filterMetrics(caller, family)),
     targets: refuse,
     async promises(scope) {
       const { promises, ...rest } = await api.promises(scope);
-      return { ...rest, promises: ownOf(caller, promises) };
+      return { ...rest, promises: inCallerNamespaces(caller, promises) };
     },
     invite: refuse,
     invites: { list: refuse, takeBack: refuse },
@@ -236,9 +243,9 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
 
 function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"] {
   return {
-    view: async (scope) => shownNetwork(caller, await api.view(scope)),
+    view: async (scope) => filterNetwork(caller, await api.view(scope)),
     async resolve(query, from) {
-      refuseBelow(caller, "look", from);
+      requirePermission(caller, "look", from);
       const found = await api.resolve(query, from);
       const isShown = found.ok
         ? hasNamespace(caller, found.value.namespace)
@@ -252,20 +259,20 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
       });
     },
     trace(request) {
-      for (const namespace of namespacesOfTrace(request)) refuseBelow(caller, "look", namespace);
-      return told(caller, api.trace(request));
+      for (const namespace of namespacesOfTrace(request)) requirePermission(caller, "look", namespace);
+      return withCallerErrors(caller, api.trace(request));
     },
   };
 }
 
 function configsFor(api: NodeApi["configs"], caller: Caller): NodeApi["configs"] {
   return {
-    list: (kind, namespace) => told(caller, api.list(kind, namespace)),
-    history: (key) => told(caller, api.history(key)),
-    content: (key, version) => told(caller, api.content(key, version)),
-    set: (key, given, options) => told(caller, api.set(key, given, { ...options, ...confined })),
-    undo: (key, to, options) => told(caller, api.undo(key, to, { ...options, ...confined })),
-    remove: (key) => told(caller, api.remove(key, confined)),
+    list: (kind, namespace) => withCallerErrors(caller, api.list(kind, namespace)),
+    history: (key) => withCallerErrors(caller, api.history(key)),
+    content: (key, version) => withCallerErrors(caller, api.content(key, version)),
+    set: (key, given, options) => withCallerErrors(caller, api.set(key, given, { ...options, ...confined })),
+    undo: (key, to, options) => withCallerErrors(caller, api.undo(key, to, { ...options, ...confined })),
+    remove: (key) => withCallerErrors(caller, api.remove(key, confined)),
   };
 }
 
@@ -304,20 +311,24 @@ function volumesFor(
     (method: "remove" | "removeOld"): NodeApi["volumes"]["remove"] =>
     async (key, volume) => {
       const { namespace, name } = key;
-      refuseBelow(caller, "change", namespace);
+      requirePermission(caller, "change", namespace);
       const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
       if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
       return api[method](key, volume);
     };
   return {
-    list: async () => ownOf(caller, await api.list()),
+    list: async () => inCallerNamespaces(caller, await api.list()),
     async listAll() {
       const { nodes, ...rest } = await api.listAll();
-      const shown = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
-        const oldCopies = ownOf(caller, all);
-        return { ...node, volumes: ownOf(caller, volumes), ...(oldCopies.length === 0 ? {} : { oldCopies }) };
+      const filtered = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
+        const oldCopies = inCallerNamespaces(caller, all);
+        return {
+          ...node,
+          volumes: inCallerNamespaces(caller, volumes),
+          ...(oldCopies.length === 0 ? {} : { oldCopies }),
+        };
       });
-      return { ...rest, nodes: shown };
+      return { ...rest, nodes: filtered };
     },
     remove: removal("remove"),
     removeOld: removal("removeOld"),
@@ -327,23 +338,23 @@ function volumesFor(
 function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Caller): NodeApi["moves"] {
   const list: NodeApi["moves"]["list"] = async (from) => {
     const { moves, ...rest } = await api.list(from);
-    return { ...rest, moves: ownOf(caller, moves) };
+    return { ...rest, moves: inCallerNamespaces(caller, moves) };
   };
   return {
     list,
     begin(request, asker) {
-      refuseBelow(caller, "change", request.namespace);
-      return told(caller, api.begin(request, { ...asker, ...confined }));
+      requirePermission(caller, "change", request.namespace);
+      return withCallerErrors(caller, api.begin(request, { ...asker, ...confined }));
     },
     async cancel(move, asker) {
       const own = (await list(move.from)).moves.find(({ id }) => id === move.id);
       if (own === undefined) return refused({ code: "not-found", message: `there is no move ${move.id}` });
-      refuseBelow(caller, "change", own.namespace);
+      requirePermission(caller, "change", own.namespace);
       for (const { name } of own.deployments) {
         const problem = await ownerProblem(deployments, { namespace: own.namespace, name });
         if (problem !== undefined) return refused(refusalFor(caller, problem));
       }
-      return told(caller, api.cancel(move, { ...asker, ...confined }));
+      return withCallerErrors(caller, api.cancel(move, { ...asker, ...confined }));
     },
   };
 }

@@ -7,8 +7,8 @@ import { callerWords } from "../../model/rights/access.ts";
 import { hasRole, type Caller } from "../../model/rights/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
 import type { WatchLine } from "../../model/watch.ts";
-import type { WitnessedRoute } from "../witness.ts";
-import { programRefusal, refuseBelow } from "./refusals.ts";
+import type { ObservedRoute } from "../witness.ts";
+import { programRefusal, requirePermission } from "./refusals.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
@@ -30,27 +30,27 @@ const openToSelf = [
 ];
 
 /** Authorizes a request, and returns the caller with its effective role. Throws `forbidden`. */
-export function admitted(
+export function authorize(
   caller: Caller,
-  route: WitnessedRoute,
+  route: ObservedRoute,
   { namespace, name }: Readonly<Record<string, string | undefined>>,
 ): Caller {
   if (isOwn(caller, { namespace, name }) && isForOwner(route))
     return hasRole(caller, "editor") ? caller : { ...caller, role: "editor" };
   if (isSelfOnly(caller) && !openToSelf.includes(route.path))
     throw new ProblemError(programRefusal(caller, route.needs, namespace));
-  refuseBelow(caller, route.needs, namespace);
+  requirePermission(caller, route.needs, namespace);
   return caller;
 }
 
-function isForOwner({ method, path, needs }: WitnessedRoute): boolean {
+function isForOwner({ method, path, needs }: ObservedRoute): boolean {
   // A recovery may give a lock two holders, so only a user may decide on one.
   if (path.startsWith("/v1/stores/")) return needs !== "operate" && !path.endsWith("/recovery");
   return path.startsWith(ofDeployment) && (needs === "look" || ownChanges.includes(`${method} ${path}`));
 }
 
 /** Rejects self-scaling without a quota, with which a program could fill all machines. */
-export function refuseUnbounded(caller: Caller, namespace: string): never {
+export function refuseScaleWithoutQuota(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
     message: `${callerWords(caller)}, and a program can scale itself only in a namespace with a quota`,

@@ -27,10 +27,10 @@ const rules: Readonly<Record<Need, string>> = {
 };
 
 /** Throws `forbidden` unless the caller has the required role and, if `namespace` is given, access to it. */
-export function refuseBelow(caller: Caller, need: Need, namespace?: string): void {
+export function requirePermission(caller: Caller, need: Need, namespace?: string): void {
   if (isAllowed(caller, need, namespace)) return;
   const least = leastRole[need];
-  const hasIt = hasRole(caller, least);
+  const hasRequiredRole = hasRole(caller, least);
   const lacking = namespace === undefined || hasNamespace(caller, namespace) ? [] : [namespace];
   if (caller.program !== undefined) throw new ProblemError(programRefusal(caller, need, namespace));
   if (namespace === systemNamespace && least === "editor" && caller.namespaces === undefined)
@@ -40,9 +40,9 @@ export function refuseBelow(caller: Caller, need: Need, namespace?: string): voi
         message: `the namespace ${systemNamespace} holds the fleet's add-ons, and a grant for all namespaces can only view it`,
       }),
     );
-  const role = hasIt ? caller.role : least;
-  const grant = grantOf(caller, role, lacking);
-  const message = `${callerWords(caller)}, and ${hasIt ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
+  const role = hasRequiredRole ? caller.role : least;
+  const grant = suggestedGrant(caller, role, lacking);
+  const message = `${callerWords(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
   // An editor of this namespace can reach every add-on, so never suggest that grant.
   if (role === "editor" && lacking.includes(systemNamespace))
     throw new ProblemError({
@@ -54,7 +54,7 @@ export function refuseBelow(caller: Caller, need: Need, namespace?: string): voi
   throw new ProblemError({
     code: "forbidden",
     message,
-    ...(hasIt && own !== undefined
+    ...(hasRequiredRole && own !== undefined
       ? advise`use one of your namespaces, such as ${own}; or root or another operator can run: ${grant}`
       : advise`root or another operator can run: ${grant}`),
   });
@@ -70,9 +70,10 @@ const scopeRules: Readonly<Record<ApiScope, string>> = {
 /** Returns the error for a program, and suggests the narrowest `api` scope that would allow the request. */
 export function programRefusal(caller: Caller, need: Need, namespace: string | undefined): Problem {
   const { deployment = "", api = "self" } = caller.program ?? {};
-  const isAtHome = namespace !== undefined && deployment.startsWith(`${namespace}/`);
-  const forLooking = isSelfOnly(caller) ? "read" : api === "namespace" ? "read or fleet" : "fleet";
-  const wider = need === "look" ? forLooking : need !== "operate" && isAtHome ? "namespace" : "fleet";
+  const isOwnNamespace = namespace !== undefined && deployment.startsWith(`${namespace}/`);
+  const scopeForViewing = isSelfOnly(caller) ? "read" : api === "namespace" ? "read or fleet" : "fleet";
+  const wider =
+    need === "look" ? scopeForViewing : need !== "operate" && isOwnNamespace ? "namespace" : "fleet";
   return {
     code: "forbidden",
     message: `${callerWords(caller)}, and such a program only ${scopeRules[api]}`,
@@ -92,7 +93,7 @@ export function refusalFor(caller: Caller, problem: Problem): Problem {
     ...problem,
     message,
     ...(problem.next === undefined
-      ? advise`root or another operator can do it for you, or can run: ${grantOf(caller, "operator", [])}`
+      ? advise`root or another operator can do it for you, or can run: ${suggestedGrant(caller, "operator", [])}`
       : {}),
   };
 }
@@ -101,7 +102,7 @@ export function refusalFor(caller: Caller, problem: Problem): Problem {
  * Returns the suggested grant. It includes the caller's current namespaces, because a new grant replaces the
  * previous one.
  */
-function grantOf({ name, namespaces }: Caller, role: Role, more: readonly string[]): Advice {
+function suggestedGrant({ name, namespaces }: Caller, role: Role, more: readonly string[]): Advice {
   const isForAll = role === "operator" || namespaces === undefined;
   return { kind: "grant-access", name, role, ...(isForAll ? {} : { namespaces: [...namespaces, ...more] }) };
 }

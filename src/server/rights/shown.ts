@@ -10,16 +10,16 @@ import { imagesOf } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { otherDeployment } from "./redact.ts";
 
-export function ownOf<T extends { readonly namespace: string }>(
+export function inCallerNamespaces<T extends { readonly namespace: string }>(
   caller: Caller,
   all: readonly T[],
 ): readonly T[] {
   return all.filter(({ namespace }) => hasNamespace(caller, namespace));
 }
 
-export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
+export function filterNetwork(caller: Caller, view: NetworkView): NetworkView {
   const { openNamespaces, absentPorts = [], nodes, ...rest } = view;
-  const absent = ownOf(caller, absentPorts);
+  const absent = inCallerNamespaces(caller, absentPorts);
   const shownHolder = (holder: string): string =>
     hasNamespace(caller, /^([a-z0-9-]+)\//.exec(holder)?.[1] ?? caller.namespaces?.[0] ?? "")
       ? holder
@@ -28,7 +28,10 @@ export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
     ...rest,
     nodes: nodes.map((node) => ({
       ...node,
-      heldPorts: ownOf(caller, node.heldPorts).map((port) => ({ ...port, holder: shownHolder(port.holder) })),
+      heldPorts: inCallerNamespaces(caller, node.heldPorts).map((port) => ({
+        ...port,
+        holder: shownHolder(port.holder),
+      })),
       // Repair entries name the affected replica, which may be in another namespace.
       repairs: caller.namespaces === undefined ? node.repairs : [],
     })),
@@ -39,7 +42,7 @@ export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
   };
 }
 
-export function shownMetrics(caller: Caller, family: MetricFamily): MetricFamily {
+export function filterMetrics(caller: Caller, family: MetricFamily): MetricFamily {
   const isShown = ({ labels: { namespace } }: { readonly labels: MetricLabels }): boolean =>
     namespace === undefined || hasNamespace(caller, namespace);
   // The branches look the same, but narrow to different sample types.
@@ -50,11 +53,11 @@ export function shownMetrics(caller: Caller, family: MetricFamily): MetricFamily
 
 /** Returns whether one of the deployments uses this image. */
 export function isImageOf(deployments: readonly DeploymentView[], reference: string): boolean {
-  const whole = (image: string): string => {
+  const normalize = (image: string): string => {
     const { name, tag = "latest", digest } = splitVersion(image);
     return digest === undefined ? `${pulledName(name)}:${tag}` : `${pulledName(name)}@${digest}`;
   };
   return deployments.some(({ spec }) =>
-    imagesOf(spec.template).some((image) => whole(image) === whole(reference)),
+    imagesOf(spec.template).some((image) => normalize(image) === normalize(reference)),
   );
 }

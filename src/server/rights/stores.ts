@@ -9,14 +9,14 @@ import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import { refusalFor, refuseBelow } from "./refusals.ts";
+import { refusalFor, requirePermission } from "./refusals.ts";
 
 export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller): NodeApi["stores"] {
   const refuse = (message: string): never => {
     throw new ProblemError(refusalFor(caller, { code: "forbidden", message }));
   };
   /** Rejects the config store, because writing to it could change the files of operators' deployments. */
-  const plain = (store: StoreKey): StoreKey =>
+  const checkNotConfigStore = (store: StoreKey): StoreKey =>
     store.name === configStoreName
       ? refuse(
           `the store ${store.name} holds the configs and secrets of its namespace, and using it directly requires the operator role`,
@@ -26,7 +26,7 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
    * Rejects a store that belongs to a program, because the program acts on its contents with permissions that
    * an editor may lack. `written` is the key being written.
    */
-  const unowned = async (store: StoreKey, written?: string): Promise<StoreKey> => {
+  const checkNotProgramStore = async (store: StoreKey, written?: string): Promise<StoreKey> => {
     if (written === removalMarkerKey)
       return refuse(`only an operator may write or remove the key ${written}`);
     if (isOwn(caller, store)) return store;
@@ -45,26 +45,29 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
   };
   return {
     async list(namespace) {
-      refuseBelow(caller, "look", namespace);
+      requirePermission(caller, "look", namespace);
       return (await api.list(namespace)).filter((store) =>
         isSelfOnly(caller) ? isOwn(caller, store) : hasNamespace(caller, store.namespace),
       );
     },
-    values: (...asked) => api.values(...asked),
-    async get(store, ...asked) {
-      const read = await api.get(plain(store), ...asked);
-      if (read.ok && read.value.secret) await unowned(store);
+    values: (...args) => api.values(...args),
+    async get(store, ...args) {
+      const read = await api.get(checkNotConfigStore(store), ...args);
+      if (read.ok && read.value.secret) await checkNotProgramStore(store);
       return read;
     },
-    lock: async (store, ...asked) => api.lock(await unowned(store), ...asked),
+    lock: async (store, ...args) => api.lock(await checkNotProgramStore(store), ...args),
     // No ownership check: only `lock` returns the secret holder ID, and a check here would end the lease
     // whenever the directory is unavailable.
-    confirmLock: (...asked) => api.confirmLock(...asked),
-    unlock: async (store, ...asked) => api.unlock(await unowned(store), ...asked),
-    put: async (store, value, ...rest) => api.put(await unowned(plain(store), value.key), value, ...rest),
-    remove: async (store, key, ...rest) => api.remove(await unowned(plain(store), key), key, ...rest),
-    delete: async (store, ...asked) => api.delete(await unowned(plain(store)), ...asked),
-    recover: async (store, ...asked) => api.recover(await unowned(store), ...asked),
+    confirmLock: (...args) => api.confirmLock(...args),
+    unlock: async (store, ...args) => api.unlock(await checkNotProgramStore(store), ...args),
+    put: async (store, value, ...rest) =>
+      api.put(await checkNotProgramStore(checkNotConfigStore(store), value.key), value, ...rest),
+    remove: async (store, key, ...rest) =>
+      api.remove(await checkNotProgramStore(checkNotConfigStore(store), key), key, ...rest),
+    delete: async (store, ...args) =>
+      api.delete(await checkNotProgramStore(checkNotConfigStore(store)), ...args),
+    recover: async (store, ...args) => api.recover(await checkNotProgramStore(store), ...args),
     saved: () => refuse("this requires the operator role"),
   };
 }

@@ -17,7 +17,7 @@ function compilerFor(document: ApiDocument): Compile {
 }
 
 /** Returns one message for each place where `value` violates `schema`. */
-export function schemaFaults(schema: unknown, value: unknown, document: ApiDocument): string[] {
+export function schemaErrors(schema: unknown, value: unknown, document: ApiDocument): string[] {
   const validate = compilers.getOrInsertComputed(document, compilerFor)(schema);
   validate(value);
   return (validate.errors ?? []).map(
@@ -36,7 +36,7 @@ export function operationOf(document: ApiDocument, method: string, path: string)
 }
 
 /** Validates every JSON response against the document, without consuming its body. */
-export class AnswerCheck {
+export class ResponseValidator {
   readonly #document: ApiDocument;
   readonly faults: string[] = [];
   /** The operations whose responses were validated, as `operationId status`. */
@@ -46,7 +46,7 @@ export class AnswerCheck {
     this.#document = document;
   }
 
-  async look(method: string, url: string, response: Response): Promise<void> {
+  async validate(method: string, url: string, response: Response): Promise<void> {
     const { pathname } = new URL(url);
     const operation = operationOf(this.#document, method, pathname);
     const type = response.headers.get("content-type") ?? "";
@@ -56,7 +56,7 @@ export class AnswerCheck {
     const value: unknown = JSON.parse(await response.clone().text());
     this.seen.add(`${operation.operationId} ${response.status}`);
     this.faults.push(
-      ...schemaFaults(schema, value, this.#document).map(
+      ...schemaErrors(schema, value, this.#document).map(
         (fault) => `${method} ${pathname} ${response.status}: ${fault}`,
       ),
     );
@@ -65,13 +65,17 @@ export class AnswerCheck {
   /** Wraps the global `fetch` to validate every response. Returns a function that restores it. */
   install(): () => void {
     const plain = globalThis.fetch;
-    const looking = async (...given: Parameters<typeof fetch>): Promise<Response> => {
+    const validatingFetch = async (...given: Parameters<typeof fetch>): Promise<Response> => {
       const response = await plain(...given);
       const [input, init] = given;
-      await this.look(init?.method ?? "GET", input instanceof Request ? input.url : String(input), response);
+      await this.validate(
+        init?.method ?? "GET",
+        input instanceof Request ? input.url : String(input),
+        response,
+      );
       return response;
     };
-    globalThis.fetch = Object.assign(looking, { preconnect: plain.preconnect });
+    globalThis.fetch = Object.assign(validatingFetch, { preconnect: plain.preconnect });
     return () => void (globalThis.fetch = plain);
   }
 }
