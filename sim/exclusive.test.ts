@@ -157,7 +157,7 @@ test("W9 detects two instances when the lease guard is killed with its agent", a
   const violations = await withReplica(right, async (world, holder) => {
     isolate(world, holder);
     world.killAgent(holder);
-    for (const { spec } of holder.machine.all()) holder.guard.letGo(spec.id.replace(/-0-0$/, ""));
+    for (const { spec } of holder.machine.all()) holder.guard.release(spec.id.replace(/-0-0$/, ""));
     expect(await world.until(() => world.running().length === 2, 20_000)).toBe(true);
   });
   expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs with tokens/)]);

@@ -192,7 +192,7 @@ export function mortalOverlay(overlay: Overlay, life: Life): Overlay {
     settled: async () => call(async () => overlay.settled()),
     leave: async () => call(async () => overlay.leave()),
     view: async () => call(async () => overlay.view()),
-    watchWays: (changed) => overlay.watchWays(() => life.reach(changed)),
+    watchPaths: (changed) => overlay.watchPaths(() => life.reach(changed)),
     measure: async () => call(async () => overlay.measure()),
     trace: async (question) => call(async () => overlay.trace(question)),
     within: (open) => overlay.within(open),

@@ -12,7 +12,7 @@ export interface Guard {
    */
   hold(instance: string, until: number): Promise<void>;
   /** Stops guarding an instance. Call this once all of its containers have been removed. */
-  letGo(instance: string): void;
+  release(instance: string): void;
   /** Disconnects at agent shutdown. Existing deadlines stay in effect. */
   close(): Promise<void>;
 }

@@ -102,7 +102,7 @@ export interface ServicePlace {
 }
 
 /** The state of the path to another node, according to the latest probes through the tunnel. */
-export interface OverlayWay {
+export interface OverlayPath {
   readonly node: NodeId;
   readonly address: string;
   /** The UDP port on that node that packets are sent to. */
@@ -126,7 +126,7 @@ export interface OverlayView {
    */
   readonly problems?: readonly string[];
   /** The paths to all peers that have been probed so far. */
-  readonly ways?: readonly OverlayWay[];
+  readonly ways?: readonly OverlayPath[];
   /** Whether traffic to other nodes is encrypted. `partly` means that it is encrypted to some of them. */
   readonly encryption: "none" | "partly" | "wireguard";
   /**
@@ -176,7 +176,7 @@ export interface PacketTarget {
  * Selects the part of the path to trace. An `Endpoint` is a replica on this node, and undefined means the
  * node itself.
  */
-export type PacketQuestion =
+export type PacketTraceRequest =
   /**
    * From the sender out of this node and through the tunnel. `service` is set if the packet is addressed to
    * the service.
@@ -237,14 +237,14 @@ export interface Overlay {
    * Calls `changed` whenever a peer stops or resumes responding through the overlay. `ways` in the view
    * already reflects the change.
    */
-  watchWays(changed: () => void): void;
+  watchPaths(changed: () => void): void;
   /** Probes all peers through the tunnel, so that the next view is current. Takes at most two seconds. */
   measure(): Promise<void>;
   /**
    * Traces a packet on this node, and returns the steps up to and including the first that blocks it.
    * Requires `join`.
    */
-  trace(question: PacketQuestion): Promise<readonly PacketStep[]>;
+  trace(question: PacketTraceRequest): Promise<readonly PacketStep[]>;
   /**
    * Calls `open` in the network namespace where replicas send DNS queries. Replicas can reach the sockets
    * that it opens synchronously.

@@ -9,7 +9,7 @@ import type { ProbeAction } from "../model/container/probe.ts";
 /** The probe actions that use the network. The container runtime handles `exec` probes. */
 export type NetworkAction = Exclude<ProbeAction, { readonly kind: "exec" }>;
 
-export interface ProbeAnswer {
+export interface ProbeResult {
   readonly isWell: boolean;
   /** A one-line, user-facing description of the result. */
   readonly detail: string;
@@ -17,5 +17,5 @@ export interface ProbeAnswer {
 
 export interface Prober {
   /** Runs one probe. The addresses are tried in order until one accepts a connection. */
-  probe(action: NetworkAction, addresses: readonly string[], signal: AbortSignal): Promise<ProbeAnswer>;
+  probe(action: NetworkAction, addresses: readonly string[], signal: AbortSignal): Promise<ProbeResult>;
 }

@@ -70,7 +70,7 @@ export interface VolumeCopier {
   /** Returns the volume's disk usage in bytes, or undefined if measuring takes too long. */
   sizeOf(volume: OwnedVolume): Promise<number | undefined>;
   /** Returns the free disk space for volumes, in bytes. */
-  room(): Promise<number>;
+  freeBytes(): Promise<number>;
 
   /** Creates a sender for a volume. The first pass rejects if the volume does not exist. */
   send(volume: OwnedVolume, stream: Duplex): VolumeSender;

@@ -82,7 +82,7 @@ export interface VolumeStore {
    * Returns the first of these host paths that is missing or unresponsive, as a network file system can be.
    * Undefined if all are available.
    */
-  lacks(paths: readonly string[]): Promise<string | undefined>;
+  firstMissingPath(paths: readonly string[]): Promise<string | undefined>;
   /** Deletes a volume and its content. Returns false if it does not exist. No container may be using it. */
   remove(deployment: DeploymentId, volume: string): Promise<boolean>;
 }

@@ -63,7 +63,7 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
       const until = guard.now() + shortMs;
       for (const instance of ["web-1-b", "web-2-c"]) await guard.hold(instance, until);
       await guard.hold("web-1-b", guard.now() + longMs);
-      guard.letGo("web-2-c");
+      guard.release("web-2-c");
       // The containers start last, because on a busy machine the short lease may expire before it is renewed.
       for (const id of ["web-0-a-0-0", "web-1-b-0-0", "web-2-c-0-0"]) await begin(id);
       await guard.hold("web-0-a", until);

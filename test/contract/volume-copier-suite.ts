@@ -50,7 +50,7 @@ export function runVolumeCopierSuite(name: string, open: () => CopierMachine): v
       const large = "x".repeat(100_000);
       await source.write(data, { large });
       expect(await source.copier.sizeOf(data)).toBeGreaterThan(large.length);
-      expect(await target.copier.room()).toBeGreaterThan(0);
+      expect(await target.copier.freeBytes()).toBeGreaterThan(0);
       const { sender, received } = connect(source.copier, target.copier, data);
       const first = await sender.pass({ isLast: false });
       expect(first).toMatchObject({ files: 3, bytes: 100_006, readBytes: 100_006 });

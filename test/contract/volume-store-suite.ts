@@ -92,9 +92,9 @@ export function runVolumeStoreSuite(name: string, open: () => Promise<VolumeStor
     });
 
     test("lacks returns the host path that is missing", async () => {
-      expect(await harness.volumes.lacks([])).toBeUndefined();
-      expect(await harness.volumes.lacks(["/", "/tmp"])).toBeUndefined();
-      expect(await harness.volumes.lacks(["/", absentPath, "/tmp"])).toBe(absentPath);
+      expect(await harness.volumes.firstMissingPath([])).toBeUndefined();
+      expect(await harness.volumes.firstMissingPath(["/", "/tmp"])).toBeUndefined();
+      expect(await harness.volumes.firstMissingPath(["/", absentPath, "/tmp"])).toBe(absentPath);
     });
 
     test("an invalid directory name is rejected", async () => {

@@ -5,7 +5,7 @@ import { serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
-import type { PacketQuestion } from "../../src/ports/overlay.ts";
+import type { PacketTraceRequest } from "../../src/ports/overlay.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, type OverlayMachine } from "./overlay-rig.ts";
@@ -37,7 +37,10 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet trace", () => {
   });
 
   /** Returns the steps that the packet reaches, with the reason if one blocks it. */
-  const follow = async (machine: OverlayMachine | undefined, question: PacketQuestion): Promise<string[]> => {
+  const follow = async (
+    machine: OverlayMachine | undefined,
+    question: PacketTraceRequest,
+  ): Promise<string[]> => {
     const steps = await machine?.overlayCall("trace", question);
     if (!Array.isArray(steps)) throw new Error("no steps");
     return steps.map(({ at, passes, detail }) => (passes === true ? String(at) : `${at}: ${detail}`));

@@ -1,7 +1,7 @@
 /** Tests of a firewall that starts to block tunnel packets between machines, on the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
-import type { OverlayWay } from "../../src/ports/overlay.ts";
+import type { OverlayPath } from "../../src/ports/overlay.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { inside, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
@@ -18,7 +18,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
   });
 
   /** Returns the state of the path from `from` to `to`, after one round of an agent's periodic checks. */
-  const pathOf = async (from: RigNode, to: RigNode): Promise<OverlayWay | undefined> => {
+  const pathOf = async (from: RigNode, to: RigNode): Promise<OverlayPath | undefined> => {
     for (const { tunnel } of rig.nodes) await tunnel.repair();
     await from.tunnel.measure();
     return from.tunnel.state().ways.find(({ node }) => node === to.place.node);

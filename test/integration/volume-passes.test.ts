@@ -322,7 +322,7 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
       expect(await move.pass().catch(String)).toContain('at the target: "/large": the disk is full');
       expect(await move.received).toBe(false);
       await move.target.copier.removeLeftovers();
-      expect(await move.target.copier.room()).toBeGreaterThan(0.9 * mebibyte);
+      expect(await move.target.copier.freeBytes()).toBeGreaterThan(0.9 * mebibyte);
     } finally {
       await holder.stdin.end();
       fs.rmdirSync(top);

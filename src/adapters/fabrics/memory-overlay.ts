@@ -8,7 +8,7 @@ import type {
   OverlayView,
   ServicePlace,
 } from "../../ports/overlay.ts";
-import type { PacketQuestion, PacketStep } from "../../ports/overlay.ts";
+import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";
 
 /** Simulated kernel state. It survives an agent restart but not a power failure. */
 export class MemoryRoutes {
@@ -95,13 +95,13 @@ export class MemoryOverlay implements Overlay {
     return { encryption: "none", mtuBytes: 1_430, repairs: [], ways };
   }
 
-  watchWays(changed: () => void): void {
+  watchPaths(changed: () => void): void {
     this.#routes.pathsChanged = changed;
   }
 
   async measure(): Promise<void> {}
 
-  async trace(question: PacketQuestion): Promise<readonly PacketStep[]> {
+  async trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const detail = "by the book";
     if (question.part === "tunnel") return [{ at: "tunnel", passes: true, detail }];
     if (question.part === "whole") return [{ at: "way", passes: true, detail }];

@@ -4,7 +4,7 @@
  * ServingStatus status = 1; }.
  */
 import { connect } from "node:http2";
-import type { NetworkAction, ProbeAnswer } from "../../ports/prober.ts";
+import type { NetworkAction, ProbeResult } from "../../ports/prober.ts";
 
 const statusNames: readonly string[] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 const serving = 1;
@@ -14,7 +14,7 @@ export function probeGrpc(
   { port, service }: Extract<NetworkAction, { readonly kind: "grpc" }>,
   address: string,
   signal: AbortSignal,
-): Promise<ProbeAnswer> {
+): Promise<ProbeResult> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://${address.includes(":") ? `[${address}]` : address}:${port}`);
     const chunks: Buffer[] = [];
@@ -79,7 +79,7 @@ function lengthOf({ length }: Buffer): Buffer {
   return Buffer.from([...bytes, rest]);
 }
 
-function parseResponse(grpcStatus: string | undefined, body: Buffer): ProbeAnswer {
+function parseResponse(grpcStatus: string | undefined, body: Buffer): ProbeResult {
   if (grpcStatus !== undefined && grpcStatus !== "0")
     return { isWell: false, detail: `gRPC status ${grpcStatus}` };
   // An absent field is 0.

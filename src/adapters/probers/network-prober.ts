@@ -3,12 +3,12 @@
  * health and not identity.
  */
 import { errorMessage } from "../../model/error-message.ts";
-import type { NetworkAction, ProbeAnswer, Prober } from "../../ports/prober.ts";
+import type { NetworkAction, ProbeResult, Prober } from "../../ports/prober.ts";
 import { probeGrpc } from "./grpc-health.ts";
 import { probeTcp } from "./tcp-connect.ts";
 
 /** The result for one address. If `isRefused`, nothing listens there, and the next address is tried. */
-interface Attempt extends ProbeAnswer {
+interface Attempt extends ProbeResult {
   readonly isRefused?: boolean;
 }
 
@@ -19,9 +19,9 @@ export class NetworkProber implements Prober {
     action: NetworkAction,
     addresses: readonly string[],
     signal: AbortSignal,
-  ): Promise<ProbeAnswer> {
+  ): Promise<ProbeResult> {
     const probeAddress = probeFor(action);
-    let last: ProbeAnswer = { isWell: false, detail: "the replica has no address" };
+    let last: ProbeResult = { isWell: false, detail: "the replica has no address" };
     for (const address of addresses) {
       const attempt = await withinSignal(probeAddress(address, signal), signal);
       last = { isWell: attempt.isWell, detail: attempt.detail };

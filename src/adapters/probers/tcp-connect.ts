@@ -1,9 +1,9 @@
 /** The TCP probe, which checks that a port accepts connections. */
 import { connect } from "node:net";
-import type { ProbeAnswer } from "../../ports/prober.ts";
+import type { ProbeResult } from "../../ports/prober.ts";
 
 /** Rejects with the connection's error, or with the signal's reason. */
-export function probeTcp(port: number, address: string, signal: AbortSignal): Promise<ProbeAnswer> {
+export function probeTcp(port: number, address: string, signal: AbortSignal): Promise<ProbeResult> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: address, port });
     const close = (): void => {

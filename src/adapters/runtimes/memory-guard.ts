@@ -26,7 +26,7 @@ export class MemoryGuard implements Guard {
     this.#enforce();
   }
 
-  letGo(instance: string): void {
+  release(instance: string): void {
     this.#held.delete(instance);
   }
 

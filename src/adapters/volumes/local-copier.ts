@@ -76,7 +76,7 @@ class LocalCopier implements VolumeCopier {
     return sizeAt(this.#volumePathOf(volume));
   }
 
-  async room(): Promise<number> {
+  async freeBytes(): Promise<number> {
     const { root } = this.#options;
     return wrapErrors("the free disk space cannot be measured", "", async () => {
       const { bavail, bsize } = (await ifExists(statfs(root))) ?? (await statfs(dirname(root)));

@@ -200,7 +200,7 @@ export class LocalVolumes implements VolumeStore {
     }
   }
 
-  async lacks(paths: readonly string[]): Promise<string | undefined> {
+  async firstMissingPath(paths: readonly string[]): Promise<string | undefined> {
     const found = await Promise.all(paths.map((path) => this.#exists(path)));
     return paths.find((_, at) => found[at] !== true);
   }

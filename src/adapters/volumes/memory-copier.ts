@@ -47,7 +47,7 @@ export class MemoryCopier implements VolumeCopier {
     return bytesOf(this.#volumes.files(owner.deployment, volume) ?? []);
   }
 
-  async room(): Promise<number> {
+  async freeBytes(): Promise<number> {
     return this.#volumes.roomBytes;
   }
 

@@ -104,7 +104,7 @@ export class MemoryVolumes implements VolumeStore {
     return true;
   }
 
-  async lacks(paths: readonly string[]): Promise<string | undefined> {
+  async firstMissingPath(paths: readonly string[]): Promise<string | undefined> {
     return paths.find((path) => this.absent.has(path));
   }
 

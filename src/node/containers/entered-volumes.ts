@@ -134,8 +134,8 @@ export class RegisteredVolumes implements VolumeStore {
     return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));
   }
 
-  lacks(paths: readonly string[]): Promise<string | undefined> {
-    return this.#store.lacks(paths);
+  firstMissingPath(paths: readonly string[]): Promise<string | undefined> {
+    return this.#store.firstMissingPath(paths);
   }
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {

@@ -74,7 +74,7 @@ export class Arrivals {
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (duplicate !== undefined)
       return `already has a volume ${volumeWords(duplicate)}; run ${removeVolumeCommand(duplicate.owner, duplicate.volume)} on that node to remove it`;
-    const [room, needed] = [await copier.room(), Math.ceil(bytes * headroomFactor)];
+    const [room, needed] = [await copier.freeBytes(), Math.ceil(bytes * headroomFactor)];
     return room >= needed
       ? undefined
       : `has ${formatMemory(room)} of free disk space, but the data needs ${formatMemory(needed)}`;

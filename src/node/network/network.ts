@@ -21,7 +21,7 @@ import type {
   Overlay,
   OverlayPeer,
   OverlayView,
-  PacketQuestion,
+  PacketTraceRequest,
   PacketStep,
 } from "../../ports/overlay.ts";
 import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
@@ -210,7 +210,7 @@ export class Network {
     await this.#own.start();
     if (this.#own.block === undefined) this.#resumed.resolve();
     this.#peers.remember(await this.#blocks.read());
-    overlay.watchWays(() => void this.#pathsChanged());
+    overlay.watchPaths(() => void this.#pathsChanged());
     namespaces.listen(() => void this.#passes.changed());
     this.#stopListening = following.listen((followed) => this.#followedChanged(followed));
     await this.#resolved.start();
@@ -313,7 +313,7 @@ export class Network {
     return this.#ports.overlay.measure();
   }
 
-  trace(question: PacketQuestion): Promise<readonly PacketStep[]> {
+  trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
     return this.#ports.overlay.trace(question);
   }
 

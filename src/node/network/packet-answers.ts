@@ -3,7 +3,7 @@ import type * as v from "valibot";
 import { advise } from "../../model/advice-words.ts";
 import { stepAdvice } from "../../model/network/network-views.ts";
 import type { Endpoint, Fabric } from "../../ports/fabric.ts";
-import type { PacketQuestion, PacketStep } from "../../ports/overlay.ts";
+import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Network } from "./network.ts";
@@ -48,7 +48,7 @@ async function questionOf(
   request: TraceCall,
   at: (ipv6: string) => Endpoint | undefined,
   { names }: Pick<Network, "names">,
-): Promise<PacketQuestion | undefined> {
+): Promise<PacketTraceRequest | undefined> {
   if (request.part === "tunnel") return request;
   if (request.part === "arriving") {
     const to = at(request.to);

@@ -56,7 +56,7 @@ export class InstanceLeases {
   /** Drops the lease of a removed instance, including a lease from an earlier agent run. */
   forget(promise: PromiseId, instance: string): void {
     this.#until.delete(promise);
-    this.#ports.guard.letGo(instance);
+    this.#ports.guard.release(instance);
   }
 
   async #send(cohort: CohortRef): Promise<void> {

@@ -4,7 +4,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Fabric } from "../../ports/fabric.ts";
-import type { ProbeAnswer, Prober } from "../../ports/prober.ts";
+import type { ProbeResult, Prober } from "../../ports/prober.ts";
 
 export interface InstanceProbesPorts {
   readonly clock: Clock;
@@ -37,11 +37,11 @@ export class InstanceProbes {
   }
 
   /** Runs a probe. Never rejects, and resolves no later than the timeout. */
-  async probe(action: ProbeAction, target: ProbeTarget): Promise<ProbeAnswer> {
+  async probe(action: ProbeAction, target: ProbeTarget): Promise<ProbeResult> {
     const { clock } = this.#ports;
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
-    const timedOut = new Promise<ProbeAnswer>((resolve) => {
+    const timedOut = new Promise<ProbeResult>((resolve) => {
       // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
       const onTimeout = (): void => resolve({ isWell: false, detail: `no answer in ${target.timeoutMs} ms` });
       abort.signal.addEventListener("abort", onTimeout, { once: true });
@@ -56,12 +56,12 @@ export class InstanceProbes {
     }
   }
 
-  async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeAnswer> {
+  async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult> {
     if (action.kind === "exec") return this.#exec(action.command, target.containerId, signal);
     return this.#ports.prober.probe(action, await this.#addressesOf(target.endpointId), signal);
   }
 
-  async #exec(args: readonly string[], containerId: string, signal: AbortSignal): Promise<ProbeAnswer> {
+  async #exec(args: readonly string[], containerId: string, signal: AbortSignal): Promise<ProbeResult> {
     const session = await this.#ports.runtime.exec(containerId, { args, env: [], hasInput: false });
     const kill = (): void => session.kill();
     signal.addEventListener("abort", kill, { once: true });

@@ -28,7 +28,7 @@ export interface OffersPorts extends PreparationsPorts {
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
-  readonly volumes: Pick<VolumeStore, "lacks">;
+  readonly volumes: Pick<VolumeStore, "firstMissingPath">;
 }
 
 export class Offers {
@@ -94,7 +94,7 @@ export class Offers {
     paths = [],
   }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {
     const { book: promiseTable, volumeHomes, volumes: store } = this.#ports;
-    const path = paths.length === 0 ? undefined : await store.lacks(paths);
+    const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
     if (path === undefined) return volumeHomes.elsewhere(volumes);
     return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
   }

@@ -16,7 +16,7 @@ import { refused, type Outcome } from "../../model/outcome.ts";
 import { absentPlaces } from "../../model/network/port-place.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Fabric } from "../../ports/fabric.ts";
-import type { OverlayWay } from "../../ports/overlay.ts";
+import type { OverlayPath } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { nodeNetworkViewSchema } from "../../wire/network-views.ts";
@@ -154,7 +154,7 @@ export class NetworkRequests implements NetworkApi {
     };
   }
 
-  #unresponsivePeers(ways: readonly OverlayWay[]): readonly SilentPeerView[] {
+  #unresponsivePeers(ways: readonly OverlayPath[]): readonly SilentPeerView[] {
     const unresponsivePeers = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;

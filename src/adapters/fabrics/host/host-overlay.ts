@@ -22,7 +22,7 @@ import type {
   OverlayView,
   ServicePlace,
 } from "../../../ports/overlay.ts";
-import type { PacketQuestion, PacketStep } from "../../../ports/overlay.ts";
+import type { PacketTraceRequest, PacketStep } from "../../../ports/overlay.ts";
 import { OffloadWorkaround } from "./card-cure.ts";
 import { uplink } from "./fabric-table.ts";
 import type { ManagedFabric } from "./kept-fabric.ts";
@@ -195,7 +195,7 @@ export class HostOverlay implements Overlay {
     };
   }
 
-  watchWays(changed: () => void): void {
+  watchPaths(changed: () => void): void {
     this.#pathsChanged = changed;
   }
 
@@ -203,7 +203,7 @@ export class HostOverlay implements Overlay {
     await this.#parts?.tunnel.measure();
   }
 
-  async trace(question: PacketQuestion): Promise<readonly PacketStep[]> {
+  async trace(question: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const { clock, fabric } = this.#ports;
     const { tunnel, balancer } = this.#joined();
     const { node } = defined(this.#place, "the node's overlay configuration");

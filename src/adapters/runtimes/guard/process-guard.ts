@@ -49,7 +49,7 @@ export class ProcessGuard implements Guard {
     await this.#ensure();
   }
 
-  letGo(instance: string): void {
+  release(instance: string): void {
     if (this.#leases.delete(instance)) this.#write();
   }
 

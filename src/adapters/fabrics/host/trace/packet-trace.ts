@@ -6,7 +6,7 @@ import { advise } from "../../../../model/advice-words.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
-import type { PacketQuestion, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
+import type { PacketTraceRequest, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
 import type { KernelHandles } from "../ground.ts";
 import { interfacePrefix } from "../own-names.ts";
@@ -29,7 +29,10 @@ export interface PacketTracePorts {
   readonly problem: string | undefined;
 }
 
-type RequestPart<Kind extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Kind }>;
+type RequestPart<Kind extends PacketTraceRequest["part"]> = Extract<
+  PacketTraceRequest,
+  { readonly part: Kind }
+>;
 
 const loopback = "lo";
 const routingHint = stepAdvice(
@@ -39,7 +42,7 @@ const dropped =
   "a rule on the path drops it: in a firewall, in the replica itself, or for namespace isolation";
 
 /** Treats a sender that uses host networking as the host itself. */
-function asSent(request: PacketQuestion): PacketQuestion {
+function asSent(request: PacketTraceRequest): PacketTraceRequest {
   const isSender = request.part === "leaving" || request.part === "whole";
   return isSender && request.from?.networkMode === "host" ? { ...request, from: undefined } : request;
 }
@@ -54,7 +57,7 @@ export class PacketTrace {
   }
 
   /** Returns the steps up to and including the first one that fails. */
-  async follow(request: PacketQuestion): Promise<readonly PacketStep[]> {
+  async follow(request: PacketTraceRequest): Promise<readonly PacketStep[]> {
     const steps: PacketStep[] = [];
     for (const check of this.#checks(asSent(request))) {
       const step = await check();
@@ -65,7 +68,7 @@ export class PacketTrace {
   }
 
   #checks(
-    request: PacketQuestion,
+    request: PacketTraceRequest,
   ): readonly (() => Promise<PacketStep | undefined> | PacketStep | undefined)[] {
     switch (request.part) {
       case "leaving":

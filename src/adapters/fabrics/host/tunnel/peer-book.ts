@@ -1,7 +1,7 @@
 /** The table of tunnel peers, with the state of the path to each. */
 import type { Instant } from "../../../../core/machine.ts";
 import type { NodeId } from "../../../../model/ids.ts";
-import type { OverlayPeer, OverlayPlace, OverlayWay } from "../../../../ports/overlay.ts";
+import type { OverlayPeer, OverlayPlace, OverlayPath } from "../../../../ports/overlay.ts";
 import { atNextAddress } from "./peer-address.ts";
 import { mtuMinBytes, type PathCheck, type PeerPaths } from "./peer-paths.ts";
 import { parseAdvertisedKey } from "./wireguard-key.ts";
@@ -184,7 +184,7 @@ export class PeerTable {
   }
 
   /** Returns the last probe result of each peer that has been probed. `port` is the VXLAN port. */
-  paths(port: number): readonly OverlayWay[] {
+  paths(port: number): readonly OverlayPath[] {
     return [...this.#peers.values()]
       .filter(
         ({ roundTripMs, unresponsiveSince }) => roundTripMs !== undefined || unresponsiveSince !== undefined,

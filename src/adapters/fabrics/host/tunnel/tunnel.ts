@@ -14,7 +14,7 @@ import type {
   OverlayPlace,
   OverlayReplica,
   OverlayView,
-  OverlayWay,
+  OverlayPath,
 } from "../../../../ports/overlay.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
 import type { NetfilterAccess } from "../services/kept-table.ts";
@@ -92,7 +92,7 @@ export interface TunnelState {
   readonly key: string | undefined;
   /** Human-readable descriptions of unreachable peers and rejected entries. */
   readonly problems: readonly string[];
-  readonly ways: readonly OverlayWay[];
+  readonly ways: readonly OverlayPath[];
 }
 
 /** Default MTU for ordinary Ethernet links, used until there are peers to measure. */
@@ -247,7 +247,7 @@ export class Tunnel {
   }
 
   /** Probes one peer immediately. Returns undefined if the node is not a peer. */
-  async probePath(node: NodeId): Promise<OverlayWay | undefined> {
+  async probePath(node: NodeId): Promise<OverlayPath | undefined> {
     const peer = this.#peers.all().find((one) => one.node === node);
     if (peer === undefined) return undefined;
     await this.#liveness.probe(this.#joined().fleetPrefix, peer);
@@ -255,7 +255,7 @@ export class Tunnel {
   }
 
   /** Returns the paths to all peers that have been probed. */
-  paths(): readonly OverlayWay[] {
+  paths(): readonly OverlayPath[] {
     return this.#peers.paths(this.#options.port);
   }
 
