@@ -1,7 +1,7 @@
 /** Selects the default namespace for a user whose access is limited to a single namespace. */
 import { basename } from "node:path";
 import { socketName } from "../model/rights/program.ts";
-import { reachOf } from "../client/reach.ts";
+import { commandScopeOf } from "../client/reach.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 
@@ -19,7 +19,7 @@ export async function useGrantedNamespace(
 ): Promise<void> {
   const flags = program.opts();
   if (givenNamespace(program, flags, context) !== undefined) return;
-  if (reachOf(words).reach !== "fleet" || unconcerned.includes(words[0] ?? "")) return;
+  if (commandScopeOf(words).reach !== "fleet" || unconcerned.includes(words[0] ?? "")) return;
   const isRemote = context.remote !== undefined;
   // Root has access to all namespaces, so the extra request is skipped on root's socket.
   if (!isRemote && basename(callersSocket(flags, context)) === socketName) return;

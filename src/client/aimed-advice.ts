@@ -1,20 +1,20 @@
 /**
  * Adds the user's `--host` or `--context` flag to suggested commands, which are written for use on a node.
  */
-import { reachOf, type Reach } from "./reach.ts";
+import { commandScopeOf, type CommandScope } from "./reach.ts";
 
-export interface Aim {
+export interface HostFlag {
   /** The flag with its value. */
   readonly typed: string;
   /** The scope of the command that prints the suggestion. */
-  readonly reach: Reach;
+  readonly reach: CommandScope;
   /** The names of all commands. Any other word after `muster` is prose. */
   readonly commands: ReadonlySet<string>;
 }
 
 const clauseMax = 100;
 
-export function aimed(text: string, { typed, reach, commands }: Aim): string {
+export function withHostFlag(text: string, { typed, reach, commands }: HostFlag): string {
   // After sudo or systemctl, `muster` is part of a command for the remote machine's own shell.
   const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
   return text.replace(named, (whole, following: string, at: number) => {
@@ -26,7 +26,7 @@ export function aimed(text: string, { typed, reach, commands }: Aim): string {
     )
       return whole;
     const words = following.split(" ");
-    const advised = reachOf(words).reach;
+    const advised = commandScopeOf(words).reach;
     if (!commands.has(words[0] ?? "") || advised === "here" || advised === "nobody") return whole;
     // A fleet-wide command may suggest a command for any node. Do not aim it at the current host, which could
     // lose data by accident.
@@ -40,6 +40,6 @@ export function aimed(text: string, { typed, reach, commands }: Aim): string {
  * Applies `change` only to lines with a hint prefix. Use it for output that also contains text from users or
  * containers.
  */
-export function inAdviceLines(text: string, change: (line: string) => string): string {
+export function mapHintLines(text: string, change: (line: string) => string): string {
   return text.replace(/^(?:muster|note|next|problem): .*$/gm, (line) => change(line));
 }

@@ -3,17 +3,17 @@ import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route, RouteTable } from "../api/routes.ts";
 
 /** The parameters from which a request's path, query and body are built. */
-export type Sent<R extends Route> = Carried &
+export type RequestOf<R extends Route> = RequestParts &
   (R extends `${string}:namespace/:name${string}` ? { readonly key: DeploymentKey } : object) &
   (R extends `${string}:namespace${string}` ? { readonly key: Pick<DeploymentKey, "namespace"> } : object) &
   RouteTable[R]["request"];
 
-export type Answered<R extends Route> = RouteTable[R]["response"];
+export type ResponseOf<R extends Route> = RouteTable[R]["response"];
 
 /** The type of one item of a streaming response. */
-export type Item<R extends Route> = Answered<R> extends AsyncIterable<infer Value> ? Value : never;
+export type Item<R extends Route> = ResponseOf<R> extends AsyncIterable<infer Value> ? Value : never;
 
-interface Carried {
+interface RequestParts {
   readonly key?: Partial<DeploymentKey> & { readonly key?: string; readonly lock?: string };
   readonly content?: Uint8Array;
   readonly query?: object;
@@ -23,7 +23,7 @@ interface Carried {
 
 export function targetOf(
   route: Route,
-  { key, query = {} }: Carried,
+  { key, query = {} }: RequestParts,
 ): { readonly method: string; readonly address: string } {
   const [method = "", path = ""] = route.split(" ");
   const place = path

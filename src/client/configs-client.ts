@@ -4,14 +4,14 @@ import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
-import type { Answered, Sent } from "./calls.ts";
+import type { ResponseOf, RequestOf } from "./calls.ts";
 
-type Ask = <const R extends Route>(route: R, sent: Sent<R>) => Promise<Answered<R>>;
+type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
 
 export class ConfigsClient {
-  readonly #json: Ask;
+  readonly #json: JsonRequest;
 
-  constructor(json: Ask) {
+  constructor(json: JsonRequest) {
     this.#json = json;
   }
 

@@ -9,7 +9,7 @@ import {
   inputWindowBytes,
   type ExecFrame,
 } from "../api/exec-frames.ts";
-import type { Way } from "./ways.ts";
+import type { AgentConnection } from "./ways.ts";
 
 interface OutputChunk {
   readonly stream: "stdout" | "stderr";
@@ -21,7 +21,7 @@ interface OutputChunk {
  * start. Rejects with the error from `unreachable` only if the request has not been sent.
  */
 export function openSession(
-  { socketPath, headers = {} }: Way,
+  { socketPath, headers = {} }: AgentConnection,
   path: string,
   request: object,
   unreachable: () => Error,

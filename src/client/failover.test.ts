@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { ReplicaLogLine } from "../api/containers.ts";
 import { AgentUnreachable } from "./failures.ts";
 import { MusterClient } from "./muster-client.ts";
-import { SshWays } from "./ssh/ssh-ways.ts";
+import { SshConnector } from "./ssh/ssh-ways.ts";
 
 const key = { namespace: "shop", name: "web" };
 const undo: (() => void)[] = [];
@@ -42,7 +42,7 @@ function machines(
   });
   undo.push(() => rmSync(directory, { recursive: true }));
   const opened: string[] = [];
-  const ways = new SshWays(hosts, {
+  const ways = new SshConnector(hosts, {
     staysWithFirst,
     async openForwarding(host) {
       opened.push(host.name);

@@ -4,47 +4,47 @@
  */
 import type { Route } from "../api/routes.ts";
 import { ProblemError, withNext, type ProblemCode } from "../model/problem.ts";
-import { AgentSilent, AgentUnreachable } from "./failures.ts";
+import { AgentUnresponsive, AgentUnreachable } from "./failures.ts";
 import type { Resuming } from "./streams/resumed.ts";
-import type { Way, Ways } from "./ways.ts";
+import type { AgentConnection, Connector } from "./ways.ts";
 
 /** `keyed` is a write with a request id, which every node deduplicates. `once` is any other write. */
-export type Repetition = "read" | "keyed" | "once";
+export type Idempotency = "read" | "keyed" | "once";
 
 /** Read-only routes that use POST because they have a body. */
-const questions: ReadonlySet<Route> = new Set([
+const readOnlyPosts: ReadonlySet<Route> = new Set([
   "POST /v1/deployments/:namespace/:name/sealed",
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",
 ]);
 
-export function repetitionOf(route: Route, headers: Readonly<Record<string, string>> = {}): Repetition {
-  if (route.startsWith("GET ") || questions.has(route)) return "read";
+export function idempotencyOf(route: Route, headers: Readonly<Record<string, string>> = {}): Idempotency {
+  if (route.startsWith("GET ") || readOnlyPosts.has(route)) return "read";
   return "idempotency-key" in headers ? "keyed" : "once";
 }
 
-/** Calls `ask` with one connection after another. Each is tried once, and the first at most twice. */
+/** Calls `request` with one connection after another. Each is tried once, and the first at most twice. */
 export async function withFailover<T>(
-  ways: Ways,
-  repetition: Repetition,
-  ask: (way: Way) => Promise<T>,
+  ways: Connector,
+  repetition: Idempotency,
+  request: (way: AgentConnection) => Promise<T>,
 ): Promise<T> {
   /** The connection on which the write may already have been applied, including its user. */
-  let unsure: Way | undefined;
+  let unsure: AgentConnection | undefined;
   try {
     for (let tries = 1; ; tries++) {
       const way = await ways.open();
       if (unsure !== undefined && way.caller !== unsure.caller) throw otherCaller(way, unsure);
       try {
-        return await ask(way);
+        return await request(way);
       } catch (error) {
         // Behind an ingress, the replica that forwards requests may have lost its agent while other replicas
         // still work.
         const isLost = way.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
         if (way.host === undefined || !(isGone(error) || isLost)) throw error;
         if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way, error);
-        ways.passOver(way);
+        ways.markFailed(way);
         if (tries > ways.count) throw error;
         if (repetition === "keyed") unsure ??= way;
       }
@@ -62,7 +62,7 @@ const steadyMs = 6_000;
  * Returns an `onBreak` handler that tries each machine once and then throws, without waiting for any to
  * return.
  */
-export function oneRoundOf(ways: Ways): NonNullable<Resuming["onBreak"]> {
+export function oneRoundOf(ways: Connector): NonNullable<Resuming["onBreak"]> {
   let breaks = 0;
   let lastMs = performance.now();
   return (failure, way) => {
@@ -75,7 +75,7 @@ export function oneRoundOf(ways: Ways): NonNullable<Resuming["onBreak"]> {
 }
 
 function isGone(error: unknown): boolean {
-  return error instanceof AgentUnreachable || error instanceof AgentSilent || isRefusal(error);
+  return error instanceof AgentUnreachable || error instanceof AgentUnresponsive || isRefusal(error);
 }
 
 function isRefusal(error: unknown): boolean {
@@ -95,14 +95,14 @@ function afterAttemptAt(host: string, error: unknown): unknown {
     : error;
 }
 
-function otherCaller(next: Way, first: Way): ProblemError {
+function otherCaller(next: AgentConnection, first: AgentConnection): ProblemError {
   return new ProblemError({
     code: "unreachable",
     message: `the request was not sent again: you are ${next.caller} on ${next.host}, and were ${first.caller} on ${first.host}`,
   });
 }
 
-function notSentAgain({ host, refusalOf }: Way, cause: unknown): ProblemError {
+function notSentAgain({ host, refusalOf }: AgentConnection, cause: unknown): ProblemError {
   const isOfProxy = refusalOf !== undefined && cause instanceof AgentUnreachable;
   return new ProblemError(
     {

@@ -20,7 +20,7 @@ export class AgentUnreachable extends Error {
 }
 
 /** The agent accepted the request, and then exited or hung. */
-export class AgentSilent extends ProblemError {}
+export class AgentUnresponsive extends ProblemError {}
 
 function socketProblem(socketPath: string): Problem {
   return isForbidden(socketPath)

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { unlessHung, whileAwake } from "./hung-agent.ts";
+import { unlessHung, whileResponsive } from "./hung-agent.ts";
 
 const patienceMs = 200;
 let directory: string;
@@ -49,7 +49,7 @@ test("a stream delivers the received data and then fails when its agent hangs", 
     const body = new ReadableStream<Uint8Array>({
       start: (controller) => controller.enqueue(Uint8Array.of(7)),
     });
-    const reader = whileAwake({ socketPath }, body, patienceMs).getReader();
+    const reader = whileResponsive({ socketPath }, body, patienceMs).getReader();
     expect((await reader.read()).value).toEqual(Uint8Array.of(7));
     await expect(reader.read()).rejects.toThrow("does not answer");
   } finally {

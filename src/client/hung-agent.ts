@@ -2,21 +2,21 @@
  * Detects a hung agent. An agent that is stopped by a signal, or whose machine is overloaded, accepts
  * connections but never responds.
  */
-import { AgentSilent } from "./failures.ts";
-import type { Way } from "./ways.ts";
+import { AgentUnresponsive } from "./failures.ts";
+import type { AgentConnection } from "./ways.ts";
 import { unqueuedFetch } from "./unqueued-fetch.ts";
 
 /**
  * Time after which a pending request triggers a liveness probe. It is not a timeout, because some requests
  * are slow, such as leaving the fleet.
  */
-const patienceMsDefault = 5_000;
+const probeAfterMsDefault = 5_000;
 
 /** Returns the response, or rejects with `unreachable` if the agent also ignores a liveness probe. */
 export async function unlessHung<T>(
-  way: Way,
+  way: AgentConnection,
   answer: Promise<T>,
-  patienceMs = patienceMsDefault,
+  patienceMs = probeAfterMsDefault,
 ): Promise<T> {
   for (;;) {
     const { promise: patience, resolve } = Promise.withResolvers<undefined>();
@@ -27,8 +27,8 @@ export async function unlessHung<T>(
     } finally {
       clearTimeout(timer);
     }
-    if (!(await isAwake(way, patienceMs)))
-      throw new AgentSilent({
+    if (!(await isResponsive(way, patienceMs)))
+      throw new AgentUnresponsive({
         code: "unreachable",
         message: `the agent on ${way.host ?? way.socketPath} accepts connections but does not answer`,
         next: "its process id is in muster.pid in its data directory; if the process resumes, the request may still be applied",
@@ -37,10 +37,10 @@ export async function unlessHung<T>(
 }
 
 /** Wraps a stream so that it may be idle for any time, but fails if its agent stops responding to probes. */
-export function whileAwake(
-  way: Way,
+export function whileResponsive(
+  way: AgentConnection,
   body: ReadableStream<Uint8Array>,
-  patienceMs = patienceMsDefault,
+  patienceMs = probeAfterMsDefault,
 ): ReadableStream<Uint8Array> {
   const reader = body.getReader();
   return new ReadableStream({
@@ -60,19 +60,22 @@ export function whileAwake(
  * Liveness probes by socket. Hundreds of idle log streams share one probe, whose result is cached for a fifth
  * of the probe timeout.
  */
-const questions = new Map<string, Promise<boolean>>();
+const probes = new Map<string, Promise<boolean>>();
 
-function isAwake(way: Way, patienceMs: number): Promise<boolean> {
+function isResponsive(way: AgentConnection, patienceMs: number): Promise<boolean> {
   const { socketPath } = way;
-  const known = questions.get(socketPath);
+  const known = probes.get(socketPath);
   if (known !== undefined) return known;
-  const question = answers(way, patienceMs);
-  questions.set(socketPath, question);
-  void question.then(() => setTimeout(() => questions.delete(socketPath), patienceMs / 5).unref());
-  return question;
+  const probe = respondsToProbe(way, patienceMs);
+  probes.set(socketPath, probe);
+  void probe.then(() => setTimeout(() => probes.delete(socketPath), patienceMs / 5).unref());
+  return probe;
 }
 
-async function answers({ socketPath, headers = {} }: Way, patienceMs: number): Promise<boolean> {
+async function respondsToProbe(
+  { socketPath, headers = {} }: AgentConnection,
+  patienceMs: number,
+): Promise<boolean> {
   const signal = AbortSignal.timeout(patienceMs);
   try {
     // Bypass the fetch queue. Behind hundreds of slow requests, the probe would time out and report a busy

@@ -26,11 +26,11 @@ export interface MoveWatch {
   readonly onState: (state: string) => void;
 }
 
-const lookMs = 100;
+const pollIntervalMs = 100;
 const beforeStop: readonly string[] = ["preparing", "copying", "waiting"];
 
 /** The move was aborted, and the replicas run on their original node. */
-export class Stayed extends CommandFailure {}
+export class MoveAborted extends CommandFailure {}
 
 /** Rejects with Stayed if the data was not moved. */
 export async function moveData(client: MusterClient, request: MoveRequest, watch: MoveWatch): Promise<Moved> {
@@ -40,7 +40,7 @@ export async function moveData(client: MusterClient, request: MoveRequest, watch
     const ready = await readyReplicas(client, begun);
     const { view, stoppedAt } = await followed(client, begun, watch);
     if (view.stage === "given-up")
-      throw new Stayed({
+      throw new MoveAborted({
         code: "failed",
         message: `the data of ${joined(view.volumes.map((volume) => `${view.namespace}/${volume}`))} stays on ${view.fromName}: ${view.reason}`,
         next: "its replicas keep running there; fix the cause and run the command again",
@@ -62,7 +62,7 @@ async function followed(
   const { id, from, fromName } = begun;
   let [view, stoppedAt, heardAt] = [begun, performance.now(), performance.now()];
   while (!isOver(view)) {
-    await Bun.sleep(lookMs);
+    await Bun.sleep(pollIntervalMs);
     if (signal.aborted) throw new Interrupted("interrupted during a move");
     const { moves, unreachable } = await client.moves(from).catch(ignoringAgents);
     const found = moves.find((one) => one.id === id);
@@ -129,7 +129,7 @@ interface Replica {
   readonly replica: number;
 }
 
-async function partiesOf(
+async function movedDeployments(
   client: MusterClient,
   { namespace, deployments }: MoveView,
 ): Promise<readonly ListedDeployment[]> {
@@ -145,7 +145,7 @@ async function partiesOf(
  * afterwards.
  */
 async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
-  return (await partiesOf(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
+  return (await movedDeployments(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
     const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
     const serving = replicas.filter(({ replica, ready }) => ready && moving.includes(replica));
     return spec.template.restart === "always" && spec.job === undefined
@@ -167,7 +167,7 @@ async function untilReady(
   };
   const { signal, timeoutMs } = watch;
   await poll(aim, { signal, timeoutMs }, async () => {
-    const views = allKnown(await partiesOf(client, move), "it is not known whether it runs");
+    const views = allKnown(await movedDeployments(client, move), "it is not known whether it runs");
     const missing = views.flatMap(({ name, replicas, desired }) => {
       const wanted = Math.min(desired, awaited.filter((one) => one.name === name).length);
       const there = replicas.filter(

@@ -19,21 +19,21 @@ import { ProblemError, type Problem } from "../model/problem.ts";
 import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../model/spec.ts";
 import type { WatchRequest } from "../model/watch.ts";
-import type { Answered, Item, Sent } from "./calls.ts";
-import { oneRoundOf, repetitionOf, withFailover } from "./failover.ts";
+import type { ResponseOf, Item, RequestOf } from "./calls.ts";
+import { oneRoundOf, idempotencyOf, withFailover } from "./failover.ts";
 import { Interrupted } from "./failures.ts";
 import { resumed } from "./streams/resumed.ts";
 import { ResumedLogs } from "./streams/resumed-logs.ts";
-import { brokenCopy, isReset, throwCut, valueIn, wholeOf } from "./responses.ts";
-import { enter, send, type CallOptions } from "./sending.ts";
+import { brokenCopy, isReset, throwTruncated, valueIn, completeBody } from "./responses.ts";
+import { openExecSession, send, type CallOptions } from "./sending.ts";
 import { textLines } from "./text-lines.ts";
-import { oneSocket, type Way, type Ways } from "./ways.ts";
+import { oneSocket, type AgentConnection, type Connector } from "./ways.ts";
 import { declareHeaders, pinsHeaders, writeHeaders, type DeclareOptions } from "./write-headers.ts";
 import type { MoveRequest, MoveView } from "../model/move.ts";
 import { withoutPlaceholders } from "../model/listed-deployment.ts";
 import { readKnown } from "./known-views.ts";
 import { StoreClient } from "./store-client.ts";
-import { wholeAnswer } from "./whole-answer.ts";
+import { bufferedRequest } from "./whole-answer.ts";
 import { ConfigsClient } from "./configs-client.ts";
 
 export class MusterClient {
@@ -43,15 +43,15 @@ export class MusterClient {
     whole: (route, sent) => this.#whole(route, sent),
   });
   readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
-  readonly #ways: Ways;
+  readonly #connector: Connector;
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 
   /**
-   * `ways` is a set of connections or a socket path. When `interrupted` aborts, pending calls reject with
+   * `connector` is a set of connections or a socket path. When `interrupted` aborts, pending calls reject with
    * Interrupted.
    */
-  constructor(ways: Ways | string, interrupted?: AbortSignal) {
-    this.#ways = typeof ways === "string" ? oneSocket(ways) : ways;
+  constructor(connector: Connector | string, interrupted?: AbortSignal) {
+    this.#connector = typeof connector === "string" ? oneSocket(connector) : connector;
     this.#untilInterrupted = interrupted === undefined ? {} : { signal: interrupted };
   }
 
@@ -59,15 +59,15 @@ export class MusterClient {
    * Returns the current connection. Opening one may take seconds. Rejects with AgentUnreachable if none
    * opens.
    */
-  way(): Promise<Way> {
-    return this.#ways.open();
+  connection(): Promise<AgentConnection> {
+    return this.#connector.open();
   }
 
   /**
-   * Marks the agent of `way` as unresponsive. Later requests use the next connection, or reopen the same one.
+   * Marks the agent of `connection` as unresponsive. Later requests use the next connection, or reopen the same one.
    */
-  passOver(way: Way): void {
-    this.#ways.passOver(way);
+  passOver(connection: AgentConnection): void {
+    this.#connector.markFailed(connection);
   }
 
   status() {
@@ -79,7 +79,7 @@ export class MusterClient {
   }
 
   /** Replaces the calling replica's problems until `ttlMs` has passed. `ProblemReporter` also renews them. */
-  reportProblems(body: Sent<"PUT /v1/self/problems">["body"]) {
+  reportProblems(body: RequestOf<"PUT /v1/self/problems">["body"]) {
     return this.#json("PUT /v1/self/problems", { body });
   }
 
@@ -117,7 +117,7 @@ export class MusterClient {
   }
 
   /** `invite` is an id or an id prefix. */
-  takeInviteBack(invite: string) {
+  revokeInvite(invite: string) {
     return this.#json("DELETE /v1/invites", { query: { invite } });
   }
 
@@ -255,7 +255,7 @@ export class MusterClient {
    * Acknowledges route line `n` and all earlier lines. Calls `/v1/watch/took`, because the agent may run version 0.2.0,
    * which has no `/v1/watch/ack`.
    */
-  took(n: number) {
+  ack(n: number) {
     return this.#json("POST /v1/watch/took", { body: { n } });
   }
 
@@ -264,7 +264,7 @@ export class MusterClient {
     if (!query.follow) return yield* this.#logs(key, query);
     const told = new ResumedLogs(query);
     const open = (signal: AbortSignal) => this.#logs(key, { ...told.nextQuery(), signal });
-    const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#ways) });
+    const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#connector) });
     for await (const line of lines) if (told.isNew(line)) yield line;
   }
 
@@ -307,7 +307,7 @@ export class MusterClient {
         sent,
         this.#untilInterrupted,
       );
-      return wholeOf(body ?? new ReadableStream<Uint8Array>(), (error) => {
+      return completeBody(body ?? new ReadableStream<Uint8Array>(), (error) => {
         throw brokenCopy(error);
       });
     } catch (error) {
@@ -349,11 +349,11 @@ export class MusterClient {
     return this.#json("GET /v1/access", {});
   }
 
-  giveAccess(body: Sent<"POST /v1/access">["body"]) {
+  grantAccess(body: RequestOf<"POST /v1/access">["body"]) {
     return this.#json("POST /v1/access", { body });
   }
 
-  takeAccessBack(name: string) {
+  revokeAccess(name: string) {
     return this.#json("DELETE /v1/access", { query: { name } });
   }
 
@@ -467,7 +467,7 @@ export class MusterClient {
   async saveImages(references: readonly string[], signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     const sent = { body: { references: [...references] } };
     const { body } = await this.#fetch("POST /v1/images/save", sent, { signal });
-    return wholeOf(body ?? new Blob([]).stream(), (cause) => {
+    return completeBody(body ?? new Blob([]).stream(), (cause) => {
       if (signal.aborted) throw new Interrupted("interrupted before the archive was complete", { cause });
       const message = "the archive broke off before it was complete";
       const next = "try again; the agent's log may say why";
@@ -475,47 +475,58 @@ export class MusterClient {
     });
   }
 
-  #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
-    return withFailover(this.#ways, "read", (way) =>
-      enter({ way, ways: this.#ways }, route, sent, { request, ...this.#untilInterrupted }),
+  #session<const R extends Route>(route: R, sent: RequestOf<R>, request: object): Promise<ExecSession> {
+    return withFailover(this.#connector, "read", (connection) =>
+      openExecSession({ way: connection, connector: this.#connector }, route, sent, {
+        request,
+        ...this.#untilInterrupted,
+      }),
     );
   }
 
   /** Yields one JSON value per line. Throws if a line contains a problem. */
   async *#values<const R extends Route>(
     route: R,
-    sent: Sent<R>,
+    sent: RequestOf<R>,
     signal: AbortSignal,
   ): AsyncGenerator<Item<R>> {
     // Empty lines are keepalives, which stop the ingress from closing an idle stream.
     for await (const text of this.#lines(route, sent, signal)) if (text !== "") yield valueIn<Item<R>>(text);
   }
 
-  async #json<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}) {
-    return JSON.parse(await this.#text(route, sent, options)) as Answered<R>;
+  async #json<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
+    return JSON.parse(await this.#text(route, sent, options)) as ResponseOf<R>;
   }
 
-  async #text<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}): Promise<string> {
+  async #text<const R extends Route>(
+    route: R,
+    sent: RequestOf<R>,
+    options: CallOptions = {},
+  ): Promise<string> {
     return new TextDecoder().decode((await this.#whole(route, sent, options)).bytes);
   }
 
-  #whole<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}) {
-    return wholeAnswer(this.#ways, route, sent, { ...this.#untilInterrupted, ...options });
+  #whole<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions = {}) {
+    return bufferedRequest(this.#connector, route, sent, { ...this.#untilInterrupted, ...options });
   }
 
   /** Ends without an error when the caller's signal aborts. */
-  async *#lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncGenerator<string> {
+  async *#lines<const R extends Route>(
+    route: R,
+    sent: RequestOf<R>,
+    signal: AbortSignal,
+  ): AsyncGenerator<string> {
     try {
       const { body } = await this.#fetch(route, sent, { signal });
-      if (body !== null) yield* textLines(wholeOf(body, throwCut));
+      if (body !== null) yield* textLines(completeBody(body, throwTruncated));
     } catch (error) {
       if (!signal.aborted) throw error;
     }
   }
 
-  #fetch<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions): Promise<Response> {
-    return withFailover(this.#ways, repetitionOf(route), (way) =>
-      send({ way, ways: this.#ways }, route, sent, options),
+  #fetch<const R extends Route>(route: R, sent: RequestOf<R>, options: CallOptions): Promise<Response> {
+    return withFailover(this.#connector, idempotencyOf(route), (connection) =>
+      send({ way: connection, connector: this.#connector }, route, sent, options),
     );
   }
 }

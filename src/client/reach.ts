@@ -3,7 +3,7 @@
  * scope.
  */
 
-export type Reach =
+export type CommandScope =
   /** Every node gives the same result. */
   | "fleet"
   /** The command acts on the node that responds, and prints which node that is. */
@@ -16,7 +16,7 @@ export type Reach =
   | "nobody";
 
 /** Scopes by command prefix, optionally with a flag. The longest match wins. */
-const reaches: Readonly<Record<string, Reach>> = {
+const scopes: Readonly<Record<string, CommandScope>> = {
   status: "machine",
   doctor: "machine",
   image: "machine",
@@ -41,8 +41,11 @@ const reaches: Readonly<Record<string, Reach>> = {
 };
 
 /** `words` are the command's names and its flags, such as `image`, `prune`, `--all`. */
-export function reachOf(words: readonly string[]): { readonly reach: Reach; readonly command: string } {
-  const fitting = Object.entries(reaches).filter(([entry]) =>
+export function commandScopeOf(words: readonly string[]): {
+  readonly reach: CommandScope;
+  readonly command: string;
+} {
+  const fitting = Object.entries(scopes).filter(([entry]) =>
     entry.split(" ").every((word, at) => (word.startsWith("--") ? words.includes(word) : words[at] === word)),
   );
   const [command = "", reach = "fleet"] = fitting.toSorted(([a], [b]) => b.length - a.length)[0] ?? [];

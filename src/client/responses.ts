@@ -1,7 +1,7 @@
 /** Parses an agent's responses, and builds the errors for truncated ones. */
 import { ProblemError, type Problem } from "../model/problem.ts";
-import { AgentSilent, AgentUnreachable } from "./failures.ts";
-import type { Way } from "./ways.ts";
+import { AgentUnresponsive, AgentUnreachable } from "./failures.ts";
+import type { AgentConnection } from "./ways.ts";
 
 export function valueIn<T>(line: string): T {
   const value: T & { readonly problem?: Problem } = JSON.parse(line);
@@ -20,7 +20,7 @@ export function ownProblemIn(text: string): Problem | undefined {
 }
 
 /** Returns the error to throw for an unsuccessful response. */
-export async function refusalIn(way: Way, response: Response): Promise<Error> {
+export async function refusalIn(way: AgentConnection, response: Response): Promise<Error> {
   const text = await response.text();
   const problem = ownProblemIn(text);
   if (way.refusalOf !== undefined) return way.refusalOf(response, problem);
@@ -31,7 +31,7 @@ export async function refusalIn(way: Way, response: Response): Promise<Error> {
 /**
  * Yields the body. If it is truncated, calls `fail`, which throws a Muster error instead of the runtime's.
  */
-export async function* wholeOf(
+export async function* completeBody(
   body: AsyncIterable<Uint8Array>,
   fail: (cause: unknown) => never,
 ): AsyncGenerator<Uint8Array> {
@@ -42,8 +42,8 @@ export async function* wholeOf(
   }
 }
 
-export function throwCut(cause: unknown): never {
-  throw new AgentSilent(
+export function throwTruncated(cause: unknown): never {
+  throw new AgentUnresponsive(
     {
       code: "unreachable",
       message: "the agent exited before it finished responding",

@@ -2,14 +2,14 @@
 import type { Route } from "../api/routes.ts";
 import type { ExecSession } from "../model/container/exec.ts";
 import { ProblemError } from "../model/problem.ts";
-import { targetOf, type Sent } from "./calls.ts";
+import { targetOf, type RequestOf } from "./calls.ts";
 import { openSession } from "./exec-client.ts";
-import { repetitionOf } from "./failover.ts";
+import { idempotencyOf } from "./failover.ts";
 import { AgentUnreachable, Interrupted } from "./failures.ts";
-import { unlessHung, whileAwake } from "./hung-agent.ts";
+import { unlessHung, whileResponsive } from "./hung-agent.ts";
 import { refusalIn } from "./responses.ts";
 import { isFollowed, unqueuedFetch } from "./unqueued-fetch.ts";
-import type { Way, Ways } from "./ways.ts";
+import type { AgentConnection, Connector } from "./ways.ts";
 
 export interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>;
@@ -17,15 +17,15 @@ export interface CallOptions {
 }
 
 interface Through {
-  readonly way: Way;
-  readonly ways: Ways;
+  readonly way: AgentConnection;
+  readonly connector: Connector;
 }
 
 /** Resolves when the response headers arrive. Throws a refusal as ProblemError. */
 export async function send<const R extends Route>(
-  { way, ways }: Through,
+  { way, connector }: Through,
   route: R,
-  sent: Sent<R>,
+  sent: RequestOf<R>,
   options: CallOptions,
 ): Promise<Response> {
   const { body, archive, content } = sent;
@@ -42,7 +42,7 @@ export async function send<const R extends Route>(
         headers: { ...options.headers, ...way.headers },
         redirect: "manual",
         // Bun automatically resends a PUT or DELETE when a reused connection breaks.
-        keepalive: repetitionOf(route, options.headers) !== "once",
+        keepalive: idempotencyOf(route, options.headers) !== "once",
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
         ...(archive === undefined ? {} : { body: archive }),
         ...(content === undefined ? {} : { body: content }),
@@ -54,25 +54,25 @@ export async function send<const R extends Route>(
     if (error instanceof ProblemError) throw error;
     throw options.signal?.aborted === true
       ? new Interrupted("interrupted before the agent had answered", { cause: error })
-      : ways.unreachable(way, error);
+      : connector.unreachable(way, error);
   }
   if (!response.ok) throw await refusalIn(way, response);
   // A client of the local agent has no other agent to fail over to, so it keeps waiting.
   if (way.host === undefined || !isFollowed(sent) || response.body === null) return response;
-  return new Response(whileAwake(way, response.body), { headers: response.headers });
+  return new Response(whileResponsive(way, response.body), { headers: response.headers });
 }
 
 /** Opens a WebSocket session, and sends `request` as its first message. */
-export async function enter<const R extends Route>(
+export async function openExecSession<const R extends Route>(
   through: Through,
   route: R,
-  sent: Sent<R>,
+  sent: RequestOf<R>,
   { request, ...options }: CallOptions & { readonly request: object },
 ): Promise<ExecSession> {
-  const { way, ways } = through;
+  const { way, connector } = through;
   try {
     return await openSession(way, targetOf(route, sent).address, request, () =>
-      ways.unreachable(way, undefined),
+      connector.unreachable(way, undefined),
     );
   } catch (error) {
     if (!(error instanceof AgentUnreachable)) throw error;

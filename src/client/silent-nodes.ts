@@ -3,7 +3,7 @@ import type { NodeView } from "../model/views.ts";
 import type { MusterClient } from "./muster-client.ts";
 
 /** Returns the nodes among the names in a response's `unreachable` that do not count as dead. */
-export async function silentNodes(
+export async function unresponsiveNodes(
   client: MusterClient,
   unreachable: readonly string[],
 ): Promise<readonly NodeView[]> {

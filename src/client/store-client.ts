@@ -16,17 +16,17 @@ import {
   type ValuesView,
   type ValueWritten,
 } from "../model/store.ts";
-import type { Answered, Item, Sent } from "./calls.ts";
+import type { ResponseOf, Item, RequestOf } from "./calls.ts";
 import type { CallOptions } from "./sending.ts";
 import { writeHeaders } from "./write-headers.ts";
 
 /** The request functions of MusterClient, which include failover. */
-export interface Asking {
-  json<const R extends Route>(route: R, sent: Sent<R>, options?: CallOptions): Promise<Answered<R>>;
-  lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncIterable<Item<R>>;
+export interface StoreRequests {
+  json<const R extends Route>(route: R, sent: RequestOf<R>, options?: CallOptions): Promise<ResponseOf<R>>;
+  lines<const R extends Route>(route: R, sent: RequestOf<R>, signal: AbortSignal): AsyncIterable<Item<R>>;
   whole<const R extends Route>(
     route: R,
-    sent: Sent<R>,
+    sent: RequestOf<R>,
   ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }>;
 }
 
@@ -36,27 +36,31 @@ interface Reading {
 }
 
 export class StoreClient {
-  readonly #ask: Asking;
+  readonly #requests: StoreRequests;
 
-  constructor(ask: Asking) {
-    this.#ask = ask;
+  constructor(requests: StoreRequests) {
+    this.#requests = requests;
   }
 
   async list(namespace?: string): Promise<readonly StoreView[]> {
-    return (await this.#ask.json("GET /v1/stores", { query: namespace === undefined ? {} : { namespace } }))
-      .stores;
+    return (
+      await this.#requests.json("GET /v1/stores", { query: namespace === undefined ? {} : { namespace } })
+    ).stores;
   }
 
   /** Throws `not-found` if the store does not exist. */
   values(store: StoreKey, query: Reading & { readonly prefix?: string } = {}): Promise<ValuesView> {
-    return this.#ask.json("GET /v1/stores/:namespace/:name/values", { key: store, query });
+    return this.#requests.json("GET /v1/stores/:namespace/:name/values", { key: store, query });
   }
 
   /** Returns undefined if the value or the store does not exist. */
   async get(store: StoreKey, key: string, query: Reading = {}): Promise<ReadValue | undefined> {
     try {
       const sent = { key: valueAt(store, key), query };
-      const { headers, bytes } = await this.#ask.whole("GET /v1/stores/:namespace/:name/values/:key", sent);
+      const { headers, bytes } = await this.#requests.whole(
+        "GET /v1/stores/:namespace/:name/values/:key",
+        sent,
+      );
       const version = Number(headers.get("etag")?.slice(1, -1));
       return { bytes, version, secret: headers.has("muster-secret"), isStale: headers.has("muster-stale") };
     } catch (error) {
@@ -75,12 +79,12 @@ export class StoreClient {
   ): Promise<ValueWritten> {
     const content = typeof bytes === "string" ? new TextEncoder().encode(bytes) : bytes;
     const sent = { key: valueAt(store, key), query: secret === true ? { secret } : {}, content };
-    return this.#ask.json("PUT /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
+    return this.#requests.json("PUT /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
   }
 
   async remove(store: StoreKey, key: string, conditions: ValueConditions = {}): Promise<ValueWritten> {
     const sent = { key: valueAt(store, key) };
-    return this.#ask.json("DELETE /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
+    return this.#requests.json("DELETE /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
   }
 
   /** Streams the lock's state until `signal` aborts. Use `withLock` to hold a lock safely. */
@@ -91,31 +95,31 @@ export class StoreClient {
     query: { readonly keep?: boolean; readonly confirm?: boolean } = {},
   ): AsyncIterable<LockLine> {
     const sent = { key: { ...store, lock }, query };
-    return this.#ask.lines("GET /v1/stores/:namespace/:name/locks/:lock", sent, signal);
+    return this.#requests.lines("GET /v1/stores/:namespace/:name/locks/:lock", sent, signal);
   }
 
   confirmLock(store: StoreKey, lock: string, holder: string, signal: AbortSignal): Promise<object> {
     const sent = { key: { ...store, lock }, query: { holder } };
-    return this.#ask.json("POST /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
+    return this.#requests.json("POST /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
   }
 
   unlock(store: StoreKey, { lock, fence }: Holding, signal: AbortSignal): Promise<object> {
     const sent = { key: { ...store, lock }, query: { fence } };
-    return this.#ask.json("DELETE /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
+    return this.#requests.json("DELETE /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
   }
 
   /** Deletes the store with all its contents. Throws `not-found` if the store does not exist. */
   delete(store: StoreKey): Promise<{ readonly changed: boolean }> {
-    return this.#ask.json("DELETE /v1/stores/:namespace/:name", { key: store }, writing({}));
+    return this.#requests.json("DELETE /v1/stores/:namespace/:name", { key: store }, writing({}));
   }
 
   /** Returns a consistent snapshot of all values, with secret values sealed. */
   saved(store: StoreKey, query: Reading = {}) {
-    return this.#ask.json("GET /v1/stores/:namespace/:name/backup", { key: store, query });
+    return this.#requests.json("GET /v1/stores/:namespace/:name/backup", { key: store, query });
   }
 
   recover(store: StoreKey, body: RecoveryConsent): Promise<StoreView> {
-    return this.#ask.json("POST /v1/stores/:namespace/:name/recovery", { key: store, body });
+    return this.#requests.json("POST /v1/stores/:namespace/:name/recovery", { key: store, body });
   }
 }
 

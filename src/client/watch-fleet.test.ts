@@ -32,7 +32,7 @@ function fleetThatAnswers(...answers: readonly (() => Response)[]) {
   const client = new MusterClient({
     count: ways.length,
     open: async () => defined(ways[0], "one more machine"),
-    passOver: () => void ways.shift(),
+    markFailed: () => void ways.shift(),
     unreachable: ({ socketPath }, cause) => oneSocket(socketPath).unreachable({ socketPath }, cause),
   });
   return { client, asked };

@@ -17,11 +17,11 @@ export interface WatchOptions extends Resuming {
  * Yields lines until the signal aborts. `synced` is repeated after each reconnect. Throws permanent errors.
  */
 export async function* watchFleet(
-  client: Pick<MusterClient, "watch" | "way" | "passOver">,
+  client: Pick<MusterClient, "watch" | "connection" | "passOver">,
   { have: given, tail, ...wanted }: WatchRequest,
   { silenceMs = watchSilenceMs, ...resuming }: WatchOptions,
 ): AsyncGenerator<WatchLine> {
-  const had = new Had(given);
+  const had = new ReceivedVersions(given);
   let isSynced = false;
   async function* open(signal: AbortSignal): AsyncGenerator<WatchLine> {
     // Omit `tail` after `synced`: an unknown history started later, so all of its events are new.
@@ -46,7 +46,7 @@ function unreachable(message: string, next: string): ProblemError {
 }
 
 /** The last received version of each object. */
-class Had {
+class ReceivedVersions {
   readonly #versions: Readonly<Record<keyof Have, Map<string, string>>>;
 
   constructor({ deployment = {}, node = {}, namespace = {}, event = {}, route = {}, value = {} }: Have = {}) {

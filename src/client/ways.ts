@@ -6,7 +6,7 @@ import { tokenHeader, tokenPattern, unknownTokenProblem } from "../model/rights/
 import { AgentUnreachable } from "./failures.ts";
 
 /** An open connection to one agent. */
-export interface Way {
+export interface AgentConnection {
   /** The path of the local socket. */
   readonly socketPath: string;
   /** The remote machine as the user named it, such as `ssh://ann@n1`. Undefined for a local agent. */
@@ -22,30 +22,30 @@ export interface Way {
   readonly refusalOf?: (response: Response, problem: Problem | undefined) => Error;
 }
 
-export interface Ways {
+export interface Connector {
   /** The number of agents to try. */
   readonly count: number;
   /**
    * Returns the current connection, which all callers share, or opens the next one. Rejects with
    * AgentUnreachable if none opens; a later call tries all of them again.
    */
-  open(): Promise<Way>;
+  open(): Promise<AgentConnection>;
   /**
    * Marks the connection's agent as unresponsive or gone, so that `open` uses the next one. Does nothing if
    * the connection is already out of use.
    */
-  passOver(way: Way): void;
+  markFailed(way: AgentConnection): void;
   /** Returns the error to report when no agent responds on the connection. */
-  unreachable(way: Way, cause: unknown): AgentUnreachable;
+  unreachable(way: AgentConnection, cause: unknown): AgentUnreachable;
 }
 
 /** Returns a single local connection, which is reused after a failure. */
-export function oneSocket(socketPath: string, headers: Way["headers"] = {}): Ways {
+export function oneSocket(socketPath: string, headers: AgentConnection["headers"] = {}): Connector {
   const way = { socketPath, headers };
   return {
     count: 1,
     open: () => Promise.resolve(way),
-    passOver() {},
+    markFailed() {},
     unreachable: (_way, cause) => new AgentUnreachable(socketPath, { cause }),
   };
 }
@@ -54,7 +54,7 @@ export function oneSocket(socketPath: string, headers: Way["headers"] = {}): Way
  * For a program with `api: fleet`: returns a connection whose requests have the permissions of the token's
  * owner. Throws the same error as the agent if the token is malformed.
  */
-export function forHolderOf(socketPath: string, token: string): Ways {
+export function forHolderOf(socketPath: string, token: string): Connector {
   // Validate first, because the error from `fetch` for an invalid header would quote the token.
   if (!tokenPattern.test(token)) throw new ProblemError(unknownTokenProblem);
   return oneSocket(socketPath, { [tokenHeader]: token });

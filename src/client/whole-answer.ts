@@ -3,23 +3,23 @@
  * arrives.
  */
 import type { Route } from "../api/routes.ts";
-import type { Sent } from "./calls.ts";
-import { repetitionOf, withFailover } from "./failover.ts";
+import type { RequestOf } from "./calls.ts";
+import { idempotencyOf, withFailover } from "./failover.ts";
 import { Interrupted } from "./failures.ts";
-import { throwCut } from "./responses.ts";
+import { throwTruncated } from "./responses.ts";
 import { send, type CallOptions } from "./sending.ts";
-import type { Ways } from "./ways.ts";
+import type { Connector } from "./ways.ts";
 
-export function wholeAnswer<const R extends Route>(
-  ways: Ways,
+export function bufferedRequest<const R extends Route>(
+  connector: Connector,
   route: R,
-  sent: Sent<R>,
+  sent: RequestOf<R>,
   options: CallOptions,
 ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }> {
-  return withFailover(ways, repetitionOf(route, options.headers), async (way) => {
-    const response = await send({ way, ways }, route, sent, options);
+  return withFailover(connector, idempotencyOf(route, options.headers), async (way) => {
+    const response = await send({ way, connector }, route, sent, options);
     const bytes = await response.bytes().catch((error: unknown) => {
-      if (options.signal?.aborted !== true) throwCut(error);
+      if (options.signal?.aborted !== true) throwTruncated(error);
       throw new Interrupted("interrupted before the agent had answered", { cause: error });
     });
     return { headers: response.headers, bytes };

@@ -7,7 +7,7 @@ import { ProblemError, type Problem, type ProblemCode } from "../model/problem.t
 import { anyPort, type DeploymentSpec } from "../model/spec.ts";
 import { AgentUnreachable } from "../client/failures.ts";
 import { MusterClient } from "../client/muster-client.ts";
-import { waitUntilWhole } from "../client/waiting/wait.ts";
+import { waitUntilReady } from "../client/waiting/wait.ts";
 import { accessToken } from "./access-token.ts";
 import { ResponseValidator } from "./testing/response-harness.ts";
 import { createApi } from "./server.ts";
@@ -46,7 +46,7 @@ beforeAll(async () => {
   expect(await world.until(() => agent.fleet.status().members.dead === 1, 30_000)).toBe(true);
   const write = await client.declare(spec, { createOnly: true });
   const { signal } = new AbortController();
-  await waitUntilWhole(client, key, write, { timeoutMs: 10_000, signal });
+  await waitUntilReady(client, key, write, { timeoutMs: 10_000, signal });
 });
 afterAll(async () => {
   endCheck();

@@ -6,7 +6,7 @@ import { ok } from "../model/outcome.ts";
 import { ProblemError } from "../model/problem.ts";
 import { singleContainer } from "../model/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
-import { waitUntilWhole } from "../client/waiting/wait.ts";
+import { waitUntilReady } from "../client/waiting/wait.ts";
 
 const node = await createMemoryNode({ nodes: 2 });
 const { agent, socketPath, world } = node;
@@ -18,7 +18,7 @@ beforeAll(async () => {
   const template = singleContainer({ image: "web", stdin: true });
   const write = await client.declare({ ...key, replicas: 2, template }, { createOnly: true });
   const { signal } = new AbortController();
-  await waitUntilWhole(client, key, write, { timeoutMs: 10_000, signal });
+  await waitUntilReady(client, key, write, { timeoutMs: 10_000, signal });
 });
 afterAll(() => node.close());
 

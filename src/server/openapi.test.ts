@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { singleContainer } from "../model/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
-import { waitUntilWhole } from "../client/waiting/wait.ts";
+import { waitUntilReady } from "../client/waiting/wait.ts";
 import { ResponseValidator, operationOf, schemaErrors } from "./testing/response-harness.ts";
 import { convertAll } from "./json-schema.ts";
 import type { ApiDocument } from "./openapi.ts";
@@ -23,7 +23,7 @@ beforeAll(async () => {
   document = JSON.parse(await (await fetch("http://muster/v1/openapi.json", { unix })).text());
   const write = await client.declare(spec, { createOnly: true });
   const { signal } = new AbortController();
-  await waitUntilWhole(client, key, write, { timeoutMs: 10_000, signal });
+  await waitUntilReady(client, key, write, { timeoutMs: 10_000, signal });
 });
 afterAll(() => node.close());
 
@@ -146,7 +146,7 @@ describe("responses", () => {
       await client.nodes();
       await client.invite(60_000);
       await client.invites();
-      await client.takeInviteBack("0".repeat(32));
+      await client.revokeInvite("0".repeat(32));
       await client.promises("fleet");
       await client.network("fleet");
       await client.resolve(key.name, key.namespace);

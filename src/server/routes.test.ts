@@ -53,10 +53,10 @@ test("a program receives the routes of the deployments that name it, from any na
     if ("synced" in line) end.abort();
     if (!("route" in line)) continue;
     told.set(line.route, "is" in line ? line.is : undefined);
-    expect(await proxy.client.took(line.n)).toEqual({ isKnown: true });
+    expect(await proxy.client.ack(line.n)).toEqual({ isKnown: true });
   }
   expect([...told]).toMatchObject([["shop/web", { settings: { port: 80 } }]]);
-  expect(await proxy.client.took(1)).toEqual({ isKnown: false });
+  expect(await proxy.client.ack(1)).toEqual({ isKnown: false });
 });
 
 test.each(["ack", "took"])(

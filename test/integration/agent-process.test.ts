@@ -262,7 +262,7 @@ test.skipIf(!isAble)("a detached agent does not expose its invite on its command
 
 test.skipIf(!isAble)("a real agent's responses match its OpenAPI document", async () => {
   const { client } = first;
-  const unix = (await client.way()).socketPath;
+  const unix = (await client.connection()).socketPath;
   const document: ApiDocument = JSON.parse(
     await (await fetch("http://muster/v1/openapi.json", { unix })).text(),
   );

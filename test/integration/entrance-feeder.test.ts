@@ -98,8 +98,8 @@ test.skipIf(!hasHaproxy)("a host stays with its namespace across a controller re
 test.skipIf(!hasHaproxy)("a route change is acknowledged only after the proxy has applied it", async () => {
   const { node, proxy, client, start, declare, leadOf: redirectOf, status } = await rigOf(1);
   const answers: { readonly isKnown: boolean; readonly lead: string | undefined }[] = [];
-  const took = client.took.bind(client);
-  client.took = async (n) => {
+  const took = client.ack.bind(client);
+  client.ack = async (n) => {
     const lead = await redirectOf("x.test");
     const answer = await took(n);
     answers.push({ isKnown: answer.isKnown, lead });

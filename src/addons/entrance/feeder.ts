@@ -68,7 +68,7 @@ class IngressController {
   #isOrdering = false;
   #wanted: DesiredState | undefined;
   #isStale = true;
-  /** The last event of the current watch stream, until it is acked with `took`. */
+  /** The last event of the current watch stream, until it is acked with `ack`. */
   #unacked: { readonly n: number } | undefined;
   #breaks = 0;
   #wake = new AbortController();
@@ -168,7 +168,7 @@ class IngressController {
     await this.#driver.drained();
     // A failed ack can be ignored. The stream then breaks too, and the agent does not wait for a disconnected
     // watcher.
-    if (breaks === this.#breaks) await this.#running.client.took(n).catch(() => {});
+    if (breaks === this.#breaks) await this.#running.client.ack(n).catch(() => {});
   }
 
   #wantedNow(): DesiredState {

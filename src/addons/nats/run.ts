@@ -7,7 +7,7 @@
  */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import { NodeNews } from "../../client/streams/node-news.ts";
+import { NodeEventTracker } from "../../client/streams/node-news.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch.ts";
@@ -106,15 +106,15 @@ async function watchMachines(
   position: StreamPosition,
   queue: Message[],
 ): Promise<void> {
-  const news = new NodeNews();
+  const news = new NodeEventTracker();
   const unseen = new Set<string>();
   for (const { is, atMs } of position.machines.values()) {
-    news.hear({ node: is.name, version: "", is }, { nowMs: atMs, isFirst: true });
+    news.observe({ node: is.name, version: "", is }, { nowMs: atMs, isFirst: true });
     unseen.add(is.name);
   }
   const handleLine = (line: NodeLine): void => {
     unseen.delete(line.node);
-    for (const event of news.hear(line, { nowMs: Date.now(), isFirst: false }))
+    for (const event of news.observe(line, { nowMs: Date.now(), isFirst: false }))
       if (
         queue.push(nodeMessage(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >
         queueLengthMax

@@ -2,7 +2,7 @@
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { JobSpec } from "../../model/jobs/job.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { waitUntilGone, wholeness, type WaitOptions } from "../../client/waiting/wait.ts";
+import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
 import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { Prerequisites } from "../../model/order.ts";
@@ -35,7 +35,7 @@ export function waitFor(
   { key, answer, end }: DeploymentWrite,
 ): (options: WaitOptions) => Promise<Reached> {
   if (end === "deleted") return (options) => waitUntilGone(client, key, answer, options).then(() => "gone");
-  const whole = wholeness(client, key, answer);
+  const whole = readinessWaiter(client, key, answer);
   return async (options) => {
     const { running, desired, spec } = await whole(options);
     if (spec.job !== undefined)

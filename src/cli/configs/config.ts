@@ -20,7 +20,7 @@ import { discardOption } from "../terminal/discard-option.ts";
 import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { poll, waitUntilWhole, type WaitOptions } from "../../client/waiting/wait.ts";
+import { poll, waitUntilReady, type WaitOptions } from "../../client/waiting/wait.ts";
 import { namePattern } from "../../manifest/fields.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import { waitWithProgress } from "../deployments/watched-wait.ts";
@@ -252,7 +252,7 @@ async function waitForConsumer(
     epoch: view.epoch,
     index: view.freshness.index,
   };
-  await waitUntilWhole(
+  await waitUntilReady(
     client,
     own,
     { ...taken, deployment: view.id, desired: view.desired, changed: true, notes: [] },

@@ -11,7 +11,7 @@ import { unseenPattern, withoutUnseen } from "../../model/unseen.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatAge } from "../../format/duration.ts";
-import { EventsOfAll, type Happening } from "../../client/streams/events-of-all.ts";
+import { EventsOfAll, type FleetEvent } from "../../client/streams/events-of-all.ts";
 import { followEventsOfOne } from "../../client/streams/events-of-one.ts";
 import { eventsOneByOne } from "../../client/streams/events-one-by-one.ts";
 import type { NodeEvent } from "../../client/streams/node-news.ts";
@@ -164,7 +164,7 @@ function retryPolicy(console: CliContext["console"]): Resuming {
   };
 }
 
-function gapWords(gap: Extract<Happening, { readonly kind: "missed" | "unsure" }>): string {
+function gapWords(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
   if (gap.kind === "missed")
     return `some events of ${gap.deployment} were missed: its cohort no longer retains them`;
   const [first, ...others] = gap.deployments;

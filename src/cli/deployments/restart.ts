@@ -12,7 +12,7 @@ import {
 } from "../../applying/deployments/moved-tags.ts";
 import type { Write } from "../../applying/kind.ts";
 import { writeEach } from "../../applying/several-writes.ts";
-import { silentNodes } from "../../client/silent-nodes.ts";
+import { unresponsiveNodes } from "../../client/silent-nodes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
@@ -98,7 +98,7 @@ async function unresponsiveHosts(
   keys: readonly Target["key"][],
   unreachable: readonly string[],
 ): Promise<readonly string[]> {
-  const silent = await silentNodes(client, unreachable);
+  const silent = await unresponsiveNodes(client, unreachable);
   if (silent.length === 0) return [];
   const names = new Set(keys.map(deploymentName));
   const views = (await client.deployments(undefined)).filter(isKnown);

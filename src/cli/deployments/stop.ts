@@ -6,7 +6,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { waitUntilWhole } from "../../client/waiting/wait.ts";
+import { waitUntilReady } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./watched-wait.ts";
@@ -40,7 +40,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const answer = await client.scale(key, 0);
       await noteGitops([{ key, answer }]);
       if (options.wait === true)
-        await waitWithProgress(context, options.timeout, (wait) => waitUntilWhole(client, key, answer, wait));
+        await waitWithProgress(context, options.timeout, (wait) => waitUntilReady(client, key, answer, wait));
       const stopped = { ...key, ...answer, replicasBefore: desired };
       await show(context, flags, stopped, () => stopLine({ key, answer }, desired, options.wait === true));
     });

@@ -9,7 +9,7 @@ import { sharedVolumesOf } from "../../model/template.ts";
 import { isEverywhere } from "../../model/place.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { moveData, Stayed, type Moved } from "../../client/moving.ts";
+import { moveData, MoveAborted, type Moved } from "../../client/moving.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import { connect, show } from "../root.ts";
@@ -159,7 +159,10 @@ export class Mover {
     const tried = new Set<string>();
     const attempt = (work: Promise<void>): Promise<void> =>
       work.catch((error: unknown) => {
-        if (error instanceof Stayed || (error instanceof ProblemError && affectsOnlyOneMove(error.problem)))
+        if (
+          error instanceof MoveAborted ||
+          (error instanceof ProblemError && affectsOnlyOneMove(error.problem))
+        )
           stayed.push(error.problem);
         // Ignore not-found: the deployment was deleted in the meantime, or this machine's copy was abandoned.
         else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;

@@ -39,7 +39,7 @@ export function registerAccess(program: Program, context: CliContext): void {
         throw usageFailure("-A and -n cannot be used together", "use only one of them");
       if (allNamespaces !== true && typed.length === 0 && role !== "operator") refuseInherited(context);
       const client = connect(flags, context);
-      const change = await client.giveAccess({
+      const change = await client.grantAccess({
         name,
         role,
         ...(typed.length === 0 ? {} : { namespaces: typed }),
@@ -73,7 +73,7 @@ export function registerAccess(program: Program, context: CliContext): void {
           "access rm revokes access to all namespaces, so it does not accept -n",
           "to revoke only some, list the namespaces to keep with muster access add",
         );
-      const change = await connect(flags, context).takeAccessBack(name);
+      const change = await connect(flags, context).revokeAccess(name);
       await show(context, flags, change, changeWords);
       await noteUnreached(context, change);
     });

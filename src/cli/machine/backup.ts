@@ -148,7 +148,7 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
   if (identity?.id === id) return issuerOf(identity, identity.chain);
   throw new ProblemError({
     code: "invalid-request",
-    message: `${dataDirectory} does not hold the keys of the agent that listens on ${(await client.way()).socketPath}`,
+    message: `${dataDirectory} does not hold the keys of the agent that listens on ${(await client.connection()).socketPath}`,
     next: "specify that agent's data directory with --data-dir",
   });
 }
@@ -159,7 +159,7 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
  */
 async function remoteKeysOf(remote: Remote): Promise<FleetKeys> {
   // Connect first, so that the keys come from the same agent as the rest of the backup.
-  const { host } = await remote.client.way();
+  const { host } = await remote.client.connection();
   return remote.run({
     words: ["backup", "-", "--partial"],
     bySudo: "backup - > FILE",

@@ -1,6 +1,6 @@
 import * as v from "valibot";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { FarCommand } from "../../client/ssh/far-muster.ts";
+import type { RemoteCommand } from "../../client/ssh/far-muster.ts";
 import { examine } from "../../doctor/examine.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import { gatherFacts } from "../../doctor/gather.ts";
@@ -77,7 +77,7 @@ const examinationSchema = v.pipe(
  * Builds the remote `doctor` command. The `--config` path refers to the remote machine, as it does for that
  * machine's agent.
  */
-function remoteDoctor({ config, listen }: DoctorFlags): FarCommand<Examination> {
+function remoteDoctor({ config, listen }: DoctorFlags): RemoteCommand<Examination> {
   return {
     words: [
       "doctor",

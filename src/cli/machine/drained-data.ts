@@ -4,7 +4,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { uncheckedDataProblem, unnamedDataProblem } from "../../model/unnamed-data.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { silentNodes } from "../../client/silent-nodes.ts";
+import { unresponsiveNodes } from "../../client/silent-nodes.ts";
 import { dataReason, heldOn } from "../../client/waiting/drained.ts";
 
 /**
@@ -19,7 +19,7 @@ export async function refuseUnnamedData(
   const isWanted = (id: string, name: string): boolean =>
     isSameName(name, wanted) || (wanted.length >= 4 && id.startsWith(wanted));
   const { promises, unreachable } = await client.promises("fleet");
-  const silent = (await silentNodes(client, unreachable)).find(({ id, name }) => isWanted(id, name));
+  const silent = (await unresponsiveNodes(client, unreachable)).find(({ id, name }) => isWanted(id, name));
   const unchecked = silent && uncheckedDataProblem(`draining ${silent.name}`, [silent.name]);
   if (unchecked !== undefined) throw new ProblemError(unchecked);
   const holders = promises.filter(

@@ -26,7 +26,7 @@ export function registerInvite(program: Program, context: CliContext): void {
     .argument("<invite>", "invite id, id prefix, or the token itself", flag(parseInviteId))
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
-      const answer = await connect(flags, context).takeInviteBack(wanted);
+      const answer = await connect(flags, context).revokeInvite(wanted);
       await show(context, flags, answer, ({ id }) => `${id.slice(0, shownDigits)}: revoked\n`);
       if (answer.unreachable.length > 0)
         await context.console.writeError(

@@ -136,7 +136,7 @@ async function waitUntilDrained(
     const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes()]);
     const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet")).promises;
     const held = heldOn(node, deployments, promises);
-    const problem = watch.look(
+    const problem = watch.check(
       nodes.find(({ id }) => id === node),
       held.going.length,
       performance.now(),

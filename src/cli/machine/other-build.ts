@@ -15,7 +15,7 @@ export async function withVersionMismatchHint(
   const agent = await client.status().catch(() => undefined);
   if (agent === undefined || agent.commit === commit) return problem;
   const builds = `${agent.version} (${agent.commit}) and this command ${version} (${commit})`;
-  const { host } = await client.way();
+  const { host } = await client.connection();
   if (host === undefined) {
     const restart =
       "restart the agent with systemctl restart muster, or with muster down --keep and muster up";

@@ -1,6 +1,6 @@
 /** The target of `--host` or a context: machines reached over ssh, or one hostname reached over HTTPS. */
 import type { Outcome } from "../../model/outcome.ts";
-import { httpsHostForm, isOfWeb, parseHttpsHost, type HttpsHost } from "../../client/https/https-host.ts";
+import { httpsHostForm, isHttpUrl, parseHttpsHost, type HttpsHost } from "../../client/https/https-host.ts";
 import { hostForm, parseHost, type Host } from "../../client/ssh/host.ts";
 
 export type AnyHost = Host | HttpsHost;
@@ -8,7 +8,7 @@ export type AnyHost = Host | HttpsHost;
 export const anyHostForm = `${hostForm} or ${httpsHostForm}`;
 
 export function parseAnyHost(url: string): Outcome<AnyHost, string> {
-  return isOfWeb(url) ? parseHttpsHost(url) : parseHost(url);
+  return isHttpUrl(url) ? parseHttpsHost(url) : parseHost(url);
 }
 
 export function isHttps(host: AnyHost): host is HttpsHost {

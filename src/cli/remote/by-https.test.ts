@@ -14,7 +14,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
 import { tokenHeader } from "../../model/rights/token.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { HttpsWays } from "../../client/https/https-ways.ts";
+import { HttpsConnector } from "../../client/https/https-ways.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
@@ -298,7 +298,7 @@ test.each([
 
 function clientOf(port: number, addresses: readonly string[], more = {}): MusterClient {
   const over = new AbortController();
-  const ways = new HttpsWays(
+  const ways = new HttpsConnector(
     { scheme: "https", url: `https://fleet.test:${port}`, name: "fleet.test", port },
     { env: { ...env, ...more }, signal: over.signal, note: quiet, addressesOf: async () => addresses },
   );

@@ -4,9 +4,9 @@
  */
 import { defined } from "../../model/assert.ts";
 import type { HttpsHost } from "../../client/https/https-host.ts";
-import type { HttpsWays } from "../../client/https/https-ways.ts";
+import type { HttpsConnector } from "../../client/https/https-ways.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { Ways } from "../../client/ways.ts";
+import type { Connector } from "../../client/ways.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
@@ -29,8 +29,8 @@ export function httpsRemote(
   const note = (line: string): void => {
     if (mayPrint) pendingNotes = pendingNotes.then(() => console.writeError(`${line}\n`)).catch(() => {});
   };
-  let made: HttpsWays | undefined;
-  const ways: Ways = {
+  let made: HttpsConnector | undefined;
+  const ways: Connector = {
     get count() {
       return made?.count ?? 1;
     },
@@ -41,10 +41,10 @@ export function httpsRemote(
         note(
           `note: this applies to whichever machine ${host.url} reaches; select one with --host ssh://MACHINE`,
         );
-      made ??= new loaded.HttpsWays(host, { env, signal, note });
+      made ??= new loaded.HttpsConnector(host, { env, signal, note });
       return made.open();
     },
-    passOver: (way) => made?.passOver(way),
+    markFailed: (way) => made?.markFailed(way),
     unreachable: (way, cause) =>
       defined(made, "the connection pool of an open connection").unreachable(way, cause),
   };

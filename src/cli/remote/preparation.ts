@@ -3,8 +3,8 @@ import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { useGrantedNamespace } from "../granted-namespace.ts";
 import type { Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { aimed, inAdviceLines } from "../../client/aimed-advice.ts";
-import { reachOf } from "../../client/reach.ts";
+import { withHostFlag, mapHintLines } from "../../client/aimed-advice.ts";
+import { commandScopeOf } from "../../client/reach.ts";
 import { remoteFor } from "./remote.ts";
 
 /**
@@ -20,10 +20,10 @@ export function prepareRemote(program: Program, context: CliContext): void {
     if (remote !== undefined) context.remote = remote;
     if (typed === undefined) return;
     const commands = new Set(program.commands.map((one) => one.name()));
-    const aim = { typed, reach: reachOf(words).reach, commands };
-    const advice = (text: string): string => aimed(text, aim);
+    const aim = { typed, reach: commandScopeOf(words).reach, commands };
+    const advice = (text: string): string => withHostFlag(text, aim);
     const isQuoting = words.some((word) => quoting.has(word));
-    context.aim = { advice, output: isQuoting ? (text) => inAdviceLines(text, advice) : advice };
+    context.aim = { advice, output: isQuoting ? (text) => mapHintLines(text, advice) : advice };
   });
   program.hook("preAction", (_program, command) =>
     useGrantedNamespace(program, commandPathOf(command), context),
@@ -51,7 +51,7 @@ export function withAimedNotes(given: CliContext): CliContext {
       writeError: (data) =>
         console.writeError(
           typeof data === "string" && context.aim !== undefined
-            ? inAdviceLines(data, context.aim.advice)
+            ? mapHintLines(data, context.aim.advice)
             : data,
         ),
       input: () => console.input(),

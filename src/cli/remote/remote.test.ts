@@ -11,7 +11,7 @@ import { readDeclarations } from "../../applying/files.ts";
 import { commands, createProgram } from "../program.ts";
 import { runCli } from "../run-cli.ts";
 import type { Console } from "../terminal/console.ts";
-import { aimed } from "../../client/aimed-advice.ts";
+import { withHostFlag } from "../../client/aimed-advice.ts";
 import { ContextFleet } from "./context-fleet.ts";
 import { destinationOf } from "./destination.ts";
 import { FailedHosts } from "./failed-hosts.ts";
@@ -170,7 +170,7 @@ test.each([
   ].map((text) => [text, text]),
 ])("suggested commands get the typed --host where it applies: %s", (text, wanted) => {
   const names = new Set(commands.map(({ name }) => name));
-  expect(aimed(text, { typed: "--host ssh://n1", reach: "fleet", commands: names })).toBe(wanted);
+  expect(withHostFlag(text, { typed: "--host ssh://n1", reach: "fleet", commands: names })).toBe(wanted);
 });
 
 test("a failed machine is tried last until it responds", () => {

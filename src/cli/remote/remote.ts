@@ -5,9 +5,9 @@
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { loginWords, type Host } from "../../client/ssh/host.ts";
-import { SshWays } from "../../client/ssh/ssh-ways.ts";
+import { SshConnector } from "../../client/ssh/ssh-ways.ts";
 import { openForwarding } from "../../client/ssh/forwarding.ts";
-import { askFarMuster } from "../../client/ssh/far-muster.ts";
+import { runRemoteMuster } from "../../client/ssh/far-muster.ts";
 import { logIn } from "../../client/ssh/login.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
@@ -18,7 +18,7 @@ import { ContextFleet } from "./context-fleet.ts";
 import { localContext } from "./contexts-file.ts";
 import { destinationOf, type AgentFlags, type Destination } from "./destination.ts";
 import { FailedHosts } from "./failed-hosts.ts";
-import { reachOf } from "../../client/reach.ts";
+import { commandScopeOf } from "../../client/reach.ts";
 
 /**
  * Prepares the connection before the command runs. `remote` is undefined for the local agent. Throws
@@ -29,7 +29,7 @@ export function remoteFor(
   flags: AgentFlags & { readonly json?: true },
   context: CliContext,
 ): { readonly remote?: Remote; readonly typed?: string | undefined } {
-  const { reach, command } = reachOf(words);
+  const { reach, command } = commandScopeOf(words);
   if (reach === "nobody") {
     const isOfLab = command === "lab" || command === "chaos";
     if (isOfLab && (flags.host !== undefined || (flags.context ?? localContext) !== localContext))
@@ -101,7 +101,7 @@ function sshRemote(
   const failedHosts = hasOthers ? new FailedHosts(env) : undefined;
   const fleet = hasOthers && name !== undefined ? new ContextFleet(env, name) : undefined;
   const options = { env, signal, mayPrompt, hasOthers, tell: note };
-  const ways = new SshWays(failedHosts?.inOrder(hosts) ?? hosts, {
+  const ways = new SshConnector(failedHosts?.inOrder(hosts) ?? hosts, {
     staysWithFirst: isOfOne,
     async openForwarding(host) {
       const forwarding = await openForwarding(host, options);
@@ -127,11 +127,11 @@ function sshRemote(
       const [only] = hosts;
       if (only === undefined || hasOthers || ways.isOpen) {
         const forwarding = await ways.open();
-        return askFarMuster(forwarding, forwarding.far, command);
+        return runRemoteMuster(forwarding, forwarding.far, command);
       }
       // With a single host there is nothing to choose, so its agent does not need to be running.
       const login = await logIn(only, options);
-      return askFarMuster(login, only, command).finally(() => login.close());
+      return runRemoteMuster(login, only, command).finally(() => login.close());
     },
     isOpen: () => ways.isOpen,
     keepOffTerminal() {

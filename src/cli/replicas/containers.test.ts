@@ -22,7 +22,7 @@ import { singleContainer } from "../../model/template.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { waitUntilWhole } from "../../client/waiting/wait.ts";
+import { waitUntilReady } from "../../client/waiting/wait.ts";
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { runCli } from "../run-cli.ts";
 import { beforeKeys } from "./session-console.ts";
@@ -42,7 +42,7 @@ beforeAll(async () => {
   for (const [name, container] of Object.entries(containers)) {
     const key = { namespace: "default", name };
     const spec = { ...key, replicas: 1, template: singleContainer(container) };
-    await waitUntilWhole(client, key, await client.declare(spec, { createOnly: true }), {
+    await waitUntilReady(client, key, await client.declare(spec, { createOnly: true }), {
       timeoutMs: 10_000,
       signal,
     });

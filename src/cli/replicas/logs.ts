@@ -3,7 +3,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { followLogsOfAll, tellLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
+import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
 import { parseVersion } from "../../manifest/fields.ts";
 import { allOf, allOption, nameUnlessAll } from "../deployments/all-of-namespace.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -117,7 +117,7 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
     await output.end();
     return;
   }
-  const failures = await tellLogsOf(client, await allOf(client, flags.namespace), { query, tell });
+  const failures = await readLogsOf(client, await allOf(client, flags.namespace), { query, tell });
   await output.end();
   if (failures.length > 0) throw new SeveralFailures(failures);
 }

@@ -1,5 +1,5 @@
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { FarCommand } from "../../client/ssh/far-muster.ts";
+import type { RemoteCommand } from "../../client/ssh/far-muster.ts";
 
 /** The interface through which commands access the terminal, the standard streams and signals. */
 export interface Console {
@@ -54,7 +54,7 @@ export interface CliContext {
 export interface Remote {
   readonly client: MusterClient;
   /** Runs the `muster` binary on the remote machine. */
-  run<T>(command: FarCommand<T>): Promise<T>;
+  run<T>(command: RemoteCommand<T>): Promise<T>;
   /** Returns whether a request can be sent without a new login. */
   isOpen(): boolean;
   /** Stops later logins from prompting or printing. Full-screen commands call this. */

@@ -57,12 +57,12 @@ const statusSchema: v.GenericSchema<unknown, IngressControllerStatus> = v.object
 
 const answerMsDefault = 4_000;
 const answerBytesMax = 16 * 1024 * 1024;
-const askedAtOnce = 32;
+const concurrency = 32;
 /**
  * Limit on cached connections. Dashboards reuse connections because the agent logs each `forward` by a user,
  * but a user's connections are limited.
  */
-const keptMax = 64;
+const cachedMax = 64;
 
 type Session = Awaited<ReturnType<MusterClient["forward"]>>;
 type IngressController = Pick<ReplicaView, "replica" | "promise" | "nodeName" | "phase">;
@@ -80,7 +80,7 @@ export class IngressControllers {
   readonly #client: Pick<MusterClient, "forward">;
   readonly #answerMs: number;
   /** Cached connections, keyed by promise id. */
-  readonly #kept = new Map<string, Connection>();
+  readonly #cached = new Map<string, Connection>();
   #isClosed = false;
 
   constructor(client: Pick<MusterClient, "forward">, answerMs = answerMsDefault) {
@@ -99,25 +99,25 @@ export class IngressControllers {
     const asked = new Set(
       ingressControllers.flatMap(({ promise, nodeName }) => (dead.has(nodeName) ? [] : promise)),
     );
-    for (const promise of this.#kept.keys()) if (!asked.has(promise)) this.#take(promise)?.session.kill();
+    for (const promise of this.#cached.keys()) if (!asked.has(promise)) this.#take(promise)?.session.kill();
     const readings: IngressControllerReading[] = [];
     const waiting = ingressControllers.entries();
     const work = async (): Promise<void> => {
       for (const [at, ingressController] of waiting)
         readings[at] = await this.#readOne(ingressController, dead);
     };
-    await Promise.all(Array.from({ length: askedAtOnce }, work));
+    await Promise.all(Array.from({ length: concurrency }, work));
     return readings;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const promise of this.#kept.keys()) this.#take(promise)?.session.kill();
+    for (const promise of this.#cached.keys()) this.#take(promise)?.session.kill();
   }
 
   #take(promise: string): Connection | undefined {
-    const connection = this.#kept.get(promise);
-    this.#kept.delete(promise);
+    const connection = this.#cached.get(promise);
+    this.#cached.delete(promise);
     return connection;
   }
 
@@ -134,17 +134,18 @@ export class IngressControllers {
     const giveUp = (): void => late.reject(new Error(`no response within ${this.#answerMs / 1000} s`));
     signal.addEventListener("abort", giveUp);
     try {
-      const kept = this.#take(promise);
-      const anew = async (): Promise<IngressControllerStatus> => {
+      const cached = this.#take(promise);
+      const reconnect = async (): Promise<IngressControllerStatus> => {
         signal.throwIfAborted();
         const session = await this.#client.forward(ingressKey, {
           replica: ingressController.replica,
           port: statusPort,
         });
-        return this.#ask(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
+        return this.#query(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
       };
       // A restart of the ingress controller or of an agent may have closed the cached connection.
-      const asking = kept === undefined ? anew() : this.#ask(promise, kept, signal).catch(anew);
+      const asking =
+        cached === undefined ? reconnect() : this.#query(promise, cached, signal).catch(reconnect);
       return { node, status: await Promise.race([asking, late.promise]) };
     } catch (error) {
       return { node, silence: errorMessage(error) };
@@ -153,7 +154,11 @@ export class IngressControllers {
     }
   }
 
-  async #ask(promise: string, connection: Connection, signal: AbortSignal): Promise<IngressControllerStatus> {
+  async #query(
+    promise: string,
+    connection: Connection,
+    signal: AbortSignal,
+  ): Promise<IngressControllerStatus> {
     const { session, output } = connection;
     const end = (): void => session.kill();
     session.exitCode.catch(() => {});
@@ -163,8 +168,8 @@ export class IngressControllers {
       await session.write(Buffer.from("\n"));
       const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), await lineOf(output));
       if (!read.success) throw new Error("cannot parse its response; it may run a newer release");
-      if (this.#isClosed || this.#kept.size >= keptMax) end();
-      else this.#kept.set(promise, connection);
+      if (this.#isClosed || this.#cached.size >= cachedMax) end();
+      else this.#cached.set(promise, connection);
       return read.output;
     } catch (error) {
       end();

@@ -102,7 +102,7 @@ export interface NameOnMachine extends Pick<NameStatus, "ready" | "down" | "back
   readonly countedMs?: number;
 }
 
-export function answersOf(reading: IngressReading | undefined) {
+export function responsesOf(reading: IngressReading | undefined) {
   return reading?.kind === "read" ? reading.ingressControllers.filter((one) => "status" in one) : [];
 }
 
@@ -111,7 +111,7 @@ export function nameRows(
   declarers: readonly Declarer[],
   reading: IngressReading | undefined,
 ): readonly NameRow[] {
-  const ingressControllers = answersOf(reading).map(({ node, status }) => ({
+  const ingressControllers = responsesOf(reading).map(({ node, status }) => ({
     node: harmless(node),
     status,
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
@@ -125,11 +125,11 @@ export function nameRows(
     const { host, kind } = site;
     const hasCertificate = kind !== "tls";
     const machines = ingressControllers.flatMap(({ node, status: { countedMs }, names, certificates }) => {
-      const told = toldOf(site, names.get(`${deployment} ${host}`) ?? []);
-      if (told === undefined) return [];
-      const { ready, down, counters, isExclusive } = told;
-      const [takenBy, reserved] = [told.takenBy, told.reserved].map((text) => text && harmless(text));
-      const backends = told.backends?.map(harmlessBackend);
+      const reported = statusOfSite(site, names.get(`${deployment} ${host}`) ?? []);
+      if (reported === undefined) return [];
+      const { ready, down, counters, isExclusive } = reported;
+      const [takenBy, reserved] = [reported.takenBy, reported.reserved].map((text) => text && harmless(text));
+      const backends = reported.backends?.map(harmlessBackend);
       const one = hasCertificate ? certificates.get(host) : undefined;
       const certificate = one && certificateOf([{ node, one }]);
       return [
@@ -199,7 +199,7 @@ function pathOf({ path, prefix }: Exclude<Site, { readonly kind: "tls" }>): stri
   return prefix.endsWith("/") ? path : `${path}*`;
 }
 
-function toldOf(site: Site, names: readonly NameStatus[]): NameStatus | undefined {
+function statusOfSite(site: Site, names: readonly NameStatus[]): NameStatus | undefined {
   const [path, listen] = site.kind === "tls" ? ["/", site.listen] : [pathOf(site), undefined];
   const alike = names.filter(
     (one) => one.path === path && one.port === ("port" in site ? site.port : undefined),
@@ -216,14 +216,14 @@ function present<const T extends object>(fields: T): Present<T> {
 }
 
 function certificateOf(
-  told: readonly { readonly node: string; readonly one: CertificateStatus }[],
+  reported: readonly { readonly node: string; readonly one: CertificateStatus }[],
 ): Certificate | undefined {
-  if (told.length === 0) return undefined;
-  const [served] = told
+  if (reported.length === 0) return undefined;
+  const [served] = reported
     .flatMap(({ one }) => one.served ?? [])
     .toSorted((a, b) => a.notAfterMs - b.notAfterMs);
-  const missingOn = told.flatMap(({ node, one }) => (one.served === undefined ? [node] : []));
-  const obstacle = told.find(({ one }) => one.obstacle !== undefined)?.one.obstacle;
+  const missingOn = reported.flatMap(({ node, one }) => (one.served === undefined ? [node] : []));
+  const obstacle = reported.find(({ one }) => one.obstacle !== undefined)?.one.obstacle;
   return present({
     served,
     obstacle:
@@ -258,7 +258,7 @@ export function notesOf(reading: IngressReading | undefined): readonly string[] 
     return [
       `showing only the declared hosts. Only operators can see ${reading.isSeen ? "certificates" : "whether the fleet has an ingress, certificates"}, requests, and the hosts of other namespaces`,
     ];
-  const spans = answersOf(reading).flatMap(({ status }) => status.countedMs ?? []);
+  const spans = responsesOf(reading).flatMap(({ status }) => status.countedMs ?? []);
   const [least, most] = [formatAge(Math.min(...spans)), formatAge(Math.max(...spans))];
   const over =
     least === most

@@ -9,7 +9,7 @@ import { harmless } from "../../model/unseen.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
 import { dayWords } from "./cells.ts";
-import { answersOf, type Declarer, type IngressReading, type NameRow } from "./overview.ts";
+import { responsesOf, type Declarer, type IngressReading, type NameRow } from "./overview.ts";
 
 export interface IngressProblem {
   readonly kind:
@@ -34,16 +34,16 @@ export interface IngressProblem {
   readonly command?: string;
 }
 
-type Helping = Pick<IngressProblem, "next" | "command">;
+type Hint = Pick<IngressProblem, "next" | "command">;
 
 /** Builds a hint by replacing `%` in `words` with the command. */
-function helping(command: string, words: string): Helping {
+function hint(command: string, words: string): Hint {
   return { command, next: words.replace("%", () => command) };
 }
 
-export const addingHelp = helping("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
-const inspectingHelp = helping(`muster inspect ${ingressName}`, "% shows its replicas");
-const loggedHelp = (what: string): Helping => helping(`muster logs ${ingressName}`, `% shows ${what}`);
+export const addingHelp = hint("muster add ingress mail=YOU@EXAMPLE.ORG", "an operator can add one: %");
+const inspectingHelp = hint(`muster inspect ${ingressName}`, "% shows its replicas");
+const loggedHelp = (what: string): Hint => hint(`muster logs ${ingressName}`, `% shows ${what}`);
 
 /** Renewal is due when a third of the lifetime remains, so at a sixth it is long overdue. */
 const endingShare = 1 / 6;
@@ -94,7 +94,7 @@ function ofMachines(reading: IngressReading | undefined): readonly IngressProble
 }
 
 function ofStore(reading: IngressReading | undefined): readonly IngressProblem[] {
-  const statuses = answersOf(reading).map(({ status }) => status);
+  const statuses = responsesOf(reading).map(({ status }) => status);
   const isOrdered = statuses.some(({ isOrdering, storeFault }) => isOrdering && storeFault === undefined);
   const own = reading !== undefined && "storeFault" in reading ? reading.storeFault : undefined;
   const fault = own ?? (isOrdered ? undefined : statuses.find(({ storeFault }) => storeFault)?.storeFault);
@@ -102,7 +102,7 @@ function ofStore(reading: IngressReading | undefined): readonly IngressProblem[]
   const command = `muster store recover ${ingressName} --lost-are-off`;
   const usual =
     fault.code === "no-quorum"
-      ? helping(
+      ? hint(
           command,
           "bring a voter back; or make sure that the lost voters are off, and discard the writes that only they have: %",
         )
@@ -117,7 +117,7 @@ function invalidItems(
   reading: IngressReading | undefined,
 ): readonly IngressProblem[] {
   const told = Map.groupBy(
-    answersOf(reading).flatMap(({ status }) => status.invalid),
+    responsesOf(reading).flatMap(({ status }) => status.invalid),
     ({ deployment }) => deployment,
   );
   return declarers.flatMap(({ deployment, faults }) => {
@@ -130,7 +130,7 @@ function invalidItems(
       kind: "invalid" as const,
       deployment,
       what: `a host of ${deployment} is invalid: ${fault}`,
-      ...helping(
+      ...hint(
         `muster inspect ${deployment} --manifest`,
         "correct it and apply it again; % shows what is declared",
       ),
@@ -148,8 +148,8 @@ function ofTarget(row: NameRow): readonly IngressProblem[] {
   if (replicas === undefined || replicas.ready > 0) return [];
   const help =
     replicas.desired === 0
-      ? helping(`muster scale ${deployment} 1`, "% starts one")
-      : helping(`muster inspect ${deployment}`, "% says why");
+      ? hint(`muster scale ${deployment} 1`, "% starts one")
+      : hint(`muster inspect ${deployment}`, "% says why");
   const what = `requests to ${name} fail: ${deployment} has no ready replica`;
   return [{ kind: "no-replica", deployment, host, what, ...help }];
 }
@@ -160,7 +160,7 @@ function ofBackends({ name, host, deployment, port, machines }: NameRow): readon
   const reason = failing[0]?.backends?.[0]?.reason ?? "check failed";
   const on = joined(failing.map(({ node }) => node));
   const what = `on ${on} the proxy reaches no replica of ${deployment} for ${name}: ${reason}`;
-  const help = helping(
+  const help = hint(
     `muster logs ${deployment}`,
     `check the host's protocol, and that the program listens on port ${port} of all addresses; % shows its output`,
   );
@@ -176,7 +176,7 @@ function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number
   const why = `${obstacle?.message}${retryMs > 0 ? ` (next attempt in ${formatAge(retryMs)})` : ""}`;
   const help =
     obstacle?.next === undefined
-      ? helping(bringing, "fix that, or upload your own certificate: %")
+      ? hint(bringing, "fix that, or upload your own certificate: %")
       : { next: obstacle.next };
   if (served === undefined)
     return obstacle === undefined
@@ -199,6 +199,6 @@ function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number
   if (obstacle !== undefined)
     return [{ kind: "not-renewed", ...about, what: `${ends}, and is not renewed: ${why}`, ...help }];
   if (leftMs > Math.min(endingMsMax, (notAfterMs - notBeforeMs) * endingShare)) return [];
-  const renewing = isOwn ? helping(bringing, "upload a new one: %") : loggedHelp("each attempt");
+  const renewing = isOwn ? hint(bringing, "upload a new one: %") : loggedHelp("each attempt");
   return [{ kind: "certificate-ends", ...about, what: unrenewed, ...renewing }];
 }

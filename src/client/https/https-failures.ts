@@ -52,12 +52,12 @@ export function notConnected({ name, port }: HttpsHost, where: string, error: Er
 }
 
 /** Returns whether the status is a proxy's report that its upstream server failed. */
-export function isOfGateway(status: number): boolean {
+export function isGatewayError(status: number): boolean {
   return status >= 502 && status <= 504;
 }
 
 /** Returns the problem for a response that did not come from Muster's API. */
-export function foreignAnswer({ name }: HttpsHost, where: string, { status, headers }: Response): Problem {
+export function foreignResponse({ name }: HttpsHost, where: string, { status, headers }: Response): Problem {
   if (status >= 300 && status < 400) {
     const target = URL.parse(headers.get("location") ?? "", `https://${name}`)?.host ?? name;
     return problem(
@@ -65,7 +65,7 @@ export function foreignAnswer({ name }: HttpsHost, where: string, { status, head
       "use the host of the API itself, with no login page in front of it",
     );
   }
-  if (isOfGateway(status))
+  if (isGatewayError(status))
     return problem(
       `a proxy at ${where} answers ${status}: the API behind it does not answer`,
       `try again; ${onMachine} shows whether ${name} routes to a ready replica of muster/ui`,

@@ -14,7 +14,7 @@ export interface HttpsHost {
 export const httpsHostForm = "https://NAME[:PORT]";
 
 /** Returns whether the URL is HTTP or HTTPS, and so is for `parseHttpsHost` to parse or reject. */
-export function isOfWeb(url: string): boolean {
+export function isHttpUrl(url: string): boolean {
   return /^\s*https?:/i.test(url);
 }
 

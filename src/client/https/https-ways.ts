@@ -14,9 +14,9 @@ import { sleep } from "../sleep.ts";
 import { refuseInterrupted } from "../ssh/login.ts";
 import { PrivateDirectory } from "../ssh/private-directory.ts";
 import { brokenOff } from "../ssh/ssh-failures.ts";
-import type { Way, Ways } from "../ways.ts";
+import type { AgentConnection, Connector } from "../ways.ts";
 import { tokenIn, trustIn } from "./credentials.ts";
-import { foreignAnswer, isOfGateway, noAddress, notConnected, tokenRefused } from "./https-failures.ts";
+import { foreignResponse, isGatewayError, noAddress, notConnected, tokenRefused } from "./https-failures.ts";
 import type { HttpsHost } from "./https-host.ts";
 import { Tunnel } from "./tunnel.ts";
 
@@ -34,11 +34,11 @@ export interface HttpsOptions {
   readonly addressesOf?: (name: string) => Promise<readonly string[]>;
 }
 
-interface OpenWay extends Way {
+interface HttpsConnection extends AgentConnection {
   readonly address: string;
 }
 
-export class HttpsWays implements Ways {
+export class HttpsConnector implements Connector {
   readonly #host: HttpsHost;
   readonly #options: HttpsOptions;
   /**
@@ -52,8 +52,8 @@ export class HttpsWays implements Ways {
   #near:
     | { readonly token: string; readonly trust: SecureContext; readonly directory: PrivateDirectory }
     | undefined;
-  #way: OpenWay | undefined;
-  #opening: Promise<OpenWay> | undefined;
+  #connection: HttpsConnection | undefined;
+  #opening: Promise<HttpsConnection> | undefined;
 
   constructor(host: HttpsHost, options: HttpsOptions) {
     this.#host = host;
@@ -65,28 +65,30 @@ export class HttpsWays implements Ways {
   }
 
   get isOpen(): boolean {
-    return this.#way !== undefined;
+    return this.#connection !== undefined;
   }
 
   /**
    * Also rejects if the API refuses the token, and with CommandFailure if an environment variable is invalid.
    */
-  async open(): Promise<Way> {
-    if (this.#way !== undefined) return this.#way;
+  async open(): Promise<AgentConnection> {
+    if (this.#connection !== undefined) return this.#connection;
     this.#opening ??= this.#openNext().finally(() => (this.#opening = undefined));
     return this.#opening;
   }
 
-  passOver(way: Way): void {
-    if (this.#way === undefined || way !== this.#way) return;
-    this.#failed.delete(this.#way.address);
-    this.#failed.add(this.#way.address);
-    this.#way = undefined;
+  markFailed(connection: AgentConnection): void {
+    if (this.#connection === undefined || connection !== this.#connection) return;
+    this.#failed.delete(this.#connection.address);
+    this.#failed.add(this.#connection.address);
+    this.#connection = undefined;
   }
 
-  unreachable(way: Way, cause: unknown): AgentUnreachable {
+  unreachable(connection: AgentConnection, cause: unknown): AgentUnreachable {
     const { url } = this.#host;
-    const failure = [...this.#tunnels.values()].find((one) => one.socketPath === way.socketPath)?.failure;
+    const failure = [...this.#tunnels.values()].find(
+      (one) => one.socketPath === connection.socketPath,
+    )?.failure;
     return new AgentUnreachable(
       failure === undefined ? brokenOff(url) : notConnected(this.#host, url, failure),
       { cause },
@@ -100,7 +102,7 @@ export class HttpsWays implements Ways {
     await this.#near?.directory.remove();
   }
 
-  async #openNext(): Promise<OpenWay> {
+  async #openNext(): Promise<HttpsConnection> {
     const { env, signal, note } = this.#options;
     refuseInterrupted(signal);
     const near = (this.#near ??= {
@@ -121,7 +123,7 @@ export class HttpsWays implements Ways {
         const tunnel =
           this.#tunnels.get(address) ?? new Tunnel(path, { host: this.#host, address, trust: near.trust });
         this.#tunnels.set(address, tunnel);
-        return this.#greet(tunnel, address, near.token, over);
+        return this.#probe(tunnel, address, near.token, over);
       });
       turn = begun
         .then(() => Promise.race([attempt, delay(headStartMs, undefined, { signal: over })]))
@@ -138,7 +140,7 @@ export class HttpsWays implements Ways {
     });
     decided.abort();
     if (first instanceof ProblemError) throw first;
-    this.#way = first;
+    this.#connection = first;
     return first;
   }
 
@@ -159,12 +161,12 @@ export class HttpsWays implements Ways {
    * Probes one address. Returns the connection, or a refusal that would be the same at every address. Rejects
    * with AgentUnreachable.
    */
-  async #greet(
+  async #probe(
     tunnel: Tunnel,
     address: string,
     token: string,
     over: AbortSignal,
-  ): Promise<OpenWay | ProblemError> {
+  ): Promise<HttpsConnection | ProblemError> {
     const host = this.#host;
     const where = this.#count > 1 ? `${host.url} (${address})` : host.url;
     const { socketPath } = tunnel;
@@ -199,7 +201,7 @@ export class HttpsWays implements Ways {
       return new ProblemError(problem.code === "unauthorized" ? tokenRefused(host) : problem);
     throw new AgentUnreachable(
       problem === undefined
-        ? foreignAnswer(host, where, response)
+        ? foreignResponse(host, where, response)
         : { ...problem, code: "unreachable", message: `${where}: ${problem.message}` },
     );
   }
@@ -207,8 +209,8 @@ export class HttpsWays implements Ways {
   #refusalOf(where: string, response: Response, problem: Problem | undefined): Error {
     if (problem !== undefined)
       return new ProblemError(problem.code === "unauthorized" ? tokenRefused(this.#host) : problem);
-    const foreign = foreignAnswer(this.#host, where, response);
-    return isOfGateway(response.status) ? new AgentUnreachable(foreign) : new ProblemError(foreign);
+    const foreign = foreignResponse(this.#host, where, response);
+    return isGatewayError(response.status) ? new AgentUnreachable(foreign) : new ProblemError(foreign);
   }
 
   #noneAnswers(errors: readonly unknown[]): unknown {

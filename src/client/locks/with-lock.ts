@@ -47,7 +47,7 @@ export class LockLost extends Error {
 
 export const lockGraceMs = 2_000;
 /** Interval for polling the clock, because timers do not advance while a machine is suspended. */
-const lookMs = 100;
+const clockPollMs = 100;
 /** The fraction by which a remote agent's clock may run slower than the client's. */
 const drift = 0.01;
 /** Timeout for a release. It is short, because the lease expires anyway. */
@@ -126,13 +126,13 @@ interface Lease {
   readonly holder: string | undefined;
 }
 
-type Told = Lease | { readonly by: string | undefined };
+type LockState = Lease | { readonly by: string | undefined };
 
 /**
  * Converts lease durations to local deadlines. A line may have been delayed in a buffer or a stopped agent,
  * so time counts from the request, which was sent before the agent started counting.
  */
-async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<Told> {
+async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<LockState> {
   let origin = now();
   let lastMs = 0;
   for await (const line of lines) {
@@ -145,7 +145,7 @@ async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncG
 }
 
 async function firstLease(
-  lines: AsyncIterator<Told>,
+  lines: AsyncIterator<LockState>,
   { onWaiting }: LockOptions,
 ): Promise<Lease | undefined> {
   for (;;) {
@@ -157,7 +157,7 @@ async function firstLease(
 }
 
 function watchLease(
-  lines: AsyncIterable<Told>,
+  lines: AsyncIterable<LockState>,
   first: Lease,
   { signal, graceMs, now, onLease }: LockOptions & Required<Pick<LockOptions, "graceMs" | "now">>,
 ): AbortSignal {
@@ -169,21 +169,21 @@ function watchLease(
     return lost.signal.aborted || signal.aborted;
   };
   const read = async (): Promise<void> => {
-    for await (const told of lines) {
+    for await (const state of lines) {
       if (isOver()) return;
-      if (!("fence" in told) || told.fence !== first.fence)
+      if (!("fence" in state) || state.fence !== first.fence)
         return lose("the agent reports that the lease has ended");
-      until = told.until;
+      until = state.until;
       onLease?.(until);
     }
     lose("the agent closed the stream");
   };
-  const look = async (): Promise<void> => {
-    while (!isOver()) await sleep(lookMs);
+  const pollClock = async (): Promise<void> => {
+    while (!isOver()) await sleep(clockPollMs);
   };
   onLease?.(until);
   read().catch((error: unknown) => lose(errorMessage(error)));
-  void look();
+  void pollClock();
   return lost.signal;
 }
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { askFarMuster } from "./far-muster.ts";
+import { runRemoteMuster } from "./far-muster.ts";
 
 let folder = "";
 beforeEach(() => {
@@ -22,7 +22,7 @@ function ask(program: string | undefined, words = ["doctor"]): Promise<string> {
     });
     return { code: exitCode, out: stdout, errors: stderr.toString() };
   };
-  return askFarMuster({ run }, host, { words, bySudo: "doctor", read: String });
+  return runRemoteMuster({ run }, host, { words, bySudo: "doctor", read: String });
 }
 
 test("arguments arrive unchanged, and the account's greeting and context are ignored", async () => {

@@ -6,9 +6,9 @@ import { basename, dirname } from "node:path";
 import * as v from "valibot";
 import { AgentUnreachable, CommandFailure } from "../failures.ts";
 import { loginWords, type Host } from "./host.ts";
-import type { Login, Ran } from "./login.ts";
+import type { Login, RunResult } from "./login.ts";
 
-export interface FarCommand<T> {
+export interface RemoteCommand<T> {
   /** The arguments after `muster`. */
   readonly words: readonly string[];
   /** The arguments to suggest after `sudo muster` if the account lacks permission. */
@@ -45,10 +45,10 @@ const failureSchema = v.pipe(
 );
 
 /** Throws CommandFailure or AgentUnreachable if `read` cannot parse the output. */
-export async function askFarMuster<T>(
+export async function runRemoteMuster<T>(
   login: Pick<Login, "run">,
   host: Host,
-  command: FarCommand<T>,
+  command: RemoteCommand<T>,
 ): Promise<T> {
   const words = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
   // Setting MUSTER_DATA_DIR overrides the remote account's current context.
@@ -80,9 +80,9 @@ function quoted(word: string): string {
 }
 
 function failureOf(
-  { code, errors, hasBegun }: Ran & { readonly hasBegun: boolean },
+  { code, errors, hasBegun }: RunResult & { readonly hasBegun: boolean },
   host: Host,
-  { words: [name], bySudo }: FarCommand<unknown>,
+  { words: [name], bySudo }: RemoteCommand<unknown>,
 ): Error {
   const ssh = loginWords(host);
   const what = `muster ${name} on ${host.url}`;

@@ -5,12 +5,12 @@
 import { basename } from "node:path";
 import * as v from "valibot";
 import { AgentUnreachable } from "../failures.ts";
-import type { Way } from "../ways.ts";
+import type { AgentConnection } from "../ways.ts";
 import { isPlainPath, type Host } from "./host.ts";
 import { logIn, refuseInterrupted, type Login, type LoginOptions } from "./login.ts";
 import { noSocketName, notAnswering, notForwarded, type SocketState } from "./ssh-failures.ts";
 
-export interface Forwarding extends Way, Pick<Login, "run" | "isOpen" | "close"> {
+export interface Forwarding extends AgentConnection, Pick<Login, "run" | "isOpen" | "close"> {
   readonly host: string;
   /** The remote host, with the socket that responded. */
   readonly far: Host;
@@ -19,7 +19,7 @@ export interface Forwarding extends Way, Pick<Login, "run" | "isOpen" | "close">
 }
 
 const answerMs = 5_000;
-const lookBytesMax = 1024 * 1024;
+const inspectBytesMax = 1024 * 1024;
 const statusSchema = v.pipe(v.string(), v.parseJson(), v.object({ fleet: v.string() }));
 
 /**
@@ -27,10 +27,10 @@ const statusSchema = v.pipe(v.string(), v.parseJson(), v.object({ fleet: v.strin
  * AgentUnreachable or Interrupted.
  */
 export async function openForwarding(host: Host, options: LoginOptions): Promise<Forwarding> {
-  const login = await logIn(host, options, (user) => farSockets(host, user));
+  const login = await logIn(host, options, (user) => remoteSockets(host, user));
   try {
     for (const { near, far } of login.ends) {
-      const answer = await answerOf(near, host, options.signal);
+      const answer = await probeSocket(near, host, options.signal);
       if (answer === undefined) continue;
       const status = v.safeParse(statusSchema, answer);
       return {
@@ -42,7 +42,7 @@ export async function openForwarding(host: Host, options: LoginOptions): Promise
         fleet: status.success ? status.output.fleet : undefined,
       };
     }
-    const { path, state } = await lookAt(farSockets(host, login.user), login);
+    const { path, state } = await inspectSockets(remoteSockets(host, login.user), login);
     throw new AgentUnreachable(notForwarded(host, { user: login.user, path }, state));
   } catch (error) {
     await login.close();
@@ -51,7 +51,7 @@ export async function openForwarding(host: Host, options: LoginOptions): Promise
 }
 
 /** Returns the remote sockets to try, in order. Root falls back to the socket in the default data directory. */
-function farSockets(host: Host, user: string): readonly [string, ...string[]] {
+function remoteSockets(host: Host, user: string): readonly [string, ...string[]] {
   if (host.socketPath !== undefined) return [host.socketPath];
   const own = `/run/muster/people/${user}.sock`;
   if (!isPlainPath(own) || user.includes("/")) throw new AgentUnreachable(noSocketName(host, user));
@@ -70,7 +70,7 @@ function ownerOf(far: string): string {
  * Probes the socket. Any response counts, even a refusal. Returns undefined if ssh closes the connection, as
  * it does when sshd does not forward it.
  */
-async function answerOf(
+async function probeSocket(
   socketPath: string,
   host: Host,
   interrupted: AbortSignal,
@@ -90,7 +90,7 @@ async function answerOf(
  * Inspects the sockets with a remote shell, because sshd gives the same error for forbidden forwarding and
  * for a missing socket. The kernel lists a per-user socket under the path at which the agent created it.
  */
-async function lookAt(
+async function inspectSockets(
   paths: readonly [string, ...string[]],
   login: Login,
 ): Promise<{ readonly path: string; readonly state: SocketState }> {
@@ -102,7 +102,7 @@ async function lookAt(
     else state=left; fi
     echo "socket $path $state"
   done`;
-  const { out } = await login.run(script, { timeoutMs: answerMs, bytesMax: lookBytesMax });
+  const { out } = await login.run(script, { timeoutMs: answerMs, bytesMax: inspectBytesMax });
   const states = ["listening", "closed", "left", "missing"] as const;
   const found = states
     .flatMap((state) => paths.map((path) => ({ path, state })))

@@ -31,7 +31,7 @@ export interface Login {
    * Runs a script with the remote `sh`. The script is passed on stdin, because the account's login shell may
    * have any syntax.
    */
-  run(script: string, limits: RunLimits): Promise<Ran>;
+  run(script: string, limits: RunLimits): Promise<RunResult>;
   /** Returns false once ssh has exited. */
   isOpen(): boolean;
   close(): Promise<void>;
@@ -42,7 +42,7 @@ export interface RunLimits {
   readonly bytesMax: number;
 }
 
-export interface Ran {
+export interface RunResult {
   /** Null if the command was killed for exceeding a limit. */
   readonly code: number | null;
   readonly out: Buffer;
@@ -57,8 +57,8 @@ export const connectSeconds = { direct: 4, byProxy: 20 } as const;
 /** ssh exits after the remote machine has been unresponsive for this long. */
 export const silenceSeconds = { withOthers: 6, alone: 16 } as const;
 const aliveSeconds = 2;
-const lookMs = 5;
-const saidMax = 50;
+const pollIntervalMs = 5;
+const stderrLinesMax = 50;
 
 /**
  * `socketsOf` returns the remote sockets to forward. On failure, cleans up and rejects with AgentUnreachable
@@ -102,7 +102,7 @@ async function runOver(
   ssh: readonly string[],
   script: string,
   { env, signal, timeoutMs, bytesMax }: LoginOptions & RunLimits,
-): Promise<Ran> {
+): Promise<RunResult> {
   // `ProxyCommand=false` makes ssh fail, instead of logging in again, if the control connection is gone.
   const shell = Bun.spawn([...ssh, "-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "--", "open", "sh"], {
     env,
@@ -133,9 +133,10 @@ async function settingsOf(
     signal,
     stdio: ["ignore", "pipe", "pipe"],
   });
-  const [out, said, code] = await Promise.all([ssh.stdout.text(), ssh.stderr.text(), ssh.exited]);
+  const [out, stderrLines, code] = await Promise.all([ssh.stdout.text(), ssh.stderr.text(), ssh.exited]);
   refuseInterrupted(signal);
-  if (code !== 0) throw new AgentUnreachable(notLoggedIn(host, said.trim().split(/\r?\n/).slice(0, 1)));
+  if (code !== 0)
+    throw new AgentUnreachable(notLoggedIn(host, stderrLines.trim().split(/\r?\n/).slice(0, 1)));
   return new Map([...out.matchAll(/^(\S+) (.*)$/gm)].map(([, key = "", value = ""]) => [key, value]));
 }
 
@@ -171,13 +172,13 @@ async function loggedIn(
   { host, control }: { readonly host: Host; readonly control: string },
   { signal, tell }: LoginOptions,
 ): Promise<void> {
-  const said: string[] = [];
+  const stderrLines: string[] = [];
   let isLoggingIn = true;
   const listen = async (): Promise<void> => {
     for await (const text of textLines(ssh.stderr)) {
       const line = text.trimEnd();
       if (!isLoggingIn || line === "") continue;
-      if (said.push(line) > saidMax) said.shift();
+      if (stderrLines.push(line) > stderrLinesMax) stderrLines.shift();
       if (!isFailure(line)) tell(line);
     }
   };
@@ -190,10 +191,10 @@ async function loggedIn(
       for (const pid of proxies) end(pid);
       await Promise.race([heard, Bun.sleep(200)]);
       refuseInterrupted(signal);
-      throw new AgentUnreachable(notLoggedIn(host, said));
+      throw new AgentUnreachable(notLoggedIn(host, stderrLines));
     }
     proxies = childrenOf(ssh.pid) ?? proxies;
-    await Bun.sleep(lookMs);
+    await Bun.sleep(pollIntervalMs);
   }
   isLoggingIn = false;
 }

@@ -42,9 +42,9 @@ export class PrivateDirectory {
   /** Registers a process to be killed when the directory is removed. */
   hold(child: Child): void {
     this.#child = child;
-    this.#tell(`${child.pid}`);
+    this.#sendToSweeper(`${child.pid}`);
     // Clear the pid after the exit, because it may soon be reused.
-    void child.exited.then(() => this.#tell(""));
+    void child.exited.then(() => this.#sendToSweeper(""));
   }
 
   /** Removes the directory, and also waits for the process to exit. The sweeper only sends the signal. */
@@ -57,7 +57,7 @@ export class PrivateDirectory {
     clearTimeout(timer);
   }
 
-  #tell(line: string): void {
+  #sendToSweeper(line: string): void {
     if (this.#isRemoved || this.#sweeper.killed) return;
     void this.#sweeper.stdin.write(`${line}\n`);
     void this.#sweeper.stdin.flush();

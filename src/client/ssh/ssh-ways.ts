@@ -1,14 +1,14 @@
 /** Failover between ssh hosts. They are tried in order, with one forwarding open at a time. */
 import type { Problem } from "../../model/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
-import type { Way, Ways } from "../ways.ts";
+import type { AgentConnection, Connector } from "../ways.ts";
 import type { Host } from "./host.ts";
 import { brokenOff, noSsh } from "./ssh-failures.ts";
 import type { Forwarding } from "./forwarding.ts";
 
-type Opened = Pick<Forwarding, keyof Way | "isOpen" | "close">;
+type Opened = Pick<Forwarding, keyof AgentConnection | "isOpen" | "close">;
 
-export interface SshWaysOptions<F> {
+export interface SshConnectorOptions<F> {
   readonly openForwarding: (host: Host) => Promise<F>;
   /** Disables failover once a machine has responded. Used for machine-specific commands. */
   readonly staysWithFirst?: boolean;
@@ -18,18 +18,18 @@ export interface SshWaysOptions<F> {
   readonly onFailure?: (url: string) => void;
 }
 
-export class SshWays<F extends Opened> implements Ways {
+export class SshConnector<F extends Opened> implements Connector {
   readonly count: number;
   /** The hosts in the order in which they are tried. A failed host moves to the end. */
   #hosts: readonly Host[];
-  readonly #options: SshWaysOptions<F>;
+  readonly #options: SshConnectorOptions<F>;
   #forwarding: F | undefined;
   #opening: Promise<F> | undefined;
   #closing: Promise<unknown> = Promise.resolve();
   #lost: Problem | undefined;
   #isClosed = false;
 
-  constructor(hosts: readonly Host[], options: SshWaysOptions<F>) {
+  constructor(hosts: readonly Host[], options: SshConnectorOptions<F>) {
     this.count = hosts.length;
     this.#hosts = hosts;
     this.#options = options;
@@ -41,13 +41,13 @@ export class SshWays<F extends Opened> implements Ways {
   }
 
   async open(): Promise<F> {
-    if (this.#forwarding?.isOpen() === false) this.passOver(this.#forwarding);
+    if (this.#forwarding?.isOpen() === false) this.markFailed(this.#forwarding);
     if (this.#forwarding !== undefined) return this.#forwarding;
     this.#opening ??= this.#openNext().finally(() => (this.#opening = undefined));
     return this.#opening;
   }
 
-  passOver(way: Way): void {
+  markFailed(way: AgentConnection): void {
     const forwarding = this.#forwarding;
     if (forwarding === undefined || way !== forwarding) return;
     this.#lost = brokenOff(forwarding.host);
@@ -55,7 +55,7 @@ export class SshWays<F extends Opened> implements Ways {
     this.#drop();
   }
 
-  unreachable({ host = "" }: Way, cause: unknown): AgentUnreachable {
+  unreachable({ host = "" }: AgentConnection, cause: unknown): AgentUnreachable {
     return new AgentUnreachable(brokenOff(host), { cause });
   }
 

@@ -4,7 +4,7 @@ import type { ListedDeployment } from "../../model/listed-deployment.ts";
 import { sleep } from "../sleep.ts";
 
 /** Interval for polling for new deployments. */
-const lookPauseMs = 500;
+const pollIntervalMs = 500;
 
 export interface Followed<T> {
   /** If undefined, all namespaces are followed. */
@@ -17,7 +17,7 @@ export interface Followed<T> {
 }
 
 /** Runs until the signal aborts. Rejects if the agent is gone. */
-export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T>): Promise<void> {
+export async function followDeployments<T>(client: MusterClient, what: Followed<T>): Promise<void> {
   const { namespace, open, tell } = what;
   const failed = new AbortController();
   const signal = AbortSignal.any([what.signal, failed.signal]);
@@ -34,7 +34,7 @@ export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T
       // A broken stream is reopened at the next poll, which also detects that the agent is gone.
       void followOne(view, isNew).catch(() => followed.delete(lineage));
     }
-    await sleep(lookPauseMs, signal);
+    await sleep(pollIntervalMs, signal);
   }
   if (failed.signal.aborted) throw failed.signal.reason;
 }

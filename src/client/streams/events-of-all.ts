@@ -6,7 +6,7 @@ import type { HistoryEvent } from "../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { NodeNews, type NodeEvent } from "./node-news.ts";
+import { NodeEventTracker, type NodeEvent } from "./node-news.ts";
 import type { Resuming } from "./resumed.ts";
 import { watchFleet } from "../watch-fleet.ts";
 
@@ -16,7 +16,7 @@ export interface AllEventsQuery extends Resuming {
   readonly follow: boolean;
 }
 
-export type Happening =
+export type FleetEvent =
   | { readonly kind: "event"; readonly event: HistoryEvent }
   | { readonly kind: "node"; readonly event: NodeEvent }
   /** Events were lost, because the reader was disconnected for longer than the cohort retains them. */
@@ -28,7 +28,7 @@ export type Happening =
 
 export class EventsOfAll {
   readonly #client: MusterClient;
-  readonly #nodes = new NodeNews();
+  readonly #nodes = new NodeEventTracker();
   /**
    * Offset of the responding node's clock from the local one. `heardMs` and the histories use the fleet's
    * clocks.
@@ -43,17 +43,17 @@ export class EventsOfAll {
   readonly nodeName = (node: NodeId): string => this.#nodes.nameOf(node) ?? shortId(node);
 
   /** Yields past events in time order, then the dead nodes, and with `follow` new events as they occur. */
-  async *read({ namespace, follow, ...resuming }: AllEventsQuery): AsyncGenerator<Happening> {
+  async *read({ namespace, follow, ...resuming }: AllEventsQuery): AsyncGenerator<FleetEvent> {
     const request = { kinds: ["event", "node"], ...(namespace === undefined ? {} : { namespace }) } as const;
-    let past: Happening[] | undefined = [];
+    let past: FleetEvent[] | undefined = [];
     for await (const line of watchFleet(this.#client, request, resuming)) {
-      const told: Happening[] = [];
+      const told: FleetEvent[] = [];
       if ("beat" in line) this.#aheadMs = line.beat - Date.now();
       if ("missed" in line) told.push({ kind: "missed", deployment: line.event });
       if ("event" in line && "is" in line) told.push({ kind: "event", event: line.is });
       if ("node" in line) {
         const when = { nowMs: Date.now() + this.#aheadMs, isFirst: past !== undefined };
-        for (const event of this.#nodes.hear(line, when)) told.push({ kind: "node", event });
+        for (const event of this.#nodes.observe(line, when)) told.push({ kind: "node", event });
       }
       if (past === undefined) yield* told;
       else if (!("synced" in line)) past.push(...told);
@@ -78,9 +78,9 @@ export class EventsOfAll {
 
 /** Sorts the past events. Each history in `whole` replaces the streamed events of its deployment. */
 function inOrder(
-  past: readonly Happening[],
+  past: readonly FleetEvent[],
   whole: readonly (readonly HistoryEvent[])[],
-): readonly Happening[] {
+): readonly FleetEvent[] {
   const events = past.flatMap((one) => (one.kind === "event" ? one.event : []));
   const histories = new Map<DeploymentName, readonly HistoryEvent[]>(
     Map.groupBy(events, (one) => one.deployment),

@@ -13,7 +13,7 @@ interface Place {
 
 /** The stream ends some time after the deployment is deleted. */
 export async function* followEventsOfOne(
-  client: Pick<MusterClient, "events" | "way" | "passOver">,
+  client: Pick<MusterClient, "events" | "connection" | "passOver">,
   key: DeploymentKey,
   { sinceIndex, ...resuming }: Resuming & { readonly sinceIndex: number },
 ): AsyncGenerator<HistoryEvent> {

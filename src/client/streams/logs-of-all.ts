@@ -4,21 +4,21 @@
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { followAsTheyCome, lineageOf } from "./as-they-come.ts";
+import { followDeployments, lineageOf } from "./as-they-come.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 
 export type SharedLogQuery = Omit<LogQuery, "replica" | "container" | "follow">;
-type Tell = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;
+type LineHandler = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;
 
 /**
  * Passes the existing log lines to `tell`. Returns the errors of failed deployments after all others have
  * finished.
  */
-export async function tellLogsOf(
+export async function readLogsOf(
   client: MusterClient,
   views: readonly ListedDeployment[],
-  { query, tell }: { readonly query: SharedLogQuery; readonly tell: Tell },
+  { query, tell }: { readonly query: SharedLogQuery; readonly tell: LineHandler },
 ): Promise<readonly unknown[]> {
   const all = views.map(async (view) => {
     // A deployment without replicas or runs has no logs.
@@ -39,12 +39,12 @@ export async function tellLogsOf(
 export async function followLogsOfAll(
   client: MusterClient,
   namespace: string,
-  { query, tell }: { readonly query: SharedLogQuery; readonly tell: Tell },
+  { query, tell }: { readonly query: SharedLogQuery; readonly tell: LineHandler },
 ): Promise<void> {
   /** Timestamp of the last delivered line of each deployment. */
   const told = new Map<string, number>();
   const { tail: _tail, ...all } = query;
-  await followAsTheyCome<ReplicaLogLine>(client, {
+  await followDeployments<ReplicaLogLine>(client, {
     namespace,
     signal: query.signal,
     open(view, isNew, signal) {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { NodeView } from "../../model/views.ts";
-import { NodeNews } from "./node-news.ts";
+import { NodeEventTracker } from "./node-news.ts";
 
 const nothing = { cpuMillis: 0, memoryBytes: 0 };
 const n2: NodeView = {
@@ -13,14 +13,14 @@ function told(
   first: Partial<NodeView> | undefined,
   ...later: readonly (Partial<NodeView> | "gone")[]
 ): string[] {
-  const news = new NodeNews();
+  const news = new NodeEventTracker();
   return [first, ...later].flatMap((change, at) => {
     if (change === undefined) return [];
     const line =
       change === "gone"
         ? ({ node: "n2", gone: true } as const)
         : { node: "n2", version: "", is: { ...n2, ...change } };
-    const events = news.hear(line, { nowMs: 100_000 + at * 10_000, isFirst: at === 0 });
+    const events = news.observe(line, { nowMs: 100_000 + at * 10_000, isFirst: at === 0 });
     return events.map(({ kind, cause }) => `${kind}: ${cause}`);
   });
 }

@@ -46,7 +46,7 @@ const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
   lost: "counts as lost: its disk rejects writes",
 };
 
-export class NodeNews {
+export class NodeEventTracker {
   readonly #known = new Map<NodeId, Known>();
   /** Includes forgotten nodes, because histories still refer to them. */
   readonly #names = new Map<NodeId, string>();
@@ -59,7 +59,7 @@ export class NodeNews {
    * Returns the events that a watch line implies. `isFirst` marks a line of the initial state, for which only
    * dead nodes are reported.
    */
-  hear(
+  observe(
     line: NodeLine,
     { nowMs, isFirst }: { readonly nowMs: number; readonly isFirst: boolean },
   ): readonly NodeEvent[] {
@@ -120,14 +120,15 @@ function changes(
     if (after.standing === before.standing) return [];
     return [after.standing === "dead" ? death(view, nowMs) : farewell];
   }
-  const isAnew = before.life !== undefined && after.life !== undefined && before.life !== after.life;
-  const agent = isAnew ? ", after an agent restart" : "";
+  const hasRestarted = before.life !== undefined && after.life !== undefined && before.life !== after.life;
+  const agent = hasRestarted ? ", after an agent restart" : "";
   const news: News[] = [];
   if (before.standing === "left") news.push({ kind: "joined", cause: "joined again" });
   else if (before.standing === "dead") news.push({ kind: "back", cause: `is back${agent}` });
   else if (after.upSinceMs > before.upSinceMs + sameReturnMs)
     news.push({ kind: "dead", cause: "was dead for a while" }, { kind: "back", cause: `is back${agent}` });
-  else if (isAnew) news.push({ kind: "restarted", cause: `restarted its agent, version ${view.version}` });
+  else if (hasRestarted)
+    news.push({ kind: "restarted", cause: `restarted its agent, version ${view.version}` });
   const kind = after.condition ?? "open";
   if (after.condition !== before.condition && !(kind === "open" && before.standing === "left"))
     news.push({ kind, cause: conditionWords[kind] });

@@ -8,7 +8,7 @@ export class ResumedLogs {
   readonly #beganMs = Date.now();
   readonly #positions = new Map<number, LogPosition>();
   /** For each replica, the time before which all lines were delivered before the last disconnect. */
-  #toldUntil = new Map<number, number>();
+  #deliveredUntil = new Map<number, number>();
   #isAgain = false;
 
   constructor(query: LogQuery) {
@@ -20,22 +20,22 @@ export class ResumedLogs {
     const { tail, ...all } = this.#query;
     const isFirst = !this.#isAgain;
     this.#isAgain = true;
-    this.#toldUntil = new Map(
+    this.#deliveredUntil = new Map(
       [...this.#positions].map(([replica, at]) => [replica, at.resume<LogQuery>(all).sinceMs ?? 0]),
     );
-    if (this.#toldUntil.size > 0) return { ...all, sinceMs: Math.min(...this.#toldUntil.values()) };
+    if (this.#deliveredUntil.size > 0) return { ...all, sinceMs: Math.min(...this.#deliveredUntil.values()) };
     // No line has provided a resume time, and `tail: 0` would lose the lines written during the disconnect.
     return tail === 0 && !isFirst ? { ...all, sinceMs: this.#beganMs } : this.#query;
   }
 
   /** Returns whether the line has not been delivered yet, and marks it as delivered. */
   isNew(line: ReplicaLogLine): boolean {
-    if (line.atMs < (this.#toldUntil.get(line.replica) ?? 0)) return false;
+    if (line.atMs < (this.#deliveredUntil.get(line.replica) ?? 0)) return false;
     const position = this.#positions.get(line.replica) ?? new LogPosition();
     this.#positions.set(line.replica, position);
     if (position.isKnown(line)) return false;
     // All later lines are new, even if they come from a node whose clock is behind.
-    this.#toldUntil.delete(line.replica);
+    this.#deliveredUntil.delete(line.replica);
     position.passed(line);
     return true;
   }

@@ -5,16 +5,16 @@ import { ProblemError } from "../../model/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { sleep } from "../sleep.ts";
-import type { Way } from "../ways.ts";
+import type { AgentConnection } from "../ways.ts";
 
 export interface Resuming {
   /** Ends the stream without an error. */
   readonly signal: AbortSignal;
   /**
-   * Called after each failed attempt. Throwing ends the stream. `way` is undefined if no connection could be
+   * Called after each failed attempt. Throwing ends the stream. `connection` is undefined if no connection could be
    * opened.
    */
-  readonly onBreak?: (failure: AgentUnreachable | ProblemError, way: Way | undefined) => void;
+  readonly onBreak?: (failure: AgentUnreachable | ProblemError, way: AgentConnection | undefined) => void;
   /** Called for the first item, and for the first item after each reconnect. */
   readonly onHeard?: () => void;
 }
@@ -36,24 +36,29 @@ export interface Source<T> {
 const pauseMs = { least: 200, most: 1_000 };
 
 /** Transient errors, which are retried. */
-const passing: ReadonlySet<string> = new Set(["unreachable", "stopping", "too-many-requests", "internal"]);
+const transientCodes: ReadonlySet<string> = new Set([
+  "unreachable",
+  "stopping",
+  "too-many-requests",
+  "internal",
+]);
 
 /** Yields items across reconnects. Throws permanent errors, such as `forbidden`. */
 export async function* resumed<T>(
-  client: Pick<MusterClient, "way" | "passOver">,
+  client: Pick<MusterClient, "connection" | "passOver">,
   source: Source<T>,
   { signal, onBreak, onHeard }: Resuming,
 ): AsyncGenerator<T> {
   let isHeard = false;
   while (!signal.aborted) {
-    let way: Way | undefined;
+    let way: AgentConnection | undefined;
     try {
-      way = await client.way();
+      way = await client.connection();
       let isFirst = true;
       for await (const item of attempt(source, isHeard, signal)) {
         if (isFirst) {
           // The request itself may have failed over to another machine.
-          way = await client.way();
+          way = await client.connection();
           onHeard?.();
           [isFirst, isHeard] = [false, true];
         }
@@ -62,7 +67,7 @@ export async function* resumed<T>(
       return;
     } catch (error) {
       if (signal.aborted || error instanceof Interrupted) return;
-      const isPassing = error instanceof ProblemError && passing.has(error.problem.code);
+      const isPassing = error instanceof ProblemError && transientCodes.has(error.problem.code);
       if (!isPassing && !(error instanceof AgentUnreachable)) throw error;
       onBreak?.(error, way);
       if (way !== undefined) client.passOver(way);

@@ -11,31 +11,31 @@ const draining: NodeView = { ...node, condition: "draining" };
 
 test("the wait fails when the drain is cancelled", () => {
   const watch = new DrainWatch(0);
-  expect(watch.look(node, 2, 100)).toBeUndefined();
-  expect(watch.look(draining, 2, 200)).toBeUndefined();
-  expect(watch.look(node, 2, 300)?.message).toContain("uncordon lets its replicas stay");
-  expect(watch.look({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain("node cordon lets");
+  expect(watch.check(node, 2, 100)).toBeUndefined();
+  expect(watch.check(draining, 2, 200)).toBeUndefined();
+  expect(watch.check(node, 2, 300)?.message).toContain("uncordon lets its replicas stay");
+  expect(watch.check({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain("node cordon lets");
 });
 
 test("the wait fails when the drain was cancelled before this node saw it", () => {
   const watch = new DrainWatch(0);
-  expect(watch.look(node, 2, 9_000)).toBeUndefined();
-  expect(watch.look(node, 2, 10_000)).toMatchObject({ code: "changed" });
+  expect(watch.check(node, 2, 9_000)).toBeUndefined();
+  expect(watch.check(node, 2, 10_000)).toMatchObject({ code: "changed" });
 });
 
 test("the wait fails when the node dies before its replicas have moved", () => {
   const watch = new DrainWatch(0);
-  expect(watch.look(draining, 2, 100)).toBeUndefined();
-  expect(watch.look({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
-  expect(watch.look({ ...draining, status: "dead" }, 0, 300)?.message).toBe(
+  expect(watch.check(draining, 2, 100)).toBeUndefined();
+  expect(watch.check({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
+  expect(watch.check({ ...draining, status: "dead" }, 0, 300)?.message).toBe(
     "n1 is dead, and 2 replicas had not moved yet",
   );
 });
 
 test("an empty node counts as drained, whatever happens to it afterwards", () => {
   const watch = new DrainWatch(0);
-  expect(watch.look(draining, 1, 100)).toBeUndefined();
-  expect(watch.look(draining, 0, 200)).toBeUndefined();
-  expect(watch.look({ ...draining, status: "dead" }, 0, 300)).toBeUndefined();
-  expect(watch.look(node, 0, 300)).toBeUndefined();
+  expect(watch.check(draining, 1, 100)).toBeUndefined();
+  expect(watch.check(draining, 0, 200)).toBeUndefined();
+  expect(watch.check({ ...draining, status: "dead" }, 0, 300)).toBeUndefined();
+  expect(watch.check(node, 0, 300)).toBeUndefined();
 });

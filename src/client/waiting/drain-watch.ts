@@ -3,7 +3,7 @@ import type { NodeView } from "../../model/views.ts";
 import type { ReportedProblem } from "../failures.ts";
 
 /** Maximum time for the queried agent to learn of the drain by gossip. */
-const hearsayMs = 10_000;
+const gossipDelayMs = 10_000;
 
 export class DrainWatch {
   readonly #sinceMs: number;
@@ -18,7 +18,7 @@ export class DrainWatch {
    * Returns why the drain cannot finish, or undefined while it still can. `going` is the number of replicas
    * that have yet to move.
    */
-  look(node: NodeView | undefined, going: number, nowMs: number): ReportedProblem | undefined {
+  check(node: NodeView | undefined, going: number, nowMs: number): ReportedProblem | undefined {
     const before = this.#going;
     this.#going = going;
     if (node === undefined) return undefined;
@@ -32,7 +32,7 @@ export class DrainWatch {
     if (condition === "draining") this.#isHeard = true;
     const isOver = condition === undefined || condition === "cordoned";
     if (status !== "alive" || !isOver || going === 0) return undefined;
-    if (!this.#isHeard && nowMs - this.#sinceMs < hearsayMs) return undefined;
+    if (!this.#isHeard && nowMs - this.#sinceMs < gossipDelayMs) return undefined;
     return {
       code: "changed",
       message: `${name} is no longer draining: muster node ${condition === "cordoned" ? "cordon" : "uncordon"} lets its replicas stay`,

@@ -15,13 +15,13 @@ import { formatSchedulingReasons } from "../../format/event-cause.ts";
  * Grace period for problems that are derived from other nodes or deployments, because that state may be
  * slightly stale.
  */
-const hearsayMs = 1_000;
+const staleGraceMs = 1_000;
 
-function isHearsay({ kind }: DeploymentProblem): boolean {
+function mayBeStale({ kind }: DeploymentProblem): boolean {
   return kind !== "failed" && kind !== "cannot-start" && kind !== "version-failed";
 }
 
-export class Fulfilment {
+export class WriteProgress {
   readonly #write: WriteAnswer;
   readonly #settling: Settling;
   #stuckSinceMs: number | undefined;
@@ -35,7 +35,7 @@ export class Fulfilment {
    * Evaluates one poll. `state` is a human-readable progress line. Throws if the write will never take
    * effect, because another write superseded it or a problem needs user action.
    */
-  look(
+  check(
     view: DeploymentView,
     nowMs: number,
   ): {
@@ -44,7 +44,7 @@ export class Fulfilment {
     readonly againMs?: number;
     readonly isAtWork?: boolean;
   } {
-    this.#settling.look(view, nowMs);
+    this.#settling.observe(view, nowMs);
     // Ignore failures of earlier versions.
     const problems = problemsOf(view, { nowMs: Date.now() }).filter(
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
@@ -56,7 +56,7 @@ export class Fulfilment {
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
       return { isDone: false, state: `its update ${formatSchedulingReasons(view.heldUpdate.reasons)}` };
     const failure = problems.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
-    if (failure !== undefined) throw dismissal(view, failure);
+    if (failure !== undefined) throw waitFailure(view, failure);
     refuseOthers(view, this.#write);
     this.#refuseStuck(view, problems, nowMs);
     if (job !== undefined)
@@ -77,13 +77,13 @@ export class Fulfilment {
       return;
     }
     this.#stuckSinceMs ??= nowMs;
-    if (!isHearsay(stuck) || nowMs - this.#stuckSinceMs >= hearsayMs) throw dismissal(view, stuck);
+    if (!mayBeStale(stuck) || nowMs - this.#stuckSinceMs >= staleGraceMs) throw waitFailure(view, stuck);
   }
 
   /** Returns the time until the replica counts as settled, or undefined if it is outdated or not ready. */
   #restMs(view: DeploymentView, replica: ReplicaView, nowMs: number): number | undefined {
     if (replica.templateHash !== view.templateHash) return undefined;
-    return replica.phase === "completed" ? 0 : this.#settling.restMs(replica, nowMs);
+    return replica.phase === "completed" ? 0 : this.#settling.remainingMs(replica, nowMs);
   }
 
   #describe(view: DeploymentView, problems: readonly DeploymentProblem[], nowMs: number): string {
@@ -111,7 +111,7 @@ function saysMore(problem: DeploymentProblem): boolean {
   return problem.kind !== "changing" && problem.kind !== "updating";
 }
 
-export function dismissal(view: DeploymentView, problem: DeploymentProblem): CommandFailure {
+export function waitFailure(view: DeploymentView, problem: DeploymentProblem): CommandFailure {
   const { next } = formatProblem(view, problem);
   return new CommandFailure({ code: "failed", message: dismissalWords(view, problem), next });
 }

@@ -48,8 +48,8 @@ function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boo
       unplaced: [],
       freshness: { source: "steward", node: "", index: 1 },
     };
-    settling.look(view, atMs);
-    return settling.restMs(replica, atMs);
+    settling.observe(view, atMs);
+    return settling.remainingMs(replica, atMs);
   };
 }
 

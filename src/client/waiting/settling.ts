@@ -17,7 +17,7 @@ import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 const firstRunMsMax = 350;
 const laterRunMs = 1_000;
 
-interface Sighting {
+interface Observation {
   /** The restart count at the first poll. */
   readonly restartsBefore: number;
   readonly restarts: number;
@@ -27,26 +27,26 @@ interface Sighting {
 
 export class Settling {
   readonly #beganMs: number;
-  readonly #sightings = new Map<PromiseId, Sighting>();
+  readonly #observations = new Map<PromiseId, Observation>();
 
   constructor(nowMs: number) {
     this.#beganMs = nowMs;
   }
 
   /** Records one poll. */
-  look({ replicas, spec }: DeploymentView, nowMs: number): void {
+  observe({ replicas, spec }: DeploymentView, nowMs: number): void {
     const isProbed = spec.template.containers.every(
       ({ probes }) => probes.startup !== undefined || probes.readiness !== undefined,
     );
     const newRunMs = isProbed ? 0 : Math.min(firstRunMsMax, 2 * (nowMs - this.#beganMs));
     for (const { promise, ready, restarts } of replicas) {
-      const before = this.#sightings.get(promise);
+      const before = this.#observations.get(promise);
       const restartsBefore = before?.restartsBefore ?? restarts;
       const isSameRun = before?.restarts === restarts && before.settledAtMs !== undefined;
       const settledAtMs = isSameRun
         ? before.settledAtMs
         : nowMs + (restarts > restartsBefore ? laterRunMs : newRunMs);
-      this.#sightings.set(promise, {
+      this.#observations.set(promise, {
         restartsBefore,
         restarts,
         settledAtMs: ready ? settledAtMs : undefined,
@@ -58,13 +58,13 @@ export class Settling {
    * Returns how much longer the replica must run: 0 or less once it is settled, and undefined while it is not
    * ready.
    */
-  restMs({ promise }: ReplicaView, nowMs: number): number | undefined {
-    const settledAtMs = this.#sightings.get(promise)?.settledAtMs;
+  remainingMs({ promise }: ReplicaView, nowMs: number): number | undefined {
+    const settledAtMs = this.#observations.get(promise)?.settledAtMs;
     return settledAtMs === undefined ? undefined : settledAtMs - nowMs;
   }
 
   /** Returns the number of restarts since the first poll. */
   restartsOf({ promise, restarts }: ReplicaView): number {
-    return restarts - (this.#sightings.get(promise)?.restartsBefore ?? restarts);
+    return restarts - (this.#observations.get(promise)?.restartsBefore ?? restarts);
   }
 }

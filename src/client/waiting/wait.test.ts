@@ -9,7 +9,7 @@ import { knownReads } from "../../../test/known-reads.ts";
 import { createApi, type Api } from "../../server/server.ts";
 import { MusterClient } from "../muster-client.ts";
 import { runAgainst, type CliResult } from "../../cli/testing/cli-harness.ts";
-import { waitUntilWhole } from "./wait.ts";
+import { waitUntilReady } from "./wait.ts";
 
 const web = { namespace: "default", name: "web" };
 const note = "note: default/web: one node: no loss is tolerated\n";
@@ -162,7 +162,7 @@ test("a wait survives a restart of the agent", async () => {
     if (told.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
   };
   const options = { timeoutMs: 120_000, signal: new AbortController().signal, onState };
-  expect((await waitUntilWhole(client, web, write, options)).desired).toBe(5);
+  expect((await waitUntilReady(client, web, write, options)).desired).toBe(5);
   expect(told[0]).toContain("no agent answers");
   atFirstLook(async () => void (await again)?.close(0));
   using _clock = holdClockUntilSecondPoll();

@@ -7,7 +7,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";
-import { dismissal, Fulfilment } from "./fulfilment.ts";
+import { waitFailure, WriteProgress } from "./fulfilment.ts";
 import { formatAge } from "../../format/duration.ts";
 import { symptomWords } from "../../format/trouble-words.ts";
 
@@ -30,62 +30,68 @@ const firstPauseMs = 20;
 const pauseMsMax = 250;
 
 /** The parts of the error message for a wait that times out or is interrupted. */
-export interface Aim {
+export interface WaitSubject {
   /** The subject of the message. */
   readonly name: string;
   readonly lacks: string;
   readonly next: string;
 }
 
-function arrival({ name, namespace }: DeploymentKey): Aim {
+function arrival({ name, namespace }: DeploymentKey): WaitSubject {
   const next = `the change remains in effect; muster events ${name} -n ${namespace} shows its progress`;
   return { name: `${namespace}/${name}`, lacks: "is still not ready", next };
 }
 
 /** The hint suggests `inspect`, because a deployment's history is not served while it is being deleted. */
-function deletion({ name, namespace }: DeploymentKey): Aim {
+function deletion({ name, namespace }: DeploymentKey): WaitSubject {
   const next = `the deletion continues; muster inspect ${name} -n ${namespace} shows what is left`;
   return { name: `${namespace}/${name}`, lacks: "is still not deleted", next };
 }
 
 /** Transient errors that occur while a cohort recovers. */
-const passing: ReadonlySet<string> = new Set(["no-quorum", "no-steward", "unreachable", "too-many-requests"]);
+const transientCodes: ReadonlySet<string> = new Set([
+  "no-quorum",
+  "no-steward",
+  "unreachable",
+  "too-many-requests",
+]);
 
 /**
  * Returns the message of a transient poll error, or undefined if a retry would not help. An unreachable agent
  * is often just restarting.
  */
-function hindrance(error: unknown): string | undefined {
+function transientMessage(error: unknown): string | undefined {
   if (error instanceof Interrupted) return "";
   const isPassing =
-    error instanceof AgentUnreachable || (error instanceof ProblemError && passing.has(error.problem.code));
+    error instanceof AgentUnreachable ||
+    (error instanceof ProblemError && transientCodes.has(error.problem.code));
   return isPassing ? error.problem.message : undefined;
 }
 
 /**
  * Resolves with the deployment once exactly the desired replicas run the written version. Rejects if that can
- * no longer happen: see `Fulfilment`.
+ * no longer happen: see `WriteProgress`.
  */
-export function waitUntilWhole(
+export function waitUntilReady(
   client: MusterClient,
   key: DeploymentKey,
   write: WriteAnswer,
   options: WaitOptions,
 ): Promise<DeploymentView> {
-  return wholeness(client, key, write)(options);
+  return readinessWaiter(client, key, write)(options);
 }
 
-/** Returns a reusable `waitUntilWhole`, which remembers each replica's initial restart count across calls. */
-export function wholeness(
+/** Returns a reusable `waitUntilReady`, which remembers each replica's initial restart count across calls. */
+export function readinessWaiter(
   client: MusterClient,
   key: DeploymentKey,
   write: WriteAnswer,
 ): (options: WaitOptions) => Promise<DeploymentView> {
-  const fulfilment = new Fulfilment(write, performance.now());
+  const fulfilment = new WriteProgress(write, performance.now());
   return (options) =>
     poll(arrival(key), options, async () => {
       const view = await client.inspect(key);
-      const { isDone, ...seen } = fulfilment.look(view, performance.now());
+      const { isDone, ...seen } = fulfilment.check(view, performance.now());
       return { ...seen, done: isDone ? view : undefined };
     });
 }
@@ -105,7 +111,7 @@ export function waitUntilRestarted(
       (each) => "replica" in each && each.replica === replica,
     );
     const isAnew = one !== undefined && one.restarts > before;
-    if (isAnew && problem?.needs === "person") throw dismissal(view, problem);
+    if (isAnew && problem?.needs === "person") throw waitFailure(view, problem);
     const state =
       problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(problem);
     return { done: isAnew && isThere && problem?.kind !== "failed" ? true : undefined, state };
@@ -119,7 +125,7 @@ export async function waitUntilGone(
   write: WriteAnswer,
   options: WaitOptions,
 ): Promise<void> {
-  const look = async () => {
+  const check = async () => {
     try {
       const view = await client.inspect(key);
       const isGone = view.epoch > write.epoch || (view.status === "deleted" && view.replicas.length === 0);
@@ -130,10 +136,10 @@ export async function waitUntilGone(
       throw error;
     }
   };
-  await poll(deletion(key), options, look);
+  await poll(deletion(key), options, check);
 }
 
-interface Look<T> {
+interface PollResult<T> {
   readonly done: T | undefined;
   readonly state: string;
   /** Requests the next poll after this delay, if that is sooner than the regular interval. */
@@ -143,9 +149,9 @@ interface Look<T> {
 }
 
 export async function poll<T>(
-  { name, lacks, next }: Aim,
+  { name, lacks, next }: WaitSubject,
   options: WaitOptions,
-  look: () => Promise<Look<T>>,
+  check: () => Promise<PollResult<T>>,
 ): Promise<T> {
   const { beganMs = performance.now(), work } = options;
   let pauseMs = firstPauseMs;
@@ -157,13 +163,13 @@ export async function poll<T>(
   for (;;) {
     let againMs = pauseMs;
     try {
-      const seen = await look();
+      const seen = await check();
       if (seen.done !== undefined) return seen.done;
       tell(seen.state);
       if (work !== undefined && seen.isAtWork === true) work.seenMs = performance.now();
       againMs = Math.min(pauseMs, seen.againMs ?? pauseMs);
     } catch (error) {
-      const why = hindrance(error);
+      const why = transientMessage(error);
       if (why === undefined) throw error;
       if (why !== "") tell(why);
     }

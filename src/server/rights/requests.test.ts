@@ -17,7 +17,7 @@ import type { Probe } from "../../model/container/probe.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { singleContainer } from "../../model/template.ts";
 import { pause } from "../../ports/clock.ts";
-import { waitUntilWhole } from "../../client/waiting/wait.ts";
+import { waitUntilReady } from "../../client/waiting/wait.ts";
 import type { Endpoint } from "../endpoint.ts";
 import { openApiDocument } from "../openapi.ts";
 import { endpoints } from "../routes.ts";
@@ -61,7 +61,7 @@ function specIn(namespace: string): DeploymentSpec {
 beforeAll(async () => {
   for (const spec of ["shop", "bank"].map(specIn)) {
     const write = await root.client.declare(spec, { createOnly: true });
-    await waitUntilWhole(root.client, spec, write, {
+    await waitUntilReady(root.client, spec, write, {
       timeoutMs: 30_000,
       signal: new AbortController().signal,
     });

@@ -15,7 +15,7 @@ import { singleContainer } from "../../model/template.ts";
 import { watchKinds } from "../../model/watch.ts";
 import { unknownProblem } from "../../model/listed-deployment.ts";
 import { templateHashOf } from "../../wire/digest.ts";
-import { waitUntilWhole } from "../../client/waiting/wait.ts";
+import { waitUntilReady } from "../../client/waiting/wait.ts";
 import { apiFor } from "./api-for.ts";
 import { redacted } from "./redact.ts";
 
@@ -45,7 +45,7 @@ function specOf(
 
 async function run(spec: DeploymentSpec): Promise<void> {
   const write = await root.client.declare(spec, update);
-  await waitUntilWhole(root.client, spec, write, { timeoutMs: 30_000, signal: new AbortController().signal });
+  await waitUntilReady(root.client, spec, write, { timeoutMs: 30_000, signal: new AbortController().signal });
 }
 
 async function refusalOf(asked: Promise<unknown>): Promise<string> {

@@ -83,7 +83,7 @@ class WatchSession {
         this.#markDisconnected(problemFor(this.#access, error));
         // Try another node next, which may accept the caller.
         const { client } = this.#access;
-        await client.way().then(
+        await client.connection().then(
           (way) => client.passOver(way),
           () => {},
         );

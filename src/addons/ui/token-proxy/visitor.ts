@@ -4,7 +4,7 @@
  * The add-on itself has operator permissions. Only this file therefore knows the path of its API socket, and
  * all three kinds of connection to it carry the holder's token.
  */
-import { aimed } from "../../../client/aimed-advice.ts";
+import { withHostFlag } from "../../../client/aimed-advice.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { forHolderOf } from "../../../client/ways.ts";
@@ -70,7 +70,7 @@ class TokenHolder implements PageSession {
       }),
       namespace: undefined,
       isReadOnly: false,
-      aimed: (advice) => aimed(advice, { typed: `--host ${origin}`, reach: "fleet", commands }),
+      aimed: (advice) => withHostFlag(advice, { typed: `--host ${origin}`, reach: "fleet", commands }),
       explained: (problem) => {
         // Deferred, so that the pages receive the reason first.
         if (problem.code === "unauthorized") setImmediate(() => this.end());

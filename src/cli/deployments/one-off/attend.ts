@@ -6,7 +6,7 @@ import { mainContainer } from "../../../model/template.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { poll, waitUntilGone, type Aim } from "../../../client/waiting/wait.ts";
+import { poll, waitUntilGone, type WaitSubject } from "../../../client/waiting/wait.ts";
 import { attachConsole } from "../../replicas/session-console.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, usageFailure } from "../../terminal/failure.ts";
@@ -49,7 +49,7 @@ class OneOffRunner {
   readonly #client: MusterClient;
   readonly #context: CliContext;
   readonly #spec: DeploymentSpec;
-  readonly #aim: Aim;
+  readonly #aim: WaitSubject;
   /** Aborted when the caller cancels the run. */
   readonly #cancelled = new AbortController();
   #session: ExecSession | undefined;
