@@ -129,7 +129,7 @@ test("restoring a backup does not restore access that was revoked before or afte
   for (const name of ["ann", "bob", "cy"]) await add(lost, { name, role: "viewer" });
   world.powerOff(sleeper);
   await remove(lost, "ann");
-  const saved = { access: accessAt(lost).current(), takenBack: accessAt(lost).takenBack() };
+  const saved = { access: accessAt(lost).current(), takenBack: accessAt(lost).revokedNames() };
   world.destroy(lost);
   const fresh = Object.assign(world.addNode(), { isApart: true } as const);
   await world.startAgent(fresh);

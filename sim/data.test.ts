@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { WriteAnswer } from "../src/api/writes.ts";
+import type { WriteResponse } from "../src/api/writes.ts";
 import { assert, defined } from "../src/model/assert.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
@@ -24,15 +24,15 @@ class Fleet {
 
   async write(
     ask: (agent: NonNullable<World["nodes"][number]["agent"]>, requestId: string) => Promise<unknown>,
-  ): Promise<WriteAnswer> {
+  ): Promise<WriteResponse> {
     const agent = defined(this.world.live[0]?.agent, "an agent");
     const answer = (await this.world.settle(ask(agent, `r${++this.#requests}`), 20_000)) as
-      { ok: true; value: WriteAnswer } | undefined;
+      { ok: true; value: WriteResponse } | undefined;
     assert(answer?.ok === true, `refused: ${JSON.stringify(answer)}`);
     return answer.value;
   }
 
-  declare(declared: DeploymentSpec = spec): Promise<WriteAnswer> {
+  declare(declared: DeploymentSpec = spec): Promise<WriteResponse> {
     return this.write((agent, requestId) =>
       agent.deployments.declare(declared, { requestId, createOnly: false }),
     );

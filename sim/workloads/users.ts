@@ -1,5 +1,5 @@
 /** Simulated users, who declare, scale and delete deployments on several nodes without coordination. */
-import type { WriteAnswer } from "../../src/api/writes.ts";
+import type { WriteResponse } from "../../src/api/writes.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problem.ts";
@@ -158,7 +158,7 @@ export class Users {
       readonly createOnly: boolean;
       readonly isBad: boolean;
     },
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const { name, what, replicas, version, requestId, createOnly, isBad } = wish;
     const key = { namespace: "default", name };
     if (what === "delete") return agent.deployments.delete(key, { requestId });
@@ -186,7 +186,7 @@ export class Users {
   async #hear(
     { requestId, name }: { readonly requestId: string; readonly name: string },
     { life }: SimulatedNode,
-    answer: Promise<Outcome<WriteAnswer, Problem>>,
+    answer: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
     const { clock } = this.#world;
     this.pending += 1;
@@ -234,7 +234,7 @@ export class Users {
     this.#ledger.read({ group, epoch, index: freshness.index, askedAt });
   }
 
-  #note(requestId: string, outcome: Outcome<WriteAnswer, Problem>): void {
+  #note(requestId: string, outcome: Outcome<WriteResponse, Problem>): void {
     this.#world.trace(
       `answer ${requestId} ${outcome.ok ? `ok @${outcome.value.epoch}.${outcome.value.index}` : outcome.error.code}`,
     );

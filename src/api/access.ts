@@ -7,7 +7,7 @@ export interface AccessApi {
   /** Returns the grants known to the directory nodes and to this node, sorted by name. */
   list(): Promise<readonly Grant[]>;
   /** Returns the names whose access this node knows to be revoked. */
-  takenBack(): readonly string[];
+  revokedNames(): readonly string[];
   /** Replaces the user's grant. `by` is the caller's name. */
   add(wanted: WantedGrant, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
   remove(name: string): Promise<Outcome<AccessChange, Problem>>;

@@ -7,7 +7,7 @@ import type { Confinement } from "../model/rights/confinement.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
 import type { WriteOptions } from "./writes.ts";
 
-export type Asked<T> = Promise<Outcome<T, Problem>>;
+export type ConfigResult<T> = Promise<Outcome<T, Problem>>;
 
 export interface KindedKey extends ConfigKey {
   readonly kind: ConfigKind;
@@ -16,20 +16,23 @@ export interface KindedKey extends ConfigKey {
 export type ConfigWriteOptions = WriteOptions & DiscardOption;
 
 export interface ConfigsApi {
-  list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]>;
+  list(kind: ConfigKind, namespace: string): ConfigResult<readonly ConfigView[]>;
   /** Returns the versions, newest first. */
-  history(key: KindedKey): Asked<readonly ConfigVersion[]>;
+  history(key: KindedKey): ConfigResult<readonly ConfigVersion[]>;
   /** Returns a config's content. A secret's content cannot be read. */
-  content(key: ConfigKey, version: number | undefined): Asked<FileContent & { readonly version: number }>;
+  content(
+    key: ConfigKey,
+    version: number | undefined,
+  ): ConfigResult<FileContent & { readonly version: number }>;
   /** With `again`, creates a new version even if the content is unchanged. */
   set(
     key: KindedKey,
     given: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
-  ): Asked<ConfigAnswer>;
+  ): ConfigResult<ConfigAnswer>;
   /** Creates a new version with the content of version `to`, which defaults to `versionToUndoTo`. */
-  undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer>;
-  remove(key: KindedKey, confinement?: Confinement): Asked<undefined>;
+  undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): ConfigResult<ConfigAnswer>;
+  remove(key: KindedKey, confinement?: Confinement): ConfigResult<undefined>;
 }
 
 export interface ConfigKey {

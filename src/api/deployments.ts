@@ -10,7 +10,7 @@ import type { SpecVersion } from "../model/spec-version.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
 import type { DeclaredOrder } from "../model/version-order.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
-import type { WriteAnswer, WriteOptions } from "./writes.ts";
+import type { WriteResponse, WriteOptions } from "./writes.ts";
 
 /** The user-facing identifier of a deployment. */
 export interface DeploymentKey {
@@ -48,17 +48,21 @@ export type RolloutChange =
 
 /** Creates, changes and inspects deployments. */
 export interface DeploymentsApi {
-  declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>>;
+  declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
    * Returns the spec as it would be stored: secret files are sealed, and those without content get their
    * current content. Changes nothing.
    */
   sealed(spec: DeploymentSpec, confinement?: Confinement): Promise<Outcome<DeploymentSpec, Problem>>;
-  scale(key: DeploymentKey, replicas: number, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>>;
+  scale(
+    key: DeploymentKey,
+    replicas: number,
+    options: WriteOptions,
+  ): Promise<Outcome<WriteResponse, Problem>>;
   /**
    * Starts a rolling restart with the current spec. Applying the same spec again does not undo the restart.
    */
-  restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteAnswer, Problem>>;
+  restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
    * Resolves image tags to digests at their registries, within two seconds. Fails while no write could carry
    * the digests.
@@ -69,7 +73,7 @@ export interface DeploymentsApi {
     key: DeploymentKey,
     change: RolloutChange,
     options: WriteOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>>;
+  ): Promise<Outcome<WriteResponse, Problem>>;
   /**
    * Recovers the cohort from its surviving members after quorum loss. `mayRunTwice` allows this for an
    * exclusive deployment, which may still run on a node that is presumed lost.
@@ -78,8 +82,8 @@ export interface DeploymentsApi {
     key: DeploymentKey,
     mayRunTwice: boolean,
     confinement?: Confinement,
-  ): Promise<Outcome<WriteAnswer, Problem>>;
-  delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>>;
+  ): Promise<Outcome<WriteResponse, Problem>>;
+  delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>>;
   /**
    * Abandons the deployment's data on a lost node, so that its replicas start elsewhere. Also works for a
    * deleted deployment. `node` is a name or an id prefix.
@@ -94,7 +98,7 @@ export interface DeploymentsApi {
     key: DeploymentKey,
     change: RunChange,
     options: WriteOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>>;
+  ): Promise<Outcome<WriteResponse, Problem>>;
   /** Lists the deployments of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly ListedDeployment[]>;
   /** Like `inspect`, but returns an unknown deployment instead of refusing. */

@@ -8,7 +8,7 @@ import type { TargetGroup } from "../model/usage/scrape-target.ts";
 import type { InvitesView, NodeView, PromiseView, StatusView } from "../model/views.ts";
 import type { WriteOptions } from "./writes.ts";
 
-export interface InviteWanted {
+export interface InviteRequest {
   /** At most 30 days. */
   readonly ttlMs: number;
   /** A single-use invite admits one machine, and only through this node. */
@@ -54,7 +54,7 @@ export interface FleetApi {
   nodes(): readonly NodeView[];
   /** Creates a signed, expiring token that lets machines join. */
   invite(
-    wanted: InviteWanted,
+    wanted: InviteRequest,
   ): Promise<{ readonly token: string; readonly expiresAtMs: number; readonly join: readonly string[] }>;
   readonly invites: {
     list(): Promise<InvitesView>;
@@ -62,7 +62,7 @@ export interface FleetApi {
      * Revokes an invite. `wanted` is its id or an id prefix. The result names the unreachable nodes, which
      * check with their peers before they accept an invite. Rejects with ProblemError.
      */
-    takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }>;
+    revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }>;
   };
   readonly availabilities: {
     /**

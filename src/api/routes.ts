@@ -52,9 +52,9 @@ import type { RolloutChange } from "./deployments.ts";
 import type { NodeAvailability, MarkedNode, ForgottenView, FleetApi } from "./fleet.ts";
 import type { ImageEvent } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
-import type { StoreReading } from "./stores.ts";
+import type { StoreReadOptions } from "./stores.ts";
 import type { VolumeKey } from "./volumes.ts";
-import type { WriteAnswer } from "./writes.ts";
+import type { WriteResponse } from "./writes.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -102,7 +102,7 @@ interface FleetRoutes {
   "POST /v1/nodes/labels": WithBody<{ node: string } & MarksChange, MarkedNode>;
   "POST /v1/invites": WithBody<{ ttlMs: number; once?: boolean }, Awaited<ReturnType<FleetApi["invite"]>>>;
   "GET /v1/invites": Bare<InvitesView>;
-  "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["takeBack"]>>>;
+  "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>;
   "GET /v1/promises": WithQuery<Scope, Awaited<ReturnType<FleetApi["promises"]>>>;
   "GET /v1/usage": WithQuery<Scope, UsageView>;
   "GET /v1/usage/past": WithQuery<Scope & PastUsageQuery, PastUsageView>;
@@ -161,12 +161,12 @@ interface StoreRoutes {
   "GET /v1/stores": WithQuery<{ namespace?: string }, { readonly stores: readonly StoreView[] }>;
   "DELETE /v1/stores/:namespace/:name": Bare<{ readonly changed: boolean }>;
   "GET /v1/stores/:namespace/:name/backup": WithQuery<
-    StoreReading,
+    StoreReadOptions,
     { readonly store: SavedStore; readonly isStale: boolean }
   >;
   "POST /v1/stores/:namespace/:name/recovery": WithBody<RecoveryConsent, StoreView>;
-  "GET /v1/stores/:namespace/:name/values": WithQuery<StoreReading & { prefix?: string }, ValuesView>;
-  "GET /v1/stores/:namespace/:name/values/:key": WithQuery<StoreReading, ReadValue>;
+  "GET /v1/stores/:namespace/:name/values": WithQuery<StoreReadOptions & { prefix?: string }, ValuesView>;
+  "GET /v1/stores/:namespace/:name/values/:key": WithQuery<StoreReadOptions, ReadValue>;
   "PUT /v1/stores/:namespace/:name/values/:key": WithContent<{ secret?: boolean }, ValueWritten>;
   "DELETE /v1/stores/:namespace/:name/values/:key": Bare<ValueWritten>;
   "GET /v1/stores/:namespace/:name/locks/:lock": WithQuery<
@@ -201,17 +201,17 @@ interface ConfigRoutes {
 interface DeploymentRoutes {
   "GET /v1/deployments": WithQuery<{ namespace?: string }, readonly JudgedDeployment[]>;
   "GET /v1/deployments/:namespace/:name": Bare<JudgedDeployment>;
-  "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteAnswer>;
-  "DELETE /v1/deployments/:namespace/:name": Bare<WriteAnswer>;
+  "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteResponse>;
+  "DELETE /v1/deployments/:namespace/:name": Bare<WriteResponse>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
   "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, Empty>;
-  "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteAnswer | Empty>;
-  "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteAnswer>;
-  "POST /v1/deployments/:namespace/:name/recovery": WithBody<{ mayRunTwice: boolean }, WriteAnswer>;
-  "PUT /v1/deployments/:namespace/:name/scale": WithBody<{ replicas: number }, WriteAnswer>;
+  "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteResponse | Empty>;
+  "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteResponse>;
+  "POST /v1/deployments/:namespace/:name/recovery": WithBody<{ mayRunTwice: boolean }, WriteResponse>;
+  "PUT /v1/deployments/:namespace/:name/scale": WithBody<{ replicas: number }, WriteResponse>;
   "GET /v1/deployments/:namespace/:name/runs": Bare<RunsView>;
-  "POST /v1/deployments/:namespace/:name/runs": Bare<WriteAnswer>;
-  "POST /v1/deployments/:namespace/:name/runs/end": Bare<WriteAnswer>;
+  "POST /v1/deployments/:namespace/:name/runs": Bare<WriteResponse>;
+  "POST /v1/deployments/:namespace/:name/runs/end": Bare<WriteResponse>;
   "GET /v1/deployments/:namespace/:name/cohort": Bare<CohortView>;
   "GET /v1/deployments/:namespace/:name/events": WithQuery<
     { follow: boolean; since?: number; tail?: number },

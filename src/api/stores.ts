@@ -14,12 +14,12 @@ import type {
 } from "../model/store.ts";
 import type { WriteOptions } from "./writes.ts";
 
-export interface StoreReading {
+export interface StoreReadOptions {
   /** Without a quorum, accepts a member's last known state. */
   readonly stale?: boolean;
 }
 
-type StoreAnswer<T> = Promise<Outcome<T, Problem>>;
+type StoreResult<T> = Promise<Outcome<T, Problem>>;
 
 export interface LockRequest {
   readonly lock: string;
@@ -34,36 +34,36 @@ export interface LockRequest {
 
 export interface StoresApi {
   /** Requests a lock, and streams its state until the signal aborts. The first lock creates the store. */
-  lock(store: StoreKey, request: LockRequest): StoreAnswer<AsyncIterable<LockLine>>;
+  lock(store: StoreKey, request: LockRequest): StoreResult<AsyncIterable<LockLine>>;
   /** Confirms that the holder is alive. `holder` comes from a line of the lock's stream. */
-  confirmLock(store: StoreKey, lock: string, holder: string): StoreAnswer<Readonly<Record<never, never>>>;
+  confirmLock(store: StoreKey, lock: string, holder: string): StoreResult<Readonly<Record<never, never>>>;
   /** Releases a lock. Does nothing if the lock already has another holder. */
-  unlock(store: StoreKey, holding: Holding): StoreAnswer<Readonly<Record<never, never>>>;
+  unlock(store: StoreKey, holding: Holding): StoreResult<Readonly<Record<never, never>>>;
   /** Lists the stores of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly StoreView[]>;
   /** Fails with `not-found` if the store does not exist. */
-  values(store: StoreKey, options: StoreReading & { readonly prefix?: string }): StoreAnswer<ValuesView>;
-  get(store: StoreKey, key: string, options: StoreReading): StoreAnswer<ReadValue>;
+  values(store: StoreKey, options: StoreReadOptions & { readonly prefix?: string }): StoreResult<ValuesView>;
+  get(store: StoreKey, key: string, options: StoreReadOptions): StoreResult<ReadValue>;
   /** The first write creates the store. */
   put(
     store: StoreKey,
     value: { readonly key: string; readonly bytes: Uint8Array; readonly secret: boolean },
     conditions: ValueConditions,
     options: WriteOptions,
-  ): StoreAnswer<ValueWritten>;
+  ): StoreResult<ValueWritten>;
   remove(
     store: StoreKey,
     key: string,
     conditions: ValueConditions,
     options: WriteOptions,
-  ): StoreAnswer<ValueWritten>;
+  ): StoreResult<ValueWritten>;
   /** Deletes the store with all its contents. */
-  delete(store: StoreKey, options: WriteOptions): StoreAnswer<{ readonly changed: boolean }>;
+  delete(store: StoreKey, options: WriteOptions): StoreResult<{ readonly changed: boolean }>;
   /** Returns a snapshot of the store for a backup. */
   saved(
     store: StoreKey,
-    options: StoreReading,
-  ): StoreAnswer<{ readonly store: SavedStore; readonly isStale: boolean }>;
+    options: StoreReadOptions,
+  ): StoreResult<{ readonly store: SavedStore; readonly isStale: boolean }>;
   /** Recovers the store after quorum loss, from the newest surviving log. */
-  recover(store: StoreKey, consent: RecoveryConsent): StoreAnswer<StoreView>;
+  recover(store: StoreKey, consent: RecoveryConsent): StoreResult<StoreView>;
 }

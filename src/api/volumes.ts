@@ -24,7 +24,7 @@ export interface VolumeKey {
   readonly name?: string;
 }
 
-export interface Asker extends Confinement {
+export interface MoveRequester extends Confinement {
   /** The caller's name, for the history. */
   readonly by?: string;
 }
@@ -34,12 +34,12 @@ export interface MovesApi {
    * Starts a move, and resolves once a target node has accepted it. If the data is already moving there,
    * returns that move.
    */
-  begin(request: MoveRequest, asker: Asker): Promise<Outcome<MoveView, Problem>>;
+  begin(request: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>>;
   /** Lists the active and recently finished moves. `from` limits the query to the node with that id. */
   list(from?: NodeId): Promise<MovesView>;
   /** Fails with `conflict` if the move can no longer be cancelled. */
   cancel(
     move: { readonly from: NodeId; readonly id: string },
-    asker: Asker,
+    asker: MoveRequester,
   ): Promise<Outcome<MoveView, Problem>>;
 }

@@ -4,7 +4,7 @@ import type { DeploymentId } from "../model/ids.ts";
 import type { Confinement } from "../model/rights/confinement.ts";
 
 /** The response to a write, sent once the write is durable on a majority of the cohort. */
-export interface WriteAnswer {
+export interface WriteResponse {
   readonly deployment: DeploymentId;
   readonly templateHash: string;
   readonly desired: number;

@@ -7,7 +7,7 @@ import type { DeploymentKey, HistoryQuery, RolloutChange } from "../api/deployme
 import type { TraceRequest } from "../api/network.ts";
 import type { Route } from "../api/routes.ts";
 import type { VolumeKey } from "../api/volumes.ts";
-import type { WriteAnswer } from "../api/writes.ts";
+import type { WriteResponse } from "../api/writes.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { Availability } from "../model/member.ts";
@@ -161,12 +161,12 @@ export class MusterClient {
   }
 
   /** Starts a rolling restart. */
-  async restart(key: DeploymentKey, pins?: readonly Pin[]): Promise<WriteAnswer> {
+  async restart(key: DeploymentKey, pins?: readonly Pin[]): Promise<WriteResponse> {
     const sent = { key, query: {} };
     const options = { headers: { ...writeHeaders(), ...pinsHeaders(pins) } };
     const text = await this.#text("POST /v1/deployments/:namespace/:name/restart", sent, options);
     // Without a replica in the query, the route responds with a WriteAnswer.
-    const answer: WriteAnswer = JSON.parse(text);
+    const answer: WriteResponse = JSON.parse(text);
     return answer;
   }
 

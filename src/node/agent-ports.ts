@@ -1,5 +1,5 @@
 /** The ports through which an agent reaches everything outside itself. */
-import type { InviteWanted } from "../api/fleet.ts";
+import type { InviteRequest } from "../api/fleet.ts";
 import type { ExecSession } from "../model/container/exec.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -46,7 +46,7 @@ export interface AgentPorts {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly invites: {
-    create(wanted: InviteWanted): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
+    create(wanted: InviteRequest): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
     readonly book: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
   };
   /**

@@ -19,7 +19,7 @@ import {
 import type { ReplicaLogLine } from "../api/containers.ts";
 import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../api/fleet.ts";
 import type { ImageEvent } from "../api/images.ts";
-import type { WriteAnswer } from "../api/writes.ts";
+import type { WriteResponse } from "../api/writes.ts";
 import type { ImageDetails, PruneReport, StoredImage } from "../model/images/image.ts";
 import { runsViewOf } from "../wire/job.ts";
 import { apiScopes } from "../model/rights/program.ts";
@@ -103,7 +103,7 @@ const problem: Checked<Problem> = strictObject({
 
 const empty = strictObject({});
 
-const write: Checked<WriteAnswer> = strictObject({
+const write: Checked<WriteResponse> = strictObject({
   deployment: string(),
   templateHash: string(),
   desired: count,
@@ -288,7 +288,7 @@ export const responses = {
       ),
     }),
   ),
-  inviteTakenBack: of<Awaited<ReturnType<FleetApi["invites"]["takeBack"]>>>(
+  inviteTakenBack: of<Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>(
     strictObject({
       id: string(),
       unreachable: described(
@@ -305,7 +305,7 @@ export const responses = {
   ),
   write,
   /** Restarting all replicas is a write to the deployment. Restarting one replica has an empty response. */
-  restart: of<WriteAnswer | Readonly<Record<never, never>>>(union([write, empty])),
+  restart: of<WriteResponse | Readonly<Record<never, never>>>(union([write, empty])),
   spec: specSchema,
   deployment,
   deployments: of<readonly JudgedDeployment[]>(array(deployment)),

@@ -1,7 +1,7 @@
 /** Tests of process, agent, machine and link failures in a fleet of three under load. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import type { WriteAnswer } from "../../src/api/writes.ts";
+import type { WriteResponse } from "../../src/api/writes.ts";
 import { createRng } from "../../src/core/rng.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
 import { rounds, runSeed } from "../rounds.ts";
@@ -169,7 +169,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
   const ledger = { namespace: "default", name: "ledger" };
 
   /** Retries a write, because the fleet may reject it with a clear error during an election. */
-  const retryWrite = (write: () => Promise<WriteAnswer>): Promise<WriteAnswer> =>
+  const retryWrite = (write: () => Promise<WriteResponse>): Promise<WriteResponse> =>
     waitFor("a write is acknowledged", () => write().catch(retried));
 
   /** Starts an agent once the killed agent's processes have exited. */

@@ -2,7 +2,7 @@
  * Writes declarations together with the dependency versions that they wait for. The deployment leaders
  * enforce the order, so `apply` can safely be interrupted at any point.
  */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -17,7 +17,7 @@ export class OrderedWrites {
   readonly #sequence: Sequence;
   readonly #declare: Declare;
   readonly #differs: (spec: DeploymentSpec) => Promise<boolean>;
-  readonly #answers = new Map<DeploymentName, WriteAnswer | "refused">();
+  readonly #answers = new Map<DeploymentName, WriteResponse | "refused">();
   /** Deployments that were declared before one of their prerequisites. */
   readonly #early = new Set<DeploymentName>();
 

@@ -1,5 +1,5 @@
 /** The result of a write to a deployment, and how to wait for it to take effect. */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import type { JobSpec } from "../../model/jobs/job.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
@@ -10,7 +10,7 @@ import type { Prerequisites } from "../../model/order.ts";
 export interface DeploymentWrite {
   readonly kind: "deployment";
   readonly key: Key;
-  readonly answer: WriteAnswer;
+  readonly answer: WriteResponse;
   /** Set if the deployment is a job. */
   readonly job?: JobSpec | undefined;
   /** Notes in addition to those in the response. */

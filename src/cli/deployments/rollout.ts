@@ -1,6 +1,6 @@
 /** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
 import type { RolloutChange } from "../../api/deployments.ts";
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import { copyWords, kindOf } from "../../model/config.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/promise.ts";
@@ -52,7 +52,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
     const answer = await client.steer(key, change);
     await noteGitops([{ key, answer }]);
-    const write = (answered: WriteAnswer): Promise<void> =>
+    const write = (answered: WriteResponse): Promise<void> =>
       showWrites(context, client, [{ kind: "deployment", key, answer: answered }], flags);
     if (change.kind !== "undo" || !answer.changed) return write(answer);
     const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
@@ -131,7 +131,7 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
  */
 function hasNewerValues(
   { status, templateHash, spec, rollout }: DeploymentView,
-  undone: WriteAnswer,
+  undone: WriteResponse,
 ): boolean {
   const restored = rollout?.former.find((one) => one.templateHash === undone.templateHash);
   const isSameTemplate = status === "active" && hashAlone(templateHash) === hashAlone(undone.templateHash);

@@ -1,5 +1,5 @@
 /** Decides from successive polls of a deployment whether a write has taken effect. */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import { hasOwnNumber } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { imageWords } from "../../model/template.ts";
@@ -22,11 +22,11 @@ function mayBeStale({ kind }: DeploymentProblem): boolean {
 }
 
 export class WriteProgress {
-  readonly #write: WriteAnswer;
+  readonly #write: WriteResponse;
   readonly #settling: Settling;
   #stuckSinceMs: number | undefined;
 
-  constructor(write: WriteAnswer, nowMs: number) {
+  constructor(write: WriteResponse, nowMs: number) {
     this.#write = write;
     this.#settling = new Settling(nowMs);
   }
@@ -120,7 +120,7 @@ export function waitFailure(view: DeploymentView, problem: DeploymentProblem): C
  * Finds a failure of the written version that a later version has already superseded. For example, a secret
  * that was rolled back together with an image is immediately retried alone.
  */
-function pastFailure(view: DeploymentView, { templateHash }: WriteAnswer): DeploymentProblem | undefined {
+function pastFailure(view: DeploymentView, { templateHash }: WriteResponse): DeploymentProblem | undefined {
   const { rollout } = view;
   const failed = rollout?.former.find((one) => one.templateHash === templateHash && one.outcome === "failed");
   if (rollout === undefined || failed === undefined || view.templateHash === templateHash) return undefined;
@@ -135,7 +135,7 @@ function heldBy({ replicas }: DeploymentView): readonly ReplicaView[] {
   return replicas.filter(({ phase }) => phase !== "broken" && phase !== "stopped");
 }
 
-function hasSeen(view: DeploymentView, write: WriteAnswer): boolean {
+function hasSeen(view: DeploymentView, write: WriteResponse): boolean {
   // A directory record has the epoch, but neither the replica count nor the template.
   if (view.freshness.source === "charter") return false;
   if (view.epoch !== write.epoch) return view.epoch > write.epoch;
@@ -143,7 +143,7 @@ function hasSeen(view: DeploymentView, write: WriteAnswer): boolean {
 }
 
 /** Throws if another write has superseded the awaited one. An identical later write does not count. */
-function refuseOthers(view: DeploymentView, write: WriteAnswer): void {
+function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const { desired, name, namespace, spec, status } = view;
   const isSameTemplate = view.templateHash === write.templateHash;
   // The replica count of these deployments changes with runs, nodes or load.

@@ -1,6 +1,6 @@
 /** Polls until a write has taken effect, for `--wait`. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -75,7 +75,7 @@ function transientMessage(error: unknown): string | undefined {
 export function waitUntilReady(
   client: MusterClient,
   key: DeploymentKey,
-  write: WriteAnswer,
+  write: WriteResponse,
   options: WaitOptions,
 ): Promise<DeploymentView> {
   return readinessWaiter(client, key, write)(options);
@@ -85,7 +85,7 @@ export function waitUntilReady(
 export function readinessWaiter(
   client: MusterClient,
   key: DeploymentKey,
-  write: WriteAnswer,
+  write: WriteResponse,
 ): (options: WaitOptions) => Promise<DeploymentView> {
   const fulfilment = new WriteProgress(write, performance.now());
   return (options) =>
@@ -122,7 +122,7 @@ export function waitUntilRestarted(
 export async function waitUntilGone(
   client: MusterClient,
   key: DeploymentKey,
-  write: WriteAnswer,
+  write: WriteResponse,
   options: WaitOptions,
 ): Promise<void> {
   const check = async () => {

@@ -1,5 +1,5 @@
 /** A single attempt to send a change to a node that may be the deployment's leader. */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -27,7 +27,7 @@ export async function requestChange(
   node: NodeId,
   request: ChangeRequest,
   timeoutMs: number,
-): Promise<StewardResponse<Outcome<WriteAnswer, Problem>>> {
+): Promise<StewardResponse<Outcome<WriteResponse, Problem>>> {
   try {
     const answer = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
     switch (answer.kind) {

@@ -2,7 +2,13 @@
  * API requests for configs and secrets. A new version is written to the store first, and then delivered to
  * the deployments that use it.
  */
-import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../api/configs.ts";
+import type {
+  ConfigResult,
+  KindedKey,
+  ConfigWriteOptions,
+  ConfigsApi,
+  ConfigKey,
+} from "../../api/configs.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -62,7 +68,7 @@ export class ConfigRequests implements ConfigsApi {
     this.#ports = ports;
   }
 
-  async list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]> {
+  async list(kind: ConfigKind, namespace: string): ConfigResult<readonly ConfigView[]> {
     const { repository: store, deployments } = this.#ports;
     const [newest, views] = await Promise.all([
       store.newest(namespace, undefined, true),
@@ -83,7 +89,7 @@ export class ConfigRequests implements ConfigsApi {
     );
   }
 
-  async history(key: KindedKey): Asked<readonly ConfigVersion[]> {
+  async history(key: KindedKey): ConfigResult<readonly ConfigVersion[]> {
     const versions = await this.#versions(key, true);
     return versions.ok ? ok(versions.value.map(versionView)) : versions;
   }
@@ -102,7 +108,7 @@ export class ConfigRequests implements ConfigsApi {
     key: KindedKey,
     { again, ...given }: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
-  ): Asked<ConfigAnswer> {
+  ): ConfigResult<ConfigAnswer> {
     const fault = contentError(given);
     if (fault !== undefined)
       return refused({ code: "invalid-request", message: `the ${formatKey(key)} ${fault}` });
@@ -111,7 +117,11 @@ export class ConfigRequests implements ConfigsApi {
     return this.#write(key, { ...contentOfBytes(bytes), ...sealed }, again, options);
   }
 
-  async undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer> {
+  async undo(
+    key: KindedKey,
+    to: number | undefined,
+    options: ConfigWriteOptions,
+  ): ConfigResult<ConfigAnswer> {
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
     const views = to === undefined ? await this.#ports.deployments.listAwaitingLeaders(key.namespace) : [];
@@ -126,7 +136,7 @@ export class ConfigRequests implements ConfigsApi {
     return this.#write(key, { ...contentIn(found), restores: found.version }, false, options);
   }
 
-  async remove(key: KindedKey, { isConfined }: Confinement = {}): Asked<undefined> {
+  async remove(key: KindedKey, { isConfined }: Confinement = {}): ConfigResult<undefined> {
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
     const views = await this.#ports.deployments.listAwaitingLeaders(key.namespace);
@@ -147,7 +157,7 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   /** Returns the stored versions, newest first. Fails if there are none. */
-  async #versions(key: KindedKey, stale: boolean): Asked<readonly StoredConfigVersion[]> {
+  async #versions(key: KindedKey, stale: boolean): ConfigResult<readonly StoredConfigVersion[]> {
     const versions = await this.#ports.repository.versions(key, configVersionsMax, stale);
     if (!versions.ok) return versions;
     const [newest] = versions.value;
@@ -166,7 +176,7 @@ export class ConfigRequests implements ConfigsApi {
     given: Content,
     again: boolean,
     options: ConfigWriteOptions,
-  ): Asked<ConfigAnswer> {
+  ): ConfigResult<ConfigAnswer> {
     const { repository: store, clock, deployments, delivery, fleet } = this.#ports;
     const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {

@@ -89,7 +89,7 @@ export class Access implements AccessApi {
     return this.#grants;
   }
 
-  takenBack(): readonly string[] {
+  revokedNames(): readonly string[] {
     return this.#record.entries.filter((entry) => grantOf(entry) === undefined).map(({ name }) => name);
   }
 

@@ -2,7 +2,7 @@
  * Recovery after quorum loss. Collects a cohort's surviving state, merges it, and bootstraps a new cohort
  * from the result.
  */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
@@ -75,7 +75,7 @@ export function readNewest({
 export async function recoverCohort(
   ports: RecoverCohortPorts,
   left: SurvivingState,
-): Promise<Outcome<WriteAnswer, Problem>> {
+): Promise<Outcome<WriteResponse, Problem>> {
   const { charter, newest, remains } = left;
   const known =
     newest === undefined

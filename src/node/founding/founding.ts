@@ -3,7 +3,7 @@
  * the state machine's requests to the voters and responds to the user. The spec is part of the first
  * snapshot, so it is durable on a majority without any log entry.
  */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import { fleetOf, supportsProtocol } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/founding.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
@@ -72,7 +72,7 @@ const bootstrapTimeoutMs = 1_500;
 export async function bootstrapCohort(
   ports: BootstrapPorts,
   request: BootstrapRequest,
-): Promise<Outcome<WriteAnswer, Problem>> {
+): Promise<Outcome<WriteResponse, Problem>> {
   return new BootstrapNode(ports, request).result();
 }
 
@@ -80,7 +80,7 @@ class BootstrapNode {
   readonly #ports: BootstrapPorts;
   readonly #request: BootstrapRequest;
   readonly #lane: BootstrapDriver;
-  readonly #result = Promise.withResolvers<Outcome<WriteAnswer, Problem>>();
+  readonly #result = Promise.withResolvers<Outcome<WriteResponse, Problem>>();
   #volunteers: OfferResults | undefined;
   #first: InitialPlacement | undefined;
   #initialState: InitialState | undefined;
@@ -98,7 +98,7 @@ class BootstrapNode {
     });
   }
 
-  async result(): Promise<Outcome<WriteAnswer, Problem>> {
+  async result(): Promise<Outcome<WriteResponse, Problem>> {
     const { deployment, epoch, spec, left } = this.#request;
     const random = Buffer.from(this.#ports.entropy.bytes(4)).toString("hex");
     const { namespace, name } = spec;
@@ -247,7 +247,7 @@ class BootstrapNode {
     });
   }
 
-  #accepted({ voters }: Charter): WriteAnswer {
+  #accepted({ voters }: Charter): WriteResponse {
     const { deployment, spec, templateHash, epoch } = this.#request;
     const { placeable, isWaiting } = defined(this.#first, "the initial placement");
     const notes = [...toleranceNotes(voters, fleetOf(this.#ports.fleet()), spec)];

@@ -3,7 +3,7 @@
  *
  * The driver runs outside the node's turns, because it persists nothing.
  */
-import type { WriteAnswer } from "../../api/writes.ts";
+import type { WriteResponse } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { RecoveryMachine } from "../../core/founding/recovery/machine.ts";
@@ -30,7 +30,7 @@ import { logRecovery, refusalProblem } from "./recovery-words.ts";
 
 export type RecoveryPorts = RecoveryQueryPorts & HoldingsPorts & LateBootstrapPorts;
 
-type Recovered = Outcome<WriteAnswer, Problem>;
+type Recovered = Outcome<WriteResponse, Problem>;
 
 export class Recovery {
   readonly #ports: RecoveryPorts;

@@ -1,5 +1,5 @@
 /** The API for volume moves. The node that receives a request forwards it to the node that has the data. */
-import type { Asker, MovesApi } from "../../api/volumes.ts";
+import type { MoveRequester, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/advice-words.ts";
 import { joined } from "../../format/counting.ts";
@@ -57,7 +57,7 @@ export class MoveRequests implements MovesApi {
     }));
   }
 
-  async begin({ from, ...request }: MoveRequest, asker: Asker): Promise<Outcome<MoveView, Problem>> {
+  async begin({ from, ...request }: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>> {
     const source = await outcomeOf(this.#sourceOf(request));
     if (!source.ok) return source;
     if (from !== undefined && from !== source.value) {
@@ -71,7 +71,7 @@ export class MoveRequests implements MovesApi {
 
   async cancel(
     { from, id }: Parameters<MovesApi["cancel"]>[0],
-    { by }: Asker,
+    { by }: MoveRequester,
   ): Promise<Outcome<MoveView, Problem>> {
     if (this.#ports.view.member(from) === undefined) return refused(noMove(id));
     return this.#callSource(from, (node) =>
@@ -136,7 +136,7 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  async #begin({ by, ...request }: MoveRequest & Asker): Promise<MoveView> {
+  async #begin({ by, ...request }: MoveRequest & MoveRequester): Promise<MoveView> {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
     const wanted = request.to === undefined ? undefined : this.#findTarget(request.to);
     const plan = await planMove(this.#ports, request, peers.self);

@@ -10,7 +10,7 @@ import type {
   RolloutChange,
   VersionOptions,
 } from "../../api/deployments.ts";
-import type { WriteAnswer, WriteOptions } from "../../api/writes.ts";
+import type { WriteResponse, WriteOptions } from "../../api/writes.ts";
 import type { RunsView, RunChange } from "../../model/jobs/job.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { spreadOver } from "../../core/cohort/places/everywhere.ts";
@@ -111,7 +111,7 @@ export class DeploymentRequests implements DeploymentsApi {
     this.#admission = new Admission({ ...ports, viewOf }, this.gate);
   }
 
-  async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
+  async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
     const unfit = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
     if (unfit !== undefined) return refused(unfit);
@@ -122,7 +122,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#admission.pass(spec, change, options, () => this.#declare(whole.value, options));
   }
 
-  async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
+  async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
     for (let attempt = 0; ; attempt++) {
@@ -175,7 +175,7 @@ export class DeploymentRequests implements DeploymentsApi {
     charter: Charter,
     declared: DeploymentSpec,
     options: DeclareOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const { createOnly, basis } = options;
     if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(charter, declared, options);
     const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
@@ -211,7 +211,7 @@ export class DeploymentRequests implements DeploymentsApi {
     charter: Charter,
     declared: DeploymentSpec,
     options: DeclareOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const { basis, requestId } = options;
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#reads.awaitLeader(charter);
@@ -282,7 +282,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return resolveTags(this.#ports, references);
   }
 
-  async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteAnswer, Problem>> {
+  async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const charter = living.value;
@@ -297,7 +297,7 @@ export class DeploymentRequests implements DeploymentsApi {
    * Recreates a deployment from a backup in the epoch after its saved one, so that it wins over survivors of
    * that epoch. Returns undefined if the fleet already has a later epoch.
    */
-  async restore(saved: SavedDeployment): Promise<Outcome<WriteAnswer, Problem> | undefined> {
+  async restore(saved: SavedDeployment): Promise<Outcome<WriteResponse, Problem> | undefined> {
     const { spec, epoch } = saved;
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     return this.#bootstraps.run(deployment, async () => {
@@ -311,7 +311,7 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     mayRunTwice: boolean,
     { isConfined }: Confinement = {},
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const charter = living.value;
@@ -327,7 +327,7 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     replicas: number,
     options: WriteOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const change = { kind: "scale", replicas } as const;
@@ -338,7 +338,7 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     change: RolloutChange,
     options: WriteOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const write = () => this.#change(living.value, options, change);
@@ -354,13 +354,13 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     change: RunChange,
     options: WriteOptions,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const write = () => this.change(key, options, change);
     return change.kind === "begin-run" ? this.#admission.pass(key, { kind: "run" }, options, write) : write();
   }
 
   /** Deletes a deployment. If a deletion is already in progress, the cohort reports that nothing changed. */
-  async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>> {
+  async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
     const isThere =
@@ -458,7 +458,7 @@ export class DeploymentRequests implements DeploymentsApi {
     charter: Charter,
     options: WriteOptions,
     asked: UserChange,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const { requestId, isGivenUp, isConfined } = options;
     const change = isConfined === true ? { ...asked, isConfined } : asked;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);

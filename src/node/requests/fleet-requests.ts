@@ -1,5 +1,5 @@
 /** API requests about this node and its fleet. */
-import type { FleetApi, ForgetOptions, InviteWanted } from "../../api/fleet.ts";
+import type { FleetApi, ForgetOptions, InviteRequest } from "../../api/fleet.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { TargetGroup } from "../../model/usage/scrape-target.ts";
@@ -173,7 +173,7 @@ export class FleetRequests implements FleetApi {
   }
 
   async invite(
-    wanted: InviteWanted,
+    wanted: InviteRequest,
   ): Promise<{ token: string; expiresAtMs: number; join: readonly string[] }> {
     const self = this.#ports.membership.members().find(({ id }) => id === this.#options.id);
     return {

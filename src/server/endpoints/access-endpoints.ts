@@ -17,7 +17,7 @@ export const accessEndpoints = [
     summary: "List users who have access, and those whose access was revoked",
     takes: noInput,
     answer: json("access"),
-    handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.takenBack() }),
+    handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.revokedNames() }),
   }),
   endpoint({
     method: "POST",

@@ -141,7 +141,7 @@ export const fleetEndpoints = [
     summary: "Revoke an invite",
     takes: query(inviteQuery),
     answer: json("inviteTakenBack"),
-    handle: ({ api, given }) => api.fleet.invites.takeBack(given.invite),
+    handle: ({ api, given }) => api.fleet.invites.revoke(given.invite),
   }),
   endpoint({
     method: "GET",

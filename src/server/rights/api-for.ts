@@ -36,7 +36,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
   return {
     access: {
       list: refuse,
-      takenBack: refuse,
+      revokedNames: refuse,
       add: refuse,
       remove: refuse,
       current: refuse,
@@ -233,7 +233,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
       return { ...rest, promises: inCallerNamespaces(caller, promises) };
     },
     invite: refuse,
-    invites: { list: refuse, takeBack: refuse },
+    invites: { list: refuse, revoke: refuse },
     availabilities: { set: refuse },
     marks: { change: refuse },
     forget: refuse,

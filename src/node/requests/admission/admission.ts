@@ -4,7 +4,7 @@
  * concurrently, `port-table.ts` gives the port to the older one.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
-import type { WriteAnswer } from "../../../api/writes.ts";
+import type { WriteResponse } from "../../../api/writes.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../../model/network/port-claims.ts";
 import { areOne, placeWords } from "../../../model/network/port-place.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
@@ -51,8 +51,8 @@ export class Admission {
     key: DeploymentKey,
     change: AdmittedChange,
     confinement: Confinement,
-    write: () => Promise<Outcome<WriteAnswer, Problem>>,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+    write: () => Promise<Outcome<WriteResponse, Problem>>,
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const problem = await this.#problemOf(key, change, confinement);
     if (problem !== undefined) return refused(problem);
     return change.kind === "run" ? write() : this.#quotaGate.pass(key, change, write);
@@ -62,8 +62,8 @@ export class Admission {
   passRestart(
     spec: DeploymentSpec,
     confinement: Confinement,
-    write: () => Promise<Outcome<WriteAnswer, Problem>>,
-  ): Promise<Outcome<WriteAnswer, Problem>> {
+    write: () => Promise<Outcome<WriteResponse, Problem>>,
+  ): Promise<Outcome<WriteResponse, Problem>> {
     const beginsRun = spec.job !== undefined && spec.job.schedule === undefined && spec.replicas > 0;
     return beginsRun ? this.pass(spec, { kind: "run" }, confinement, write) : write();
   }

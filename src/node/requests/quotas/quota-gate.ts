@@ -3,7 +3,7 @@
  * namespace. No Raft log spans a namespace, so concurrent requests to different nodes do not see each other.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
-import type { WriteAnswer } from "../../../api/writes.ts";
+import type { WriteResponse } from "../../../api/writes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../format/quota-words.ts";
@@ -37,7 +37,7 @@ export type GatedChange =
   | { readonly kind: "scale"; readonly replicas: number }
   | { readonly kind: "undo"; readonly to?: number };
 
-type Written = Outcome<WriteAnswer, Problem>;
+type Written = Outcome<WriteResponse, Problem>;
 
 export class QuotaGate {
   readonly #ports: QuotaGatePorts;
