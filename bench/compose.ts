@@ -21,7 +21,7 @@ import { parseAllDocuments } from "yaml";
 import { readCompose, type Composed } from "../src/manifest/compose/compose.ts";
 import { isComposeText } from "../src/manifest/compose/files/detect.ts";
 import { surroundingsOf } from "../src/manifest/compose/files/disk.ts";
-import type { Surroundings } from "../src/manifest/compose/files/surroundings.ts";
+import type { ComposeHost } from "../src/manifest/compose/files/surroundings.ts";
 import type { Fault } from "../src/manifest/source.ts";
 import { ok, type Outcome } from "../src/model/outcome.ts";
 
@@ -135,7 +135,7 @@ function readWithRequiredInputs(
   for (;;) {
     const disk = surroundingsOf(variables);
     const missing = new Set<string>();
-    const surroundings: Surroundings = {
+    const surroundings: ComposeHost = {
       ...disk,
       folder: dirname(name),
       read(path) {

@@ -9,7 +9,7 @@ import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { isBelow, outsideWords, surroundingsOf } from "../manifest/compose/files/disk.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
-import type { Surroundings } from "../manifest/compose/files/surroundings.ts";
+import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, unusable } from "./failures.ts";
@@ -71,7 +71,7 @@ export function usualComposeFiles(options: ReadOptions): readonly string[] {
 }
 
 /** Returns the disk as Compose files see it. Each file that they read is added to `read`. */
-export function observedSurroundings(options: ReadOptions, read: string[] = []): Surroundings {
+export function observedSurroundings(options: ReadOptions, read: string[] = []): ComposeHost {
   const { env = {}, folder, within, onAccess } = options;
   const disk = surroundingsOf(env, folder, within);
   const accessed = (path: string): string => {

@@ -10,7 +10,7 @@ import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
 import { sharedVolumesOf } from "../model/template.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
-import type { Surroundings } from "../manifest/compose/files/surroundings.ts";
+import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { unusable } from "./failures.ts";
@@ -76,7 +76,7 @@ function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly 
 }
 
 /** Throws for a broken symlink. Compose would treat it as a missing file and apply the project without it. */
-function refuseBrokenLinks(path: string, folder: string, surroundings: Surroundings): void {
+function refuseBrokenLinks(path: string, folder: string, surroundings: ComposeHost): void {
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
     if (surroundings.look(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)

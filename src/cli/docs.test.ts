@@ -24,7 +24,7 @@ import { backupBytesMax } from "../backup/backup-file.ts";
 import { settingNames, variableOf } from "./machine/up-config.ts";
 import { commands } from "./program.ts";
 import { filledLengthMax } from "../manifest/compose/files/variables.ts";
-import { carriedBytesMax } from "../manifest/compose/volumes/carried-texts.ts";
+import { embeddedBytesMax } from "../manifest/compose/volumes/carried-texts.ts";
 import { contentLengthMax, pathLengthMax, pidsMax } from "../manifest/container-values.ts";
 import * as fields from "../manifest/fields.ts";
 import { logBytesMin, memoryBytesMin } from "../manifest/quantity.ts";
@@ -112,7 +112,7 @@ test("the limits reference matches the constants in the code", () => {
     "User or group ID": userIdMax,
     "Size of a YAML or JSON file": sourceLengthMax,
     "Length of a Compose value after interpolation": filledLengthMax,
-    "Total size of the files embedded in a service": carriedBytesMax,
+    "Total size of the files embedded in a service": embeddedBytesMax,
     "Processes and threads, unless `pids` is set": pidsDefault,
     "Events per deployment": historyMax,
     "Versions in `rollout history`": versionsMax,

@@ -4,7 +4,7 @@ import type { CliContext } from "../cli/terminal/console.ts";
 import { usageFailure } from "../cli/terminal/failure.ts";
 import { CommandFailure } from "../client/failures.ts";
 import { flag, parseCount } from "../cli/terminal/flags.ts";
-import { parseSpan } from "../manifest/quantity.ts";
+import { parseDuration } from "../manifest/quantity.ts";
 import type { Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
 import { deploymentTarget } from "../cli/terminal/target.ts";
@@ -41,7 +41,7 @@ export function registerChaos(program: Program, context: CliContext): void {
     .option(
       "--timeout <duration>",
       "how long to wait for the deployment to recover",
-      flag(parseSpan),
+      flag(parseDuration),
       timeoutMsDefault,
     )
     .option("--lab <name>", "lab name (default: $MUSTER_LAB, or lab)", flag(parseLabName))

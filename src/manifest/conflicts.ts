@@ -56,7 +56,10 @@ export function conflictsOf(
       const path = at(list, index);
       const first = names.get(container.name);
       if (first !== undefined)
-        conflicts.push({ path: [...path, "name"], message: `is also the name of ${words(first)}` });
+        conflicts.push({
+          path: [...path, "name"],
+          message: `is also the name of ${formatConflictPath(first)}`,
+        });
       names.set(container.name, first ?? path);
       const own = [
         ...containerConflicts(container, template.stopTimeoutMs),
@@ -121,11 +124,11 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
   ];
 }
 
-function treeConflict({ key, words }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
+function treeConflict({ key, words: formatConflictPath }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
     // The disk limit has no row of its own.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
-    message: `the process runtime does not support ${words}: it runs programs in the host's file system`,
+    message: `the process runtime does not support ${formatConflictPath}: it runs programs in the host's file system`,
   };
 }
 
@@ -174,11 +177,11 @@ function portConflicts(
     else if (holder.container !== container) {
       conflicts.push({
         path,
-        message: `${own} is already used by ${words(holder.path)}: the containers of a replica share one network`,
+        message: `${own} is already used by ${formatConflictPath(holder.path)}: the containers of a replica share one network`,
       });
       continue;
     } else if (seen.has(`${own} ${port.published ?? ""} ${port.address ?? ""}`)) {
-      conflicts.push({ path, message: `is a duplicate of ${words(holder.path)}` });
+      conflicts.push({ path, message: `is a duplicate of ${formatConflictPath(holder.path)}` });
       continue;
     }
     seen.add(`${own} ${port.published ?? ""} ${port.address ?? ""}`);
@@ -187,7 +190,7 @@ function portConflicts(
     const place = placeOf(port);
     const first = published.find((other) => areOne(other.place, place));
     if (first === undefined) published.push({ place, path });
-    else conflicts.push({ path, message: `publishes the same port as ${words(first.path)}` });
+    else conflicts.push({ path, message: `publishes the same port as ${formatConflictPath(first.path)}` });
   }
   return conflicts;
 }
@@ -391,7 +394,7 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
   });
 }
 
-function words(path: Path): string {
+function formatConflictPath(path: Path): string {
   return (
     path.map((key, at) => (typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`)).join("") ||
     "the container"

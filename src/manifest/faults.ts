@@ -22,19 +22,19 @@ export function checkDocument<Schema extends v.GenericSchema>(
 }
 
 /**
- * Maximum number of passes in `checkWhole`. Errors surface in stages: field names, nested fields, then
+ * Maximum number of passes in `checkInPasses`. Errors surface in stages: field names, nested fields, then
  * conflicts.
  */
 const roundsMax = 4;
 
 /**
- * Like `checkDocument`, but also reports errors that appear only after invalid fields are removed. `mend`
+ * Like `checkDocument`, but also reports errors that appear only after invalid fields are removed. `removeInvalid`
  * returns the value without the given paths, or undefined if nothing is left to check.
  */
-export function checkWhole<Schema extends v.GenericSchema>(
+export function checkInPasses<Schema extends v.GenericSchema>(
   schema: Schema,
   document: SourceDocument,
-  mend: (value: unknown, paths: readonly (readonly PathKey[])[]) => unknown,
+  removeInvalid: (value: unknown, paths: readonly (readonly PathKey[])[]) => unknown,
 ): Outcome<v.InferOutput<Schema>, readonly Fault[]> {
   const first = v.safeParse(schema, document.value);
   if (first.success) return ok(first.output);
@@ -46,7 +46,7 @@ export function checkWhole<Schema extends v.GenericSchema>(
       const fault = faultOf(issue, document);
       faults.set(JSON.stringify([fault.line, fault.column, fault.path, fault.message]), fault);
     }
-    value = mend(value, issues.map(pathOf));
+    value = removeInvalid(value, issues.map(pathOf));
     if (value === undefined) break;
     const again = v.safeParse(schema, value);
     if (again.success) break;

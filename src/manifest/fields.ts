@@ -41,7 +41,7 @@ export const textLengthMax = 32_768;
 export const specBytesMax = 256 * 1024;
 
 /** Returns an error if the string cannot be passed to a process or a peer, otherwise undefined. */
-export function whyNoText(text: string): string | undefined {
+export function invalidTextReason(text: string): string | undefined {
   if (text.includes("\0")) return "contains a NUL character";
   // UTF-8 cannot encode a lone surrogate, so the receiver would get a different string.
   return text.isWellFormed() ? undefined : "contains invalid Unicode (a lone surrogate)";

@@ -18,7 +18,7 @@ export type Fields = { readonly [key: string]: Written | undefined };
 /** Returns the fields in reference order. `parseManifests` returns the same spec for them. */
 export function shortManifest(spec: DeploymentSpec): Fields {
   const long = withoutAbsent(withShortMounts(writtenSpec(spec), spec));
-  const short = withoutDefaults(long, "", defaultsOf(least));
+  const short = withoutDefaults(long, "", defaultsOf(minimalManifests));
   const {
     name,
     namespace,
@@ -70,7 +70,7 @@ const full = {
 };
 
 /** Minimal manifests used to discover the defaults, with and without each map that has optional fields. */
-const least: readonly Fields[] = [
+const minimalManifests: readonly Fields[] = [
   { name: "a", containers: [bare] },
   { name: "a", containers: [bare], initContainers: [{ ...bare, name: "b" }] },
   {
@@ -133,14 +133,14 @@ function withoutDefaults(fields: Fields, around: string, defaults: Defaults): Fi
 }
 
 /** Fields that other tools expect to be numbers or booleans. */
-const countedFields: ReadonlySet<string> = new Set(
+const unquotedFields: ReadonlySet<string> = new Set(
   everyField(manualOfSpec())
     .filter(({ type }) => /^(whole number|true or false|port|amount of)/i.test(type))
     .map(({ name }) => name),
 );
 
 export function manifestText(manifest: Fields): string {
-  return yamlText(manifest, (key, around) => !namedMaps.has(around) && countedFields.has(key));
+  return yamlText(manifest, (key, around) => !namedMaps.has(around) && unquotedFields.has(key));
 }
 
 function withShortMounts(fields: Fields, { template }: DeploymentSpec): Fields {

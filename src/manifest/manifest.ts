@@ -3,8 +3,8 @@ import { refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problem.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
-import { checkWhole } from "./faults.ts";
-import { mended } from "./mended.ts";
+import { checkInPasses } from "./faults.ts";
+import { withoutInvalidFields } from "./mended.ts";
 import { specBytesMax } from "./fields.ts";
 import type { Fault, SourceDocument } from "./source.ts";
 
@@ -16,7 +16,7 @@ export function specOf(
   document: SourceDocument,
   namespace: string,
 ): Outcome<DeploymentSpec, readonly Fault[]> {
-  const spec = checkWhole(deploymentSchema(namespace), document, mended);
+  const spec = checkInPasses(deploymentSchema(namespace), document, withoutInvalidFields);
   if (spec.ok && Buffer.byteLength(JSON.stringify(spec.value)) > specBytesMax)
     return refused([
       { ...document.place([], "value"), message: `the spec is larger than ${specBytesMax / 1024} KiB` },

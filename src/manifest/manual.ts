@@ -96,7 +96,7 @@ export function everyField(fields: readonly FieldManual[]): readonly FieldManual
   return fields.flatMap((field) => [field, ...everyField(field.fields)]);
 }
 
-const wordsSchema = v.object({
+const docsSchema = v.object({
   type: v.string(),
   meaning: v.string(),
   example: v.string(),
@@ -105,7 +105,7 @@ const wordsSchema = v.object({
 
 function manualsOf(entries: object, parent: string): readonly FieldManual[] {
   return Object.entries(entries).flatMap(([name, schema]: [string, unknown]): readonly FieldManual[] => {
-    const words = wordsOf(schema);
+    const words = docsOf(schema);
     if (words === undefined) return [];
     const path = parent === "" ? name : `${parent}.${name}`;
     const inside = insideOf(schema);
@@ -132,14 +132,14 @@ function stepsOf(schema: unknown): readonly unknown[] {
   return "pipe" in schema && Array.isArray(schema.pipe) ? schema.pipe : [schema];
 }
 
-function wordsOf(schema: unknown): v.InferOutput<typeof wordsSchema> | undefined {
+function docsOf(schema: unknown): v.InferOutput<typeof docsSchema> | undefined {
   for (const step of stepsOf(schema)) {
     if (typeof step !== "object" || step === null) continue;
     if ("metadata" in step && typeof step.metadata === "object" && step.metadata !== null) {
-      const parsed = v.safeParse(wordsSchema, "words" in step.metadata ? step.metadata.words : undefined);
+      const parsed = v.safeParse(docsSchema, "words" in step.metadata ? step.metadata.words : undefined);
       if (parsed.success) return parsed.output;
     }
-    const wrapped = "wrapped" in step ? wordsOf(step.wrapped) : undefined;
+    const wrapped = "wrapped" in step ? docsOf(step.wrapped) : undefined;
     if (wrapped !== undefined) return wrapped;
   }
   return undefined;

@@ -2,7 +2,7 @@
 import type { PathKey } from "./field-path.ts";
 
 /** Placeholder for an invalid required field, chosen not to collide with real names. */
-const standIn = "stand-in";
+const placeholder = "stand-in";
 
 /**
  * Placeholders for invalid list items, so that the other items keep their indexes and are still checked
@@ -11,7 +11,7 @@ const standIn = "stand-in";
 const itemStandIns: Readonly<Record<string, (index: number, container: number) => string>> = {
   // The port must be unique across containers, because they share one network.
   ports: (index, container) => `${65_535 - 100 * container - index}/udp`,
-  mounts: (index) => `${standIn}-${index}:/${standIn}-${index}`,
+  mounts: (index) => `${placeholder}-${index}:/${placeholder}-${index}`,
 };
 
 /** Maps with independent entries, from which only the invalid entries are removed. */
@@ -21,34 +21,34 @@ const looseMaps: ReadonlySet<string> = new Set(["env", "labels", "probes", "reso
  * Returns a copy without the given paths. Returns undefined if the root or the container list itself is
  * invalid.
  */
-export function mended(value: unknown, paths: readonly (readonly PathKey[])[]): unknown {
+export function withoutInvalidFields(value: unknown, paths: readonly (readonly PathKey[])[]): unknown {
   const copy: unknown = structuredClone(value);
   if (!isMap(copy)) return undefined;
   for (const [first, ...rest] of paths) {
     const [second, third, fourth] = rest;
     if (typeof first !== "string") return undefined;
     if (first !== "containers" && first !== "initContainers") {
-      mend(copy, [first, second], { name: standIn, container: 0 });
+      removeField(copy, [first, second], { name: placeholder, container: 0 });
       continue;
     }
     const list: unknown = Reflect.get(copy, first);
     if (!Array.isArray(list) || typeof second !== "number") return undefined;
     const container: unknown = list[second];
-    const name = `${standIn}-${first.toLowerCase()}-${second}`;
+    const name = `${placeholder}-${first.toLowerCase()}-${second}`;
     if (isMap(container) && typeof third === "string")
-      mend(container, [third, fourth], { name, container: second });
-    else list[second] = { name, image: standIn };
+      removeField(container, [third, fourth], { name, container: second });
+    else list[second] = { name, image: placeholder };
   }
   return copy;
 }
 
-function mend(
+function removeField(
   map: object,
   [key, inner]: readonly [string, PathKey | undefined],
   { name, container }: { readonly name: string; readonly container: number },
 ): void {
   if (key === "name" || key === "image") {
-    Reflect.set(map, key, key === "name" ? name : standIn);
+    Reflect.set(map, key, key === "name" ? name : placeholder);
     return;
   }
   const value: unknown = Reflect.get(map, key);

@@ -99,9 +99,9 @@ export function orderFaults(
   const known = new Map(specs.map((spec) => [deploymentName(spec), spec]));
   const awaitedBy = (name: DeploymentName): readonly DeploymentName[] =>
     Object.keys(known.get(name)?.after ?? {});
-  const begun = beginningOnes([...known.keys()], awaitedBy);
+  const begun = acyclicNames([...known.keys()], awaitedBy);
   const faults: Fault[] = [];
-  const told = new Set<DeploymentName>();
+  const reported = new Set<DeploymentName>();
   for (const [name, { after = {} }] of known) {
     for (const [other, milestone] of Object.entries(after))
       if (milestone === "ended" && known.get(other)?.template.restart === "always")
@@ -109,9 +109,9 @@ export function orderFaults(
           ...placeOf(name, other),
           message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
         });
-    const circle = told.has(name) || begun.has(name) ? undefined : circleThrough(name, awaitedBy);
+    const circle = reported.has(name) || begun.has(name) ? undefined : circleThrough(name, awaitedBy);
     if (circle === undefined) continue;
-    for (const member of circle) told.add(member);
+    for (const member of circle) reported.add(member);
     faults.push({
       ...placeOf(name, circle[1] ?? name),
       message: `dependency cycle: ${circleWords(circle)}`,
@@ -124,7 +124,7 @@ export function orderFaults(
  * Returns the deployments that do not depend on a cycle. One topological pass avoids a separate cycle search
  * for each.
  */
-function beginningOnes(
+function acyclicNames(
   names: readonly DeploymentName[],
   awaitedBy: (name: DeploymentName) => readonly DeploymentName[],
 ): ReadonlySet<DeploymentName> {

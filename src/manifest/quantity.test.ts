@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { formatBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
-import { parseCpu, parseMemory, parseQuantity, parseSpan } from "./quantity.ts";
+import { parseCpu, parseMemory, parseQuantity, parseDuration } from "./quantity.ts";
 
 const Mi = 2 ** 20;
 
@@ -97,17 +97,17 @@ describe("resource amounts and durations", () => {
   });
 
   test("durations are parsed to milliseconds", () => {
-    expect(["10", "10s", "1.5s", "500ms", "2m", "1h", "30d"].map(parseSpan)).toEqual(
+    expect(["10", "10s", "1.5s", "500ms", "2m", "1h", "30d"].map(parseDuration)).toEqual(
       [10_000, 10_000, 1500, 500, 120_000, 3_600_000, 2_592_000_000].map((value) => ({
         ok: true as const,
         value,
       })),
     );
-    expect(["1m30s", "1h0.5m250ms"].map(parseSpan)).toEqual(
+    expect(["1m30s", "1h0.5m250ms"].map(parseDuration)).toEqual(
       [90_000, 3_630_250].map((value) => ({ ok: true as const, value })),
     );
     for (const text of ["", "s", "-1s", "1w", "1 s", "1e3", "30s1m", "1m1m", "1m30", "1.2.3s"])
-      expect(parseSpan(text).ok).toBe(false);
+      expect(parseDuration(text).ok).toBe(false);
   });
 
   test("CPU and byte amounts are formatted with units", () => {

@@ -85,17 +85,17 @@ export function parseSize(text: string): Outcome<number, string> {
 
 /** Parses the size of /dev/shm into bytes. 0 is not allowed. */
 export function parseSharedMemory(text: string): Outcome<number, string> {
-  return notNone(parseSize(text), sizeBytesMin);
+  return nonZero(parseSize(text), sizeBytesMin);
 }
 
 /** Minimum log file size in bytes, enough for a few lines of maximum length. */
 export const logBytesMin = 64 * 1024;
 
 export function parseLogBytes(text: string): Outcome<number, string> {
-  return notNone(parseBytes(text, "bytes", logBytesMin), logBytesMin);
+  return nonZero(parseBytes(text, "bytes", logBytesMin), logBytesMin);
 }
 
-function notNone(value: Outcome<number, string>, min: number): Outcome<number, string> {
+function nonZero(value: Outcome<number, string>, min: number): Outcome<number, string> {
   return value.ok && value.value === 0 ? refused(`is less than ${exactBytes(min)}`) : value;
 }
 
@@ -112,7 +112,7 @@ function parseBytes(text: string, what: string, min: number): Outcome<number, st
   );
 }
 
-const spanUnits: ReadonlyMap<string, number> = new Map([
+const durationUnits: ReadonlyMap<string, number> = new Map([
   ["ms", 1],
   ["s", 1000],
   ["", 1000],
@@ -125,13 +125,13 @@ const spanUnits: ReadonlyMap<string, number> = new Map([
  * Parses a duration into milliseconds. A bare number means seconds. Units can be combined, largest first:
  * `1m30s`.
  */
-export function parseSpan(text: string): Outcome<number, string> {
+export function parseDuration(text: string): Outcome<number, string> {
   const noSpan = refused("is not a duration such as 10s, 500ms, 1m30s or 1h");
   if (!/^\d{1,9}(?:\.\d{1,6})?$|^(?:\d{1,9}(?:\.\d{1,6})?(?:ms|s|m|h|d))+$/.test(text)) return noSpan;
   let spanMs = 0;
   let before = Number.POSITIVE_INFINITY;
   for (const [, count, unit] of text.matchAll(/([\d.]+)(ms|s|m|h|d)?/g)) {
-    const size = spanUnits.get(unit ?? "");
+    const size = durationUnits.get(unit ?? "");
     if (size === undefined || size >= before) return noSpan;
     spanMs += Number(count) * size;
     before = size;

@@ -4,7 +4,7 @@ import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { nodeAsHost } from "../model/spec.ts";
 import { describe } from "./check.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "./fields.ts";
-import { parseSpan } from "./quantity.ts";
+import { parseDuration } from "./quantity.ts";
 import type { NamedTexts } from "./schemas/text-schemas.ts";
 
 /** Maximum length of a host name (RFC 1035, 2.3.4). */
@@ -70,6 +70,6 @@ export function parseLabelLine(text: string): Outcome<readonly [string, string],
 }
 
 export function parseStopTimeout(text: string): Outcome<number, string> {
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   return span.ok && span.value > stopTimeoutMsMax ? refused("is longer than an hour") : span;
 }

@@ -42,9 +42,9 @@ import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../model/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
 import { prerequisitesOf } from "./order.ts";
-import { parseCpu, parseMemory, parseSpan } from "./quantity.ts";
+import { parseCpu, parseMemory, parseDuration } from "./quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
-import { otherWriting } from "./testing/other-notation-harness.ts";
+import { equivalentManifest } from "./testing/other-notation-harness.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });
@@ -470,7 +470,7 @@ test("equivalent notations give the same spec and the same hash", () => {
   fc.assert(
     fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
       const coins = (): boolean => stream.next().value === true;
-      const other = parsedOne(JSON.stringify(otherWriting(one, coins)));
+      const other = parsedOne(JSON.stringify(equivalentManifest(one, coins)));
       expect(other).toEqual(one);
       expect(templateHashOf(other.template)).toBe(templateHashOf(one.template));
     }),
@@ -486,7 +486,7 @@ test("an exactly formatted amount parses back to the same value", () => {
   );
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 999_999_999 }), (count) => {
-      expect(parseSpan(formatSpan(count))).toEqual({ ok: true, value: count });
+      expect(parseDuration(formatSpan(count))).toEqual({ ok: true, value: count });
       expect(parseCpu(formatCpu(count))).toEqual({ ok: true, value: count });
     }),
   );

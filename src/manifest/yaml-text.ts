@@ -22,16 +22,16 @@ const otherThanText: readonly RegExp[] = [
 ];
 
 /** Integers and booleans that all parsers read the same way. */
-const counted = /^(0|[1-9]\d{0,14}|true|false)$/;
+const plainScalarPattern = /^(0|[1-9]\d{0,14}|true|false)$/;
 
 /** The two Unicode noncharacters that YAML accepts only as escapes. */
 const noCharacters = /[\ufffe\uffff]/g;
 
 /**
- * Formats a value as YAML. `isCounted` returns whether the field `key` under the parent `around` is a number
+ * Formats a value as YAML. `isUnquoted` returns whether the field `key` under the parent `around` is a number
  * or boolean, to be left unquoted.
  */
-export function yamlText(value: Written, isCounted: (key: string, around: string) => boolean): string {
+export function yamlText(value: Written, isUnquoted: (key: string, around: string) => boolean): string {
   const document = new Document(value, { schema: "failsafe", aliasDuplicateObjects: false });
   visit(document, {
     Seq(_key, list) {
@@ -43,12 +43,12 @@ export function yamlText(value: Written, isCounted: (key: string, around: string
       const [around = "", key = ""] = [path.at(-3), path.at(-1)].map((one) =>
         isPair(one) ? String(one.key) : "",
       );
-      if (place === "value" && counted.test(text) && isCounted(key, around)) return;
+      if (place === "value" && plainScalarPattern.test(text) && isUnquoted(key, around)) return;
       const parent = path.at(-1);
       // YAML 1.1 treats `:` and `?` as syntax inside a flow sequence.
       const isStructure = isSeq(parent) && parent.flow === true && /[:?]/.test(text);
       if (place !== "key" && isLines(text)) node.type = "BLOCK_LITERAL";
-      else if (isStructure || hasUnseen(text) || otherThanText.some((pattern) => pattern.test(text)))
+      else if (isStructure || hasInvisible(text) || otherThanText.some((pattern) => pattern.test(text)))
         node.type = "QUOTE_DOUBLE";
     },
   });
@@ -61,7 +61,7 @@ export function yamlText(value: Written, isCounted: (key: string, around: string
   return withEscapes(text).replace(noCharacters, escapeOf);
 }
 
-function hasUnseen(text: string): boolean {
+function hasInvisible(text: string): boolean {
   return text.search(unseenPattern) >= 0 || text.search(noCharacters) >= 0;
 }
 
@@ -70,5 +70,5 @@ function hasUnseen(text: string): boolean {
  * that out, and so does a leading tab, which libyaml reads as indentation.
  */
 function isLines(text: string): boolean {
-  return text.includes("\n") && /^[ \n]*\S/.test(text) && !hasUnseen(text.replaceAll(/[\n\t]/g, ""));
+  return text.includes("\n") && /^[ \n]*\S/.test(text) && !hasInvisible(text.replaceAll(/[\n\t]/g, ""));
 }

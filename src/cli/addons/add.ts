@@ -8,7 +8,7 @@ import { apply } from "../../applying/apply.ts";
 import { AgentUnreachable } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { writeManifests } from "../deployments/manifest.ts";
 import { showWrites, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
@@ -40,7 +40,7 @@ export function registerAdd(program: Program, context: CliContext): void {
       "use the existing values in the add-on's store, even if an editor may have written them",
     )
     .option("--no-wait", "do not wait until the add-on is running")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .addHelpText("after", ({ command }) => {
       const named = findAddOn(command.args[0]);
       return named === undefined

@@ -9,7 +9,7 @@ import type { Instance } from "../../addons/shipped.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -25,7 +25,7 @@ export function registerGitops(program: Program, context: CliContext): void {
     .description(
       "stop applying commits and reverting manual changes in the namespace; waits for a running apply to finish",
     )
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

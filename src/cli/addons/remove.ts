@@ -6,7 +6,7 @@ import { readAll } from "../../client/known-views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
@@ -29,7 +29,7 @@ export function registerRemove(program: Program, context: CliContext): void {
     .command("remove")
     .argument("<name>", "NAME or NAMESPACE/NAME, as listed by muster add")
     .option("--data", "also delete the add-on's store")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const target = deploymentTarget(given, flags.namespace);

@@ -22,7 +22,7 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, waitUntilReady, type WaitOptions } from "../../client/waiting/wait.ts";
 import { namePattern } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -158,7 +158,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, file, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);
@@ -186,7 +186,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     )
     .option(...discardOption)
     .option("--wait", waitHelp)
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = targetOf(name, flags.namespace);

@@ -1,7 +1,7 @@
 import { apply } from "../../applying/apply.ts";
 import type { AreRunning } from "../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../applying/waiting.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, givenNamespace, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -39,7 +39,7 @@ export function registerApply(program: Program, context: CliContext): void {
     .option(
       "--timeout <duration>",
       "how long to wait; also limits the wait before pruning",
-      flag(parseSpan),
+      flag(parseDuration),
       waitTimeoutMsDefault,
     )
     .action(async (names, options, command) => {

@@ -1,7 +1,7 @@
 import { deploymentName } from "../../model/spec.ts";
 import { deletion } from "../../applying/deployments/writes.ts";
 import { writeEach } from "../../applying/several-writes.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
@@ -20,7 +20,7 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...allOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
     .option("--wait", "wait until the deployment is completely removed")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

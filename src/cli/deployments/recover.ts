@@ -1,7 +1,7 @@
 import type { CliContext } from "../terminal/console.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { flag } from "../terminal/flags.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
 
@@ -14,7 +14,7 @@ export function registerRecover(program: Program, context: CliContext): void {
       "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy",
     )
     .option("--wait", "wait until all replicas are running and ready")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

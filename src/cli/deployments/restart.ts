@@ -15,7 +15,7 @@ import { writeEach } from "../../applying/several-writes.ts";
 import { unresponsiveNodes } from "../../client/silent-nodes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { confirm } from "../terminal/confirm.ts";
 import { discardOption } from "../terminal/discard-option.ts";
@@ -43,7 +43,7 @@ export function registerRestart(program: Program, context: CliContext): void {
     .addOption(pullOption())
     .option(...discardOption)
     .option("--wait", "wait until the restarted replicas are running and ready")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (given, _options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

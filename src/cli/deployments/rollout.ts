@@ -14,7 +14,7 @@ import { CommandFailure } from "../../client/failures.ts";
 import { waitsFor } from "../../format/replica-words.ts";
 import { problemFacts } from "../../format/trouble-words.ts";
 import { parseVersion } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -87,7 +87,7 @@ export function registerRollout(program: Program, context: CliContext): void {
       flag(parseVersion),
     )
     .option("--wait", "wait until all replicas run that version")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, { to }, command) =>
       changeRollout(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
     );
@@ -111,7 +111,7 @@ export function registerRollout(program: Program, context: CliContext): void {
     .description("resume a paused rollout, or retry a failed version")
     .argument(...nameWords)
     .option("--wait", "wait until all replicas run the declared version")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
 }
 

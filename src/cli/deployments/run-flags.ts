@@ -5,7 +5,7 @@ import { Option } from "@commander-js/extra-typings";
 import { restartPolicies } from "../../model/spec.ts";
 import { parseFilePlace, parseRestart } from "../../manifest/container-values.ts";
 import { parseName } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { inOrder, type Flag } from "../../manifest/tables/field.ts";
 import { allRows } from "../../manifest/tables/spec-fields.ts";
 import type { Program } from "../root.ts";
@@ -92,7 +92,7 @@ export function runCommand(program: Program) {
     .option("--container <name>", "with --from: the container to copy (default: the first)", flag(parseName))
     .option("--manifest", "print the equivalent manifest without running it")
     .option("--wait", "wait until all replicas are running")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault);
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault);
 }
 
 /**

@@ -8,7 +8,7 @@ import { readText } from "../../manifest/plain-text.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { contentLengthMax, parseFilePlace } from "../../manifest/container-values.ts";
 import { formatPath, type PathKey } from "../../manifest/field-path.ts";
-import { namePattern, textLengthMax, whyNoText } from "../../manifest/fields.ts";
+import { namePattern, textLengthMax, invalidTextReason } from "../../manifest/fields.ts";
 import { specOf } from "../../manifest/manifest.ts";
 import { writtenMode } from "../../manifest/schemas/mount-schema.ts";
 import { serversMax } from "../../manifest/schemas/resolver-schema.ts";
@@ -93,7 +93,7 @@ function linesOf(one: Flag, lines: readonly string[]): readonly string[] {
   const last = new Map<string, string>();
   for (const line of lines) {
     const name = line.slice(0, line.indexOf("="));
-    const why = whyNoText(line);
+    const why = invalidTextReason(line);
     if (why !== undefined) throw usageFailure(`${nameOf(one)}: the value of ${name} ${why}`);
     last.set(name, line);
   }

@@ -11,7 +11,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { dueWords, resultWords } from "../../format/run-words.ts";
 import { runFailure } from "../../client/waiting/job-fulfilment.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -24,7 +24,7 @@ const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 const timeoutOption = [
   "--timeout <duration>",
   "how long to wait (default: no limit)",
-  flag(parseSpan),
+  flag(parseDuration),
 ] as const;
 const headings = ["RUN", "DUE", "BEGUN", "TOOK", "TRIES", "NODE", "RESULT"];
 

@@ -1,5 +1,5 @@
 import { parseReplicas } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, type Program } from "../root.ts";
@@ -13,7 +13,7 @@ export function registerScale(program: Program, context: CliContext): void {
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .argument("<replicas>", "the desired number of replicas", flag(parseReplicas))
     .option("--wait", "wait until exactly that many replicas are running")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (name, replicas, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

@@ -1,7 +1,7 @@
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { writeEach } from "../../applying/several-writes.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -18,7 +18,7 @@ export function registerStop(program: Program, context: CliContext): void {
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
     .option("--wait", "wait until all replicas have stopped")
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);

@@ -11,7 +11,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { moveData, MoveAborted, type Moved } from "../../client/moving.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -37,7 +37,7 @@ export const withinHelp =
 const readyTimeoutMs = 5 * 60_000;
 
 export function parseWithin(text: string): Outcome<number, string> {
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   return span.ok && span.value === 0 ? refused("must be greater than zero") : span;
 }
 
@@ -60,7 +60,7 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
     .option(
       "--timeout <duration>",
       "how long to wait for the replicas to run again",
-      flag(parseSpan),
+      flag(parseDuration),
       readyTimeoutMs,
     )
     .action(async (text, options, command) => {

@@ -5,7 +5,7 @@ import { CommandFailure, Interrupted } from "../../client/failures.ts";
 import { LockLost, withLock } from "../../client/locks/with-lock.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { namePattern } from "../../manifest/fields.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatProblem, usageFailure } from "../terminal/failure.ts";
@@ -21,7 +21,7 @@ export function registerLock(program: Program, context: CliContext): void {
     .command("lock")
     .argument("<name>", "LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK")
     .argument("<command...>", "the command to run; options after it are passed to the command")
-    .option("--timeout <duration>", "how long to wait for the lock (default: forever)", flag(parseSpan))
+    .option("--timeout <duration>", "how long to wait for the lock (default: forever)", flag(parseDuration))
     .option("--no-wait", "fail immediately if the lock is already held")
     .action(async (name, words, { timeout, wait }, command) => {
       const flags = command.optsWithGlobals();

@@ -6,7 +6,7 @@ import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAge, formatSpan } from "../../format/duration.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -97,7 +97,7 @@ function refuseInherited({ env }: CliContext): void {
 }
 
 function parseTtl(text: string): Outcome<number, string> {
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   if (!span.ok || (span.value >= tokenTtlMsMin && span.value <= tokenTtlMsMax)) return span;
   return refused(`is not between ${formatSpan(tokenTtlMsMin)} and ${formatSpan(tokenTtlMsMax)}`);
 }

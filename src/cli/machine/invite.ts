@@ -1,7 +1,7 @@
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatAge, formatSpan } from "../../format/duration.ts";
 import { flag } from "../terminal/flags.ts";
@@ -78,7 +78,7 @@ function formatInvites(invites: InvitesView["invites"]): string {
 }
 
 function parseTtl(text: string): Outcome<number, string> {
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   if (!span.ok || (span.value >= inviteTtlMsMin && span.value <= inviteTtlMsMax)) return span;
   return {
     ok: false,

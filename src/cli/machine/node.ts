@@ -11,7 +11,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
 import { waitWithProgress } from "../deployments/watched-wait.ts";
 import { parseLabelChange, parseTaintChange } from "../../manifest/node-words.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type AgentFlags, type Program } from "../root.ts";
 import { registerForget } from "./forget-node.ts";
 import { awaitStores } from "./drained-stores.ts";
@@ -38,7 +38,7 @@ export function registerNode(program: Program, context: CliContext): void {
     .option("--move-data", "also move the volumes, one at a time, each to a machine that fits")
     .option("--within <duration>", `with --move-data: ${withinHelp}`, flag(parseWithin))
     .option(...discardOption)
-    .option("--timeout <duration>", "how long to wait", flag(parseSpan), drainTimeoutMs)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), drainTimeoutMs)
     .action(async (wanted, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);

@@ -1,5 +1,5 @@
 import { formatBytes } from "../../format/bytes.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { readRates, redraw } from "../replicas/readings.ts";
@@ -15,7 +15,7 @@ export function registerTop(program: Program, context: CliContext): void {
   program
     .command("top")
     .option("--once", "print one reading and exit (the default when the output is not a terminal)")
-    .option("--interval <duration>", "refresh interval", flag(parseSpan), intervalMsDefault)
+    .option("--interval <duration>", "refresh interval", flag(parseDuration), intervalMsDefault)
     .action(async (options, command) => {
       const given = command.optsWithGlobals();
       const { terminal } = context.console;

@@ -1,12 +1,12 @@
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 
 const timePattern =
   /^\d{4}-\d{2}-\d{2}(?:[Tt ]\d{2}:\d{2}(?::\d{2}(?:\.\d{1,9})?)?(?:[Zz]|[+-]\d{2}:\d{2})?)?$/;
 
 /** Parses a duration before `nowMs`, or a date with an optional time, into wall-clock milliseconds. */
 export function parseSince(text: string, nowMs: number): Outcome<number, string> {
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   if (span.ok) return ok(Math.max(0, nowMs - span.value));
   const atMs = timePattern.test(text) ? Date.parse(text) : Number.NaN;
   return Number.isNaN(atMs) || atMs < 0

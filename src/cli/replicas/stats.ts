@@ -1,5 +1,5 @@
 import { formatBytes } from "../../format/bytes.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { readRates, redraw } from "./readings.ts";
@@ -17,7 +17,7 @@ export function registerStats(program: Program, context: CliContext): void {
     .option("-A, --all-namespaces", "show all namespaces")
     .option("--node", "show only replicas on the node that serves the request")
     .option("-f, --follow", "keep refreshing until interrupted")
-    .option("--interval <duration>", "refresh interval", flag(parseSpan), intervalMsDefault)
+    .option("--interval <duration>", "refresh interval", flag(parseDuration), intervalMsDefault)
     .action(async (name, options, command) => {
       const given = command.optsWithGlobals();
       const target = name === undefined ? undefined : replicaTarget(name, given.namespace);

@@ -4,7 +4,7 @@
 import { InvalidArgumentError } from "commander";
 import { accessWords, type AccessWord } from "../../model/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import { parseSpan } from "../../manifest/quantity.ts";
+import { parseDuration } from "../../manifest/quantity.ts";
 
 /** Adapts a parser that returns an `Outcome` to Commander's interface. */
 export function flag<T>(parse: (text: string) => Outcome<T, string>): (text: string) => T {
@@ -170,7 +170,7 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
  */
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };
-  const span = parseSpan(text);
+  const span = parseDuration(text);
   if (!span.ok) return { ok: false, error: `${span.error}, and is not "never"` };
   return span.value >= 1_000 ? span : { ok: false, error: "is less than 1s" };
 }

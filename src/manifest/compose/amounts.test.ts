@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { spanMsOf, writtenSize } from "./amounts.ts";
+import { durationMsOf, writtenSize } from "./amounts.ts";
 
 test("all size units are powers of 1024", () => {
   const sizes = {
@@ -20,6 +20,6 @@ test("all size units are powers of 1024", () => {
 test("durations require units, which can be combined", () => {
   const spans = { "10s": 10_000, "1m30s": 90_000, "1.5s": 1_500, "500ms": 500, "2h": 7_200_000, "0": 0 };
   for (const [written, meant] of Object.entries(spans))
-    expect(spanMsOf(written)).toEqual({ ok: true, value: meant });
-  for (const wrong of ["", "10", "10sec", "1m 30s", "-5s"]) expect(spanMsOf(wrong).ok).toBe(false);
+    expect(durationMsOf(written)).toEqual({ ok: true, value: meant });
+  for (const wrong of ["", "10", "10sec", "1m 30s", "-5s"]) expect(durationMsOf(wrong).ok).toBe(false);
 });

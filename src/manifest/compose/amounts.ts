@@ -13,24 +13,24 @@ export function writtenSize(text: string): Outcome<string, string> {
   return Number.isSafeInteger(bytes) ? ok(exactBytes(bytes)) : refused("is too large");
 }
 
-const spanUnits: Readonly<Record<string, number>> = {
+const durationUnits: Readonly<Record<string, number>> = {
   ...{ ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1_000 },
   ...{ m: 60_000, h: 3_600_000, d: 86_400_000 },
 };
 
 /** Parses a duration such as `1m30s`. Only 0 may omit the unit. */
-export function spanMsOf(text: string): Outcome<number, string> {
+export function durationMsOf(text: string): Outcome<number, string> {
   if (text === "0") return ok(0);
   if (!/^(?:\d{1,15}(?:\.\d{1,9})?(?:ns|us|µs|ms|s|m|h|d))+$/.test(text))
     return refused(`is not a duration such as 30s or 1m30s${/^\d+$/.test(text) ? `; write ${text}s` : ""}`);
   let spanMs = 0;
   for (const [, count, unit = ""] of text.matchAll(/([\d.]+)([a-zµ]+)/g))
-    spanMs += Number(count) * (spanUnits[unit] ?? 0);
+    spanMs += Number(count) * (durationUnits[unit] ?? 0);
   return ok(Math.round(spanMs));
 }
 
-export function writtenSpan(text: string): Outcome<string, string> {
-  const span = spanMsOf(text);
+export function writtenDuration(text: string): Outcome<string, string> {
+  const span = durationMsOf(text);
   return span.ok ? ok(formatSpan(span.value)) : span;
 }
 
@@ -38,7 +38,7 @@ export function writtenSpan(text: string): Outcome<string, string> {
  * Splits a command line into arguments as a shell would. Shell operators are rejected, because no shell runs;
  * Docker silently truncates the command there.
  */
-export function wordsOf(text: string): Outcome<readonly string[], string> {
+export function splitArguments(text: string): Outcome<readonly string[], string> {
   const words: string[] = [];
   let word: string | undefined;
   let quote = "";

@@ -5,12 +5,12 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { refused } from "../../model/outcome.ts";
-import { wordsOf } from "./amounts.ts";
+import { splitArguments } from "./amounts.ts";
 import { readCompose } from "./compose.ts";
 import { parseEnvLines } from "./files/env-lines.ts";
 import { notedKeys, refusedKeys } from "../not-supported.ts";
-import { idleKeys, takenKeys } from "./services/service-keys.ts";
-import { fillVariables } from "./files/variables.ts";
+import { ignoredKeys, supportedKeys } from "./services/service-keys.ts";
+import { interpolate } from "./files/variables.ts";
 
 const runs = { numRuns: 300 };
 const nowhere = {
@@ -37,7 +37,7 @@ test("any service becomes a deployment or is rejected with a position", () => {
     fc.array(scalar, { maxLength: 3 }),
     fc.dictionary(fc.constantFrom("a", "test", "limits", "source", "target", "type", "driver"), scalar),
   );
-  const known = [...takenKeys, ...idleKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
+  const known = [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
   const key = fc.constantFrom(...known, "extends");
   fc.assert(
     fc.property(fc.dictionary(key, value, { maxKeys: 5 }), (service) => {
@@ -54,7 +54,7 @@ test("any service becomes a deployment or is rejected with a position", () => {
 test("text with doubled dollar signs survives interpolation", () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom("$", "{", "}", "A", ":", "-", " ", "é") }), (text) => {
-      const filled = fillVariables(text.replaceAll("$", "$$$$"), () => "value");
+      const filled = interpolate(text.replaceAll("$", "$$$$"), () => "value");
       expect(filled.ok && filled.value.text).toBe(text);
     }),
     runs,
@@ -66,7 +66,7 @@ test("single-quoted text is one argument, and one value in an .env file", () => 
     fc.property(
       fc.string({ unit: fc.constantFrom("a", " ", "#", "$", '"', "\n", ";", "é", "=") }),
       (text) => {
-        expect(wordsOf(`x '${text}' y`)).toEqual({ ok: true, value: ["x", text, "y"] });
+        expect(splitArguments(`x '${text}' y`)).toEqual({ ok: true, value: ["x", text, "y"] });
         expect(parseEnvLines(`A='${text}' # more\nB=1`, () => undefined)).toEqual({
           unset: [],
           values: new Map([

@@ -15,11 +15,11 @@ import { formatPlace } from "../manifest.ts";
 import { manifestText, shortManifest } from "../manifest-text.ts";
 import { readCompose, type Composed } from "./compose.ts";
 import { isComposeText } from "./files/detect.ts";
-import type { Surroundings } from "./files/surroundings.ts";
+import type { ComposeHost } from "./files/surroundings.ts";
 
 const folder = "/srv/shop";
 
-function inMemory(files: ReadonlyMap<string, string>, env: Surroundings["env"] = {}): Surroundings {
+function inMemory(files: ReadonlyMap<string, string>, env: ComposeHost["env"] = {}): ComposeHost {
   const at = (path: string): string | undefined => files.get(path);
   return {
     env,

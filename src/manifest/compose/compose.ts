@@ -19,12 +19,12 @@ import { aliasesOf } from "./networks/other-names.ts";
 import { readProject, type ComposeFile, type Project, type ProjectOptions } from "./files/project.ts";
 import { checkPublished } from "./networks/published-twice.ts";
 import { Report } from "./files/report.ts";
-import { hostsOfServices, saysHosts } from "./services/hosts.ts";
+import { hostsOfServices, declaresHosts } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
 import type { ServiceContext } from "./services/service-context.ts";
 import { withStartFirst } from "./services/update.ts";
-import type { Surroundings } from "./files/surroundings.ts";
+import type { ComposeHost } from "./files/surroundings.ts";
 import { memberOf, placeOf, textOf, type MapTree } from "./files/tree.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/awaited-job.ts";
@@ -56,7 +56,7 @@ export interface Composed {
 export function readCompose(
   files: readonly ComposeFile[],
   options: ComposeOptions,
-  surroundings: Surroundings,
+  surroundings: ComposeHost,
 ): Outcome<Composed, readonly Fault[]> {
   const report = new Report(options);
   const project = readProject(files, options, surroundings, report);
@@ -68,7 +68,7 @@ export function readCompose(
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
   const routed = [...(project?.services ?? [])].flatMap(([service, { value }]) =>
-    value.kind === "map" && !saysHosts(value) ? `${namespace}/${labelOf(service)}` : [],
+    value.kind === "map" && !declaresHosts(value) ? `${namespace}/${labelOf(service)}` : [],
   );
   return report.faults.length === 0
     ? ok({
@@ -126,7 +126,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
         ...withStartFirst(spec.value, value, report),
         application: labelOf(project.name),
       });
-    else draft.tell(spec.error, report);
+    else draft.reportErrors(spec.error, report);
   }
   checkOrder(specs, needs, report);
   checkPublished(specs, project, report);

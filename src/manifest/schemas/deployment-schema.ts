@@ -9,7 +9,7 @@ import { closedObject } from "../check.ts";
 import { conflictsOf, type Conflict } from "../conflicts.ts";
 import { containersMax, parseName } from "../fields.ts";
 import { hostConflicts } from "./hosts-schema.ts";
-import { jobConflicts, restartBesideJob, withRestartOfJob } from "./job-schema.ts";
+import { jobConflicts, restartWithJobError, withRestartOfJob } from "./job-schema.ts";
 import { orderConflicts } from "../order.ts";
 import { placeConflict } from "../place.ts";
 import { containerFields } from "../tables/container-fields.ts";
@@ -20,7 +20,7 @@ import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "../ta
 import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
 import { orderConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/scale.ts";
-import { hasNumberBesideScale } from "./scale-schema.ts";
+import { hasReplicasWithScale } from "./scale-schema.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -166,7 +166,7 @@ function hasFields(input: unknown, ...names: readonly string[]): boolean {
 function scaleCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
-    const [name, message] = hasNumberBesideScale(written)
+    const [name, message] = hasReplicasWithScale(written)
       ? ["replicas", "cannot be combined with scale, which sets the number of replicas: leave it out"]
       : ["scale", scaleConflict(dataset.value)];
     const path = issuePath(dataset.value, [name]);
@@ -179,7 +179,7 @@ function jobCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
     const own = hasFields(written, "job", "restart")
-      ? [{ path: ["restart"], message: restartBesideJob }]
+      ? [{ path: ["restart"], message: restartWithJobError }]
       : [];
     for (const { path, message } of [...own, ...jobConflicts(dataset.value)]) {
       const items = issuePath(dataset.value, path);

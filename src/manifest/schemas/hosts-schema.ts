@@ -15,7 +15,7 @@ import { asWritten, programsBody, typed } from "./programs-schema.ts";
 import type { Form } from "../tables/field.ts";
 import { field, listOf, shortOrLong, textOf, type FieldWords, type Written } from "./text-schemas.ts";
 
-const words: Readonly<Record<SiteField, FieldWords>> = {
+const siteDocs: Readonly<Record<SiteField, FieldWords>> = {
   host: {
     type: "host name",
     meaning: "Host name that clients request. In `*.example.org`, the wildcard matches exactly one label.",
@@ -122,8 +122,8 @@ const words: Readonly<Record<SiteField, FieldWords>> = {
 };
 
 const entries = Object.fromEntries(
-  Object.entries(words).map(([name, said]) => {
-    const schema = field(v.unknown(), said);
+  Object.entries(siteDocs).map(([name, docs]) => {
+    const schema = field(v.unknown(), docs);
     return [name, name === "host" ? schema : v.optional(schema)];
   }),
 );
@@ -139,7 +139,7 @@ function itemOf(written: Json): Json {
 function writtenItem(item: Json): Written | undefined {
   if (!isMap(item) || typeof item["host"] !== "string" || !Bun.deepEquals(itemOf(item), item))
     return undefined;
-  if (Object.keys(item).some((key) => !Object.hasOwn(words, key))) return undefined;
+  if (Object.keys(item).some((key) => !Object.hasOwn(siteDocs, key))) return undefined;
   const text = `${item["host"]}${typeof item["path"] === "string" ? item["path"] : ""}`;
   const { host, ...others } = item;
   return Bun.deepEquals(itemOfText(text), item) ? text : asWritten({ host, ...others });
@@ -185,7 +185,7 @@ export function hostsInPrograms<Spec extends WithHosts>({ hosts, ...spec }: Spec
 /**
  * The inverse of `hostsInPrograms`. Leaves the spec unchanged if `hosts` cannot express the settings exactly.
  */
-export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
+export function extractHosts<Spec extends WithHosts>(spec: Spec): Spec {
   const { [ingressProgram]: hosts = null, ...programs } = spec.programs ?? {};
   if (!isList(hosts) || hosts.length === 0 || hosts.some((item) => writtenItem(item) === undefined))
     return spec;
@@ -210,8 +210,8 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
   const ports = portsOf(spec.template).filter(({ protocol }) => protocol === "tcp");
   return readSites(settings, ports.length === 0 ? somePort : ports).faults.map(({ at, message }) => ({
     path: spec.hosts === undefined ? ["programs", "entrance", ...at] : ["hosts", ...at],
-    message: at.at(-1) === "users" ? `${message}; ${makesUser}` : message,
+    message: at.at(-1) === "users" ? `${message}; ${passwordHint}` : message,
   }));
 }
 
-export const makesUser = "generate an entry with muster ingress password NAME";
+export const passwordHint = "generate an entry with muster ingress password NAME";

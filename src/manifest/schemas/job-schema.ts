@@ -17,7 +17,7 @@ import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { closedObject } from "../check.ts";
 import type { Conflict } from "../conflicts.ts";
 import { nearest } from "../nearest.ts";
-import { parseSpan } from "../quantity.ts";
+import { parseDuration } from "../quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
@@ -47,8 +47,8 @@ export function parseTimeZone(text: string): Outcome<string, string> {
   );
 }
 
-function parseJobSpan(text: string): Outcome<number, string> {
-  const span = parseSpan(text);
+function parseJobDuration(text: string): Outcome<number, string> {
+  const span = parseDuration(text);
   return !span.ok || (span.value >= jobSpanMsMin && span.value <= jobSpanMsMax)
     ? span
     : refused(`is not from ${formatSpan(jobSpanMsMin)} to ${formatSpan(jobSpanMsMax)}`);
@@ -61,7 +61,7 @@ function upTo(max: number): (text: string) => Outcome<number, string> {
       : refused(`is not a whole number from 1 to ${max}`);
 }
 
-const span = parsedText("a duration such as 1h", parseJobSpan);
+const span = parsedText("a duration such as 1h", parseJobDuration);
 const count = (max: number) => parsedText("a whole number", upTo(max));
 
 const jobFields = closedObject({
@@ -191,7 +191,7 @@ export const jobFlags: readonly Flag[] = [
     usage: "--start-within <duration>",
     help: "with --schedule: how late a missed run may still start",
     member: "startWithin",
-    check: parseJobSpan,
+    check: parseJobDuration,
   },
   {
     usage: "--tries <number>",
@@ -203,7 +203,7 @@ export const jobFlags: readonly Flag[] = [
     usage: "--time-limit <duration>",
     help: "run as a job, and stop each attempt after this time",
     member: "timeLimit",
-    check: parseJobSpan,
+    check: parseJobDuration,
   },
   {
     usage: "--completions <number>",
@@ -227,7 +227,7 @@ interface WithJob {
   readonly template: ReplicaTemplate;
 }
 
-export const restartBesideJob = "cannot be combined with job: job.tries sets the number of attempts";
+export const restartWithJobError = "cannot be combined with job: job.tries sets the number of attempts";
 
 /** Sets a job's restart policy from its `tries`. Manifests do not set the policy of a job. */
 export function withRestartOfJob<Spec extends WithJob>(spec: Spec): Spec {
@@ -242,7 +242,7 @@ export function withRestartOfJob<Spec extends WithJob>(spec: Spec): Spec {
 export function jobConflicts({ job, replicas, update, place, template }: WithJob): readonly Conflict[] {
   if (job === undefined) return [];
   return [
-    template.restartLimit !== undefined && { path: ["restartLimit"], message: restartBesideJob },
+    template.restartLimit !== undefined && { path: ["restartLimit"], message: restartWithJobError },
     replicas > 1 && {
       path: ["replicas"],
       message: "must be 1 for a job, or 0 to stop it: use job.completions and job.parallel to run more",

@@ -6,7 +6,7 @@ import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container
 import { closedObject } from "../check.ts";
 import { parseHttpTarget, parseThreshold } from "../container-values.ts";
 import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../fields.ts";
-import { parseSpan } from "../quantity.ts";
+import { parseDuration } from "../quantity.ts";
 import {
   choice,
   expected,
@@ -30,11 +30,11 @@ const port = field(parsedText("a port number", parsePortNumber), {
   example: "8080",
 });
 
-const spanSchema = v.pipe(
-  parsedText("a duration such as 10s", parseSpan),
+const durationSchema = v.pipe(
+  parsedText("a duration such as 10s", parseDuration),
   v.maxValue(spanMsMax, "longer than a day"),
 );
-const periodSchema = v.pipe(spanSchema, v.minValue(1, "must be greater than 0"));
+const periodSchema = v.pipe(durationSchema, v.minValue(1, "must be greater than 0"));
 
 type Http = Extract<ProbeAction, { readonly kind: "http" }>;
 type Grpc = Extract<ProbeAction, { readonly kind: "grpc" }>;
@@ -164,13 +164,13 @@ function onlyAction(given: {
 }
 
 /** The value of `readiness` that selects the image's HEALTHCHECK. */
-const ofImage = "image";
+const fromImage = "image";
 
 const probeSchema = v.pipe(
   closedObject({
     ...probeActions,
     initialDelay: v.optional(
-      field(spanSchema, {
+      field(durationSchema, {
         type: "duration",
         meaning: "Delay between the start of the container and the first check.",
         example: "5s",
@@ -243,7 +243,7 @@ export const probesSchema = v.pipe(
       }),
     ),
     readiness: v.optional(
-      field(shortOrLong(v.literal(ofImage, expected("a probe, or image")), probeSchema), {
+      field(shortOrLong(v.literal(fromImage, expected("a probe, or image")), probeSchema), {
         type: "probe, or image",
         meaning:
           "Probe that decides whether the replica is ready. While it fails, the replica does not count as running and rolling updates wait. The value `image` uses the image's HEALTHCHECK; if the image has none, a running container is ready.",
@@ -263,7 +263,7 @@ export const probesSchema = v.pipe(
   }),
   v.transform(({ startup, readiness, liveness }): Probes => ({
     ...(startup === undefined ? {} : { startup }),
-    ...(readiness === undefined ? {} : readiness === ofImage ? { asksImage: true } : { readiness }),
+    ...(readiness === undefined ? {} : readiness === fromImage ? { asksImage: true } : { readiness }),
     ...(liveness === undefined ? {} : { liveness }),
   })),
 );
@@ -288,7 +288,7 @@ export function writtenProbes({ startup, readiness, liveness, asksImage }: Probe
   const written = (probe: Probe | undefined) => (probe === undefined ? undefined : writtenProbe(probe));
   return {
     startup: written(startup),
-    readiness: asksImage === true ? ofImage : written(readiness),
+    readiness: asksImage === true ? fromImage : written(readiness),
     liveness: written(liveness),
   };
 }

@@ -6,7 +6,7 @@ import { isJson } from "../../wire/programs.ts";
 import { order } from "../canonical.ts";
 import { describe } from "../check.ts";
 import { reservedKeys } from "../field-path.ts";
-import { whyNoText } from "../fields.ts";
+import { invalidTextReason } from "../fields.ts";
 import { fullNamePattern } from "../order.ts";
 import type { Form } from "../tables/field.ts";
 import { issuePath, type Written } from "./text-schemas.ts";
@@ -48,11 +48,11 @@ function programsOf(read: (given: unknown) => unknown) {
 
 /** Returns an error if the value would not survive encoding for other nodes. */
 function faultOf(value: Json): string | undefined {
-  if (typeof value === "string") return whyNoText(value);
+  if (typeof value === "string") return invalidTextReason(value);
   if (typeof value !== "object" || value === null) return undefined;
   return Object.entries(value)
     .map(([key, member]) =>
-      reservedKeys.has(key) ? `${key} cannot be used as a name` : (whyNoText(key) ?? faultOf(member)),
+      reservedKeys.has(key) ? `${key} cannot be used as a name` : (invalidTextReason(key) ?? faultOf(member)),
     )
     .find((fault) => fault !== undefined);
 }

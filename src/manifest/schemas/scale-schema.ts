@@ -86,7 +86,7 @@ export const scaleFlags: readonly Flag[] = [
  * Returns whether the raw manifest sets both `scale` and a non-zero `replicas` (0 means stopped). The parsed
  * value cannot tell, because the schema fills in a default.
  */
-export function hasNumberBesideScale(manifest: unknown): boolean {
+export function hasReplicasWithScale(manifest: unknown): boolean {
   const given = v.safeParse(v.object({ scale: v.object({}), replicas: v.string() }), manifest);
   return given.success && Number(given.output.replicas) !== 0;
 }

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { describe } from "../check.ts";
-import { envNamePattern, listLengthMax, textLengthMax, whyNoText } from "../fields.ts";
+import { envNamePattern, listLengthMax, textLengthMax, invalidTextReason } from "../fields.ts";
 
 /** A manifest value: a string, list or map. An undefined member is omitted. */
 export type Written = string | readonly Written[] | { readonly [key: string]: Written | undefined };
@@ -42,7 +42,7 @@ export function textOf(what: string, lengthMax = textLengthMax) {
 /** Rejects strings that cannot be passed to processes or peers: those with NUL or a lone surrogate. */
 export function plainText() {
   return v.rawCheck<string>(({ dataset, addIssue }) => {
-    const why = dataset.typed ? whyNoText(dataset.value) : undefined;
+    const why = dataset.typed ? invalidTextReason(dataset.value) : undefined;
     if (why !== undefined) addIssue({ message: why });
   });
 }
@@ -146,7 +146,7 @@ export function namedValues<Other>(
           else if (values.has(name)) fail(key, value, `${name} is set a second time`);
           else if (value.length > textLengthMax) fail(key, value, `longer than ${textLengthMax} characters`);
           else {
-            const why = whyNoText(value);
+            const why = invalidTextReason(value);
             const outcome = why === undefined ? parse(name, value) : refused(why);
             if (outcome.ok) values.set(name, outcome.value);
             else fail(key, value, outcome.error);

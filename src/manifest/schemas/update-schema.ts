@@ -7,12 +7,12 @@ import { canUpdateBeside } from "../../model/template.ts";
 import { failureActions, readyWithinMsDefault, updateOrders, type UpdatePolicy } from "../../model/update.ts";
 import { closedObject } from "../check.ts";
 import { spanMsMax } from "../fields.ts";
-import { parseSpan } from "../quantity.ts";
+import { parseDuration } from "../quantity.ts";
 import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
 const span = v.pipe(
-  parsedText("a duration such as 30s", parseSpan),
+  parsedText("a duration such as 30s", parseDuration),
   v.maxValue(spanMsMax, "longer than a day"),
 );
 

@@ -15,7 +15,7 @@ import { parseAlias, parseCaller } from "../reach.ts";
 import { choice, listOf, namedTexts, parsedText } from "../schemas/text-schemas.ts";
 import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
-import { defaulted, mark, optional, required, textSet } from "./forms.ts";
+import { defaulted, optionalTrueForm, optional, required, textSet } from "./forms.ts";
 import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
 
 /**
@@ -125,7 +125,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     compose: undefined,
   },
   private: {
-    form: mark,
+    form: optionalTrueForm,
     type: "true or false",
     meaning:
       "Also blocks connections from the same namespace, except from the deployment's own replicas and from those in `allow`. Published ports remain open to everyone. Changing this field does not replace replicas.",

@@ -13,10 +13,10 @@ type Texts = Readonly<Record<string, string>>;
 const trueOrFalse = parsedText("true or false", parseFlag);
 
 /** A boolean that is always present in the spec. */
-export const truth: Form<boolean> = { schema: v.optional(trueOrFalse, "false"), write: String };
+export const booleanForm: Form<boolean> = { schema: v.optional(trueOrFalse, "false"), write: String };
 
 /** A boolean that is omitted from the spec when false. */
-export const mark: Form<true | undefined> = {
+export const optionalTrueForm: Form<true | undefined> = {
   schema: v.optional(
     v.pipe(
       trueOrFalse,
@@ -50,7 +50,7 @@ export function defaulted<Value extends string | number>(
 }
 
 /** Command-line arguments. An empty list differs from an absent one. */
-export const words: Form<readonly string[] | undefined> = {
+export const argumentsForm: Form<readonly string[] | undefined> = {
   schema: v.optional(listOf('a list of strings such as [sleep, "60"]', textOf("text"))),
   write: (texts) => texts,
 };

@@ -13,7 +13,7 @@ import { apiScopes } from "../../model/rights/program.ts";
 import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/template.ts";
 import { parseHostname, parseRuntime, parseThreshold } from "../container-values.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "../fields.ts";
-import { parseSharedMemory, parseSpan } from "../quantity.ts";
+import { parseSharedMemory, parseDuration } from "../quantity.ts";
 import {
   parseExtraHost,
   parseLabelLine,
@@ -28,7 +28,7 @@ import { defaulted, optional, optionalTextMap, textMap, textSet } from "./forms.
 import { oneOffForm } from "../schemas/one-off-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
-  parsedText("a duration such as 10s", parseSpan),
+  parsedText("a duration such as 10s", parseDuration),
   v.maxValue(stopTimeoutMsMax, "longer than an hour"),
 );
 const machineOnly = v.literal(ofMachine, expected(ofMachine));

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { idleKeys, takenKeys } from "../compose/services/service-keys.ts";
+import { ignoredKeys, supportedKeys } from "../compose/services/service-keys.ts";
 import { notedKeys, refusedFlags, refusedKeys } from "../not-supported.ts";
 import { allRows } from "./spec-fields.ts";
 
@@ -11,7 +11,7 @@ test("top-level manifest field names are unique", () => {
 });
 
 test("each Compose key is in only one of the supported, ignored, noted and rejected lists", () => {
-  const keys = [...takenKeys, ...idleKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
+  const keys = [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
   expect(twice(keys)).toEqual([]);
 });
 

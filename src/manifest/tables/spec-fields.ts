@@ -1,7 +1,7 @@
 /** Operations on a whole spec, built from the deployment, replica and container tables. */
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
 import { prerequisitesOf, writtenPrerequisites } from "../order.ts";
-import { hostsApart, hostsInPrograms } from "../schemas/hosts-schema.ts";
+import { extractHosts, hostsInPrograms } from "../schemas/hosts-schema.ts";
 import { canonicalPlace } from "../place.ts";
 import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
@@ -46,7 +46,7 @@ export function canonicalSpec(
 export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   const { template } = spec;
   return {
-    ...writtenFields(deploymentFields, hostsApart({ ...spec, after: writtenPrerequisites(spec) })),
+    ...writtenFields(deploymentFields, extractHosts({ ...spec, after: writtenPrerequisites(spec) })),
     ...(followsLoad(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),
     // A job's restart policy is derived from `job.tries`.

@@ -132,7 +132,7 @@ function otherContainer(
 }
 
 /** Returns an equivalent manifest. `coins` decides each choice of notation. */
-export function otherWriting(
+export function equivalentManifest(
   one: DeploymentSpec,
   coins: () => boolean,
 ): { readonly [key: string]: Written | undefined } {

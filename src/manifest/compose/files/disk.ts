@@ -1,8 +1,8 @@
-/** Implements `Surroundings` on the real file system. */
+/** Implements `ComposeHost` on the real file system. */
 import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 
 /** Far above the size of any valid file. */
 const fileBytesMax = 8 * 1024 * 1024;
@@ -24,7 +24,7 @@ export function isBelow(path: string, folder: string): boolean {
 export const outsideWords = "is outside the directory that is being applied";
 
 /** Returns the file system view. With `within`, everything outside that directory is hidden. */
-export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: string): Surroundings {
+export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: string): ComposeHost {
   const isHidden = (path: string): boolean => within !== undefined && !isBelow(path, within);
   return {
     env,

@@ -3,7 +3,7 @@ import { basename, dirname, join } from "node:path";
 import { readText } from "../../plain-text.ts";
 import { parseEnvLines, parseRawLines } from "./env-lines.ts";
 import type { Report } from "./report.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 import type { Lookup, Origin } from "./tree.ts";
 import { shownPath } from "./shown-path.ts";
 
@@ -18,13 +18,13 @@ export interface EnvFile {
 }
 
 /** Returns a hint for a missing env file. Projects often ship an example file to copy. */
-function adviceFor(path: string, { look }: Surroundings): string {
+function missingFileHint(path: string, { look: stat }: ComposeHost): string {
   const folder = dirname(path);
   const name = basename(path);
   const plain = name.replace(/^\./, "");
   const words = ["example", "sample", "template", "dist", "default"];
   const examples = words.flatMap((word) => [`${name}.${word}`, `${plain}.${word}`, `${word}.${plain}`]);
-  const example = examples.find((other) => look(join(folder, other))?.isFile === true);
+  const example = examples.find((other) => stat(join(folder, other))?.isFile === true);
   return example === undefined
     ? ": create it, with one NAME=value per line; it may be empty"
     : `: copy ${example} to ${name}, and fill it in`;
@@ -43,7 +43,7 @@ export function envOfFiles(
     readonly lookup: Lookup;
     /** Variables from previously read files. */
     readonly earlier?: Lookup;
-    readonly surroundings: Surroundings;
+    readonly surroundings: ComposeHost;
     readonly report: Report;
   },
 ): ReadonlyMap<string, string> {
@@ -55,7 +55,7 @@ export function envOfFiles(
       if (isRequired || !read.error.isMissing)
         report.refuse(
           at ?? { file: name },
-          `${at === undefined ? "" : `${name} `}${read.error.message}${read.error.isMissing ? adviceFor(path, surroundings) : ""}`,
+          `${at === undefined ? "" : `${name} `}${read.error.message}${read.error.isMissing ? missingFileHint(path, surroundings) : ""}`,
         );
       continue;
     }

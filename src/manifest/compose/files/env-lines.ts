@@ -1,6 +1,6 @@
 /** Parser for `.env` and `env_file` files. Error messages never include values. */
 import type { Lookup } from "./tree.ts";
-import { fillVariables } from "./variables.ts";
+import { interpolate } from "./variables.ts";
 
 export interface EnvFault {
   readonly line: number;
@@ -19,7 +19,7 @@ export interface EnvValues {
   readonly unset: readonly UnsetVariable[];
 }
 
-const wordsOfForm = "a line must be NAME=value, a name alone, or a comment that begins with #";
+const lineSyntaxHint = "a line must be NAME=value, a name alone, or a comment that begins with #";
 
 /**
  * Parses an env file. A bare name takes its value from `lookup`. Variables in values are resolved from
@@ -74,7 +74,7 @@ function readStatement(source: string, start: number, lookup: Lookup): Statement
   const [head = "", name = "", sign = ""] =
     /^\s*(?:export\s+)?([\p{L}\p{N}_.\-[\]]+)[^\S\n]*([=:]|$)/u.exec(line) ?? [];
   if (head === "")
-    return { message: `this line does not start with a variable name: ${wordsOfForm}`, end: end + 1 };
+    return { message: `this line does not start with a variable name: ${lineSyntaxHint}`, end: end + 1 };
   if (sign === "")
     return { name, value: lookup(name), end: end + 1, unset: lookup(name) === undefined ? [name] : [] };
   const from = start + head.length + (/^[^\S\n]*/.exec(line.slice(head.length))?.[0].length ?? 0);
@@ -103,7 +103,7 @@ function quoted(source: string, open: number, name: string, lookup: Lookup): Sta
 }
 
 function filled(name: string, value: string, end: number, lookup: Lookup): Statement {
-  const text = fillVariables(value, lookup);
+  const text = interpolate(value, lookup);
   // The original error is dropped, because it may quote the value.
   if (!text.ok) return { message: `the value of ${name} has a variable that cannot be interpolated`, end };
   return { name, value: text.value.text, end, unset: text.value.unset };

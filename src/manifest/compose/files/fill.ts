@@ -4,7 +4,7 @@
  */
 import type { Report } from "./report.ts";
 import type { Entry, Origin, TextTree, Tree } from "./tree.ts";
-import { fillVariables } from "./variables.ts";
+import { interpolate } from "./variables.ts";
 
 /** Maximum growth of one file through interpolation, in UTF-16 units. */
 const grownLengthMax = 4 * 1024 * 1024;
@@ -12,15 +12,15 @@ const grownLengthMax = 4 * 1024 * 1024;
 /**
  * Returns true for the inline `content` of a volume. Coolify writes it verbatim, so it is not interpolated.
  */
-function isBrought([top, , list, , key]: Origin["path"]): boolean {
+function isInlineContent([top, , list, , key]: Origin["path"]): boolean {
   return top === "services" && list === "volumes" && key === "content";
 }
 
-export function filledTree(tree: Tree, report: Report): Tree {
+export function interpolateTree(tree: Tree, report: Report): Tree {
   let grown = 0;
   const fillText = (text: TextTree): Tree => {
     if (grown > grownLengthMax) return text;
-    const filled = fillVariables(text.value, text.at.source.lookup);
+    const filled = interpolate(text.value, text.at.source.lookup);
     if (!filled.ok) {
       report.refuseFilling(text.at, filled.error);
       return text;
@@ -43,7 +43,7 @@ export function filledTree(tree: Tree, report: Report): Tree {
     return whole;
   };
   const fill = (one: Tree): Tree => {
-    if (one.kind === "text") return isBrought(one.at.path) ? one : fillText(one);
+    if (one.kind === "text") return isInlineContent(one.at.path) ? one : fillText(one);
     if (one.kind === "list") return { ...one, items: one.items.map(fill) };
     if (one.kind !== "map") return one;
     const entries = [...one.entries].map(([key, entry]): [string, Entry] => [

@@ -1,12 +1,12 @@
 import { expect, test } from "bun:test";
 import { ok, refused } from "../../../model/outcome.ts";
 import { findFiles } from "./find.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 
 function found(
   folder: string,
   files: Readonly<Record<string, string>>,
-  env: Surroundings["env"] = {},
+  env: ComposeHost["env"] = {},
 ): readonly string[] {
   return findFiles({
     ...{ env, folder, architecture: "amd64" },

@@ -2,7 +2,7 @@
 import { dirname, join, relative, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
 import { Report } from "./report.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 
 export const composeNames = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 export const overrideNames = [
@@ -14,7 +14,7 @@ export const overrideNames = [
  * Returns the files in `COMPOSE_FILE`, or else those with default names in the working directory or its
  * nearest ancestor that has one.
  */
-export function findFiles(surroundings: Surroundings, { searchesParents = true } = {}): readonly string[] {
+export function findFiles(surroundings: ComposeHost, { searchesParents = true } = {}): readonly string[] {
   const { env, folder } = surroundings;
   // Errors in `.env` are reported later, when the project is read.
   const beside = envOfFiles([{ path: resolve(folder, ".env"), isRequired: false }], {

@@ -1,12 +1,12 @@
 /** Merges Compose files into one tree, with variables interpolated and `extends` and `include` resolved. */
 import { dirname, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
-import { filledTree } from "./fill.ts";
+import { interpolateTree } from "./fill.ts";
 import { merged, mergedMaps } from "./merge.ts";
 import { readTrees, type Budget } from "./read-tree.ts";
 import type { Report } from "./report.ts";
 import { shownPath } from "./shown-path.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 import {
   kindWords,
   mapOf,
@@ -44,12 +44,12 @@ interface Chain {
 }
 
 export class Loader {
-  readonly #surroundings: Surroundings;
+  readonly #surroundings: ComposeHost;
   readonly #budget: Budget;
   readonly #report: Report;
   #files = 0;
 
-  constructor(surroundings: Surroundings, budget: Budget, report: Report) {
+  constructor(surroundings: ComposeHost, budget: Budget, report: Report) {
     this.#surroundings = surroundings;
     this.#budget = budget;
     this.#report = report;
@@ -59,7 +59,7 @@ export class Loader {
   load(documents: readonly Tree[], chain: Chain = { including: [] }): MapTree | undefined {
     let whole: MapTree | undefined;
     for (const document of documents) {
-      const filled = filledTree(document, this.#report);
+      const filled = interpolateTree(document, this.#report);
       if (filled.kind !== "map") {
         this.#report.refuse(filled.at, `expected a map with services, found ${kindWords(filled)}`);
         continue;
@@ -163,16 +163,16 @@ class Bases {
     this.#report = report;
   }
 
-  /** Returns the service with `extends` resolved. `way` is the chain so far, used to detect cycles. */
-  extended(name: string, service: Tree, services: MapTree, way: readonly string[]): Tree {
+  /** Returns the service with `extends` resolved. `chainSoFar` is the chain so far, used to detect cycles. */
+  extended(name: string, service: Tree, services: MapTree, chainSoFar: readonly string[]): Tree {
     const done = this.#whole.get(services) ?? new Map<string, Tree>();
     this.#whole.set(services, done);
-    const whole = done.get(name) ?? this.#joined(name, service, services, way);
+    const whole = done.get(name) ?? this.#joined(name, service, services, chainSoFar);
     done.set(name, whole);
     return whole;
   }
 
-  #joined(name: string, service: Tree, services: MapTree, way: readonly string[]): Tree {
+  #joined(name: string, service: Tree, services: MapTree, chainSoFar: readonly string[]): Tree {
     const extended = memberOf(service, "extends");
     if (service.kind !== "map" || extended === undefined) return service;
     const own = withMember(service, "extends", undefined);
@@ -183,10 +183,10 @@ class Bases {
       return own;
     }
     const here = `${service.at.source.name} ${name}`;
-    if (way.includes(here) || way.length > basesMax) {
+    if (chainSoFar.includes(here) || chainSoFar.length > basesMax) {
       this.#report.refuse(
         extended.at,
-        way.includes(here)
+        chainSoFar.includes(here)
           ? "this service extends itself, directly or indirectly"
           : `more than ${basesMax} services extend each other`,
       );
@@ -202,7 +202,7 @@ class Bases {
         );
       return own;
     }
-    const whole = this.extended(target.value, base, others ?? services, [...way, here]);
+    const whole = this.extended(target.value, base, others ?? services, [...chainSoFar, here]);
     return whole.kind === "nothing" ? own : merged(whole, own, ["services", name], this.#report);
   }
 
@@ -223,7 +223,7 @@ class Bases {
     const services = mapOf(
       file.at,
       documents.flatMap((document) => {
-        const filled = memberOf(filledTree(document, this.#report), "services");
+        const filled = memberOf(interpolateTree(document, this.#report), "services");
         return filled?.kind === "map" ? [...filled.entries] : [];
       }),
     );

@@ -9,9 +9,9 @@ import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
 import { unsetWords, type Report } from "./report.ts";
 import { checkKeys } from "./section-keys.ts";
-import type { Surroundings } from "./surroundings.ts";
+import type { ComposeHost } from "./surroundings.ts";
 import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } from "./tree.ts";
-import { fillVariables } from "./variables.ts";
+import { interpolate } from "./variables.ts";
 
 export interface ComposeFile {
   /** The name as the user gave it. `-` is standard input. */
@@ -41,7 +41,7 @@ const servicesMax = 1_000;
 export function readProject(
   files: readonly ComposeFile[],
   options: ProjectOptions,
-  surroundings: Surroundings,
+  surroundings: ComposeHost,
   report: Report,
 ): Project | undefined {
   const [first] = files;
@@ -95,7 +95,7 @@ export function readProject(
 function variablesOf(
   folder: string,
   { envFiles = [] }: ProjectOptions,
-  surroundings: Surroundings,
+  surroundings: ComposeHost,
   report: Report,
 ): Lookup {
   const { env } = surroundings;
@@ -124,7 +124,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
   const written = documents
     .map((document) => textOf(memberOf(document, "name")) ?? "")
     .findLast((text) => text !== "");
-  const filled = fillVariables(written ?? basename(folder), written === undefined ? () => undefined : lookup);
+  const filled = interpolate(written ?? basename(folder), written === undefined ? () => undefined : lookup);
   // Interpolation errors are reported later, with those of the whole tree.
   const name = (filled.ok ? filled.value.text : "")
     .toLowerCase()

@@ -2,7 +2,7 @@
 import { expectMap, withKnownKeys } from "./expect.ts";
 import type { Report } from "./report.ts";
 import { notedKeys, refusedKeys } from "../../not-supported.ts";
-import { idleKeys, takenKeys } from "../services/service-keys.ts";
+import { ignoredKeys, supportedKeys } from "../services/service-keys.ts";
 import { memberOf, type MapTree } from "./tree.ts";
 
 const stored = ["name", "file", "environment", "external", "labels", "template_driver"];
@@ -15,7 +15,7 @@ export const sectionKeys = {
   volumes: ["driver", "driver_opts", "external", "labels", "name"],
   configs: [...stored, "content"],
   secrets: [...stored, "driver", "driver_opts"],
-  services: [...takenKeys, ...idleKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)],
+  services: [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)],
 } as const;
 
 const topKeys = ["version", "name", "include", "models", ...Object.keys(sectionKeys)];

@@ -1,7 +1,7 @@
 /** The environment and file system access that the Compose reader needs. */
 import type { Outcome } from "../../../model/outcome.ts";
 
-export interface Surroundings {
+export interface ComposeHost {
   /** The shell's variables. */
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The working directory. */
@@ -16,7 +16,7 @@ export interface Surroundings {
   /** Reads a file. All methods take absolute paths. */
   read(path: string): Outcome<Uint8Array, Unread>;
   /** Returns the file's type and mode, or undefined if it does not exist. */
-  look(path: string): Look | undefined;
+  look(path: string): FileStat | undefined;
   /**
    * Lists a directory's files recursively, as relative paths. Returns undefined if there are too many, or if
    * one is not a regular file.
@@ -24,7 +24,7 @@ export interface Surroundings {
   filesBelow(path: string): readonly string[] | undefined;
 }
 
-export interface Look {
+export interface FileStat {
   readonly isFile: boolean;
   /** Permission bits. */
   readonly mode: number;

@@ -20,14 +20,14 @@ const depthMax = 16;
 const named = /^[A-Za-z_][A-Za-z0-9_]*/;
 
 /** Interpolates the string. The error never contains a variable's value. */
-export function fillVariables(text: string, lookup: Lookup): Outcome<FilledText, string> {
+export function interpolate(text: string, lookup: Lookup): Outcome<FilledText, string> {
   if (!text.includes("$")) return ok({ text, values: [], unset: [] });
-  const filler = new Filler(lookup);
+  const filler = new Interpolator(lookup);
   const filled = filler.fill(text, 0);
   return filled.ok ? ok({ text: filled.value, values: filler.values, unset: filler.unset }) : filled;
 }
 
-class Filler {
+class Interpolator {
   readonly values: Variable[] = [];
   readonly unset: string[] = [];
   readonly #lookup: Lookup;

@@ -1,6 +1,6 @@
 /** Translates `network_mode` and internal networks to the `network` field. */
 import type { Written } from "../../schemas/text-schemas.ts";
-import type { Draft, Made } from "../services/draft.ts";
+import type { Draft, DraftValue } from "../services/draft.ts";
 import { expectFlag, expectKeys, expectText } from "../files/expect.ts";
 import { portsOf } from "./port-lists.ts";
 import type { Project } from "../files/project.ts";
@@ -50,7 +50,7 @@ function enclosingNetwork(networks: Tree | undefined, declared: Tree | undefined
 }
 
 /** Returns the service's ports. With `network_mode: host`, port mappings are ignored, as in Docker. */
-function portsIn(service: MapTree, report: Report): readonly Made[] {
+function portsIn(service: MapTree, report: Report): readonly DraftValue[] {
   const ports = portsOf(memberOf(service, "ports"), report);
   if (!isInMachineNetwork(service)) return ports;
   return ports.map(({ value, from }) => {

@@ -4,7 +4,7 @@ import { checkAddresses } from "./fixed-addresses.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
-import { tellLabels } from "../services/other-labels.ts";
+import { noteIgnoredLabels } from "../services/other-labels.ts";
 import { memberOf, type Tree } from "../files/tree.ts";
 
 const membershipKeys = [
@@ -41,7 +41,7 @@ function checkNetwork(network: Tree, report: Report): void {
   if (driver !== "bridge" && driver !== "overlay")
     refuse("driver", "this network driver is not supported: remove driver, or see muster up --cni-network");
   refuse("driver_opts", "network options are not supported: remove driver_opts");
-  tellLabels(map, report);
+  noteIgnoredLabels(map, report);
   for (const key of ["enable_ipv4", "enable_ipv6"]) {
     const flag = memberOf(map, key);
     if (flag !== undefined && expectFlag(flag, report) === false)

@@ -1,6 +1,6 @@
 /** Translates the extra DNS names that Docker gives a service into deployment aliases. */
 import { parseAlias } from "../../reach.ts";
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { expectKeys, expectTexts } from "../files/expect.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
@@ -23,15 +23,15 @@ export function aliasesOf(
   { services }: Project,
   names: ReadonlyMap<string, string>,
   report: Report,
-): ReadonlyMap<string, readonly Made[]> {
+): ReadonlyMap<string, readonly DraftValue[]> {
   const all = [...services].flatMap(([service, { key, value }]) => [
-    ...asideOf(service, { ...value, at: key }),
+    ...implicitNamesOf(service, { ...value, at: key }),
     ...networkAliasesOf(service, value, report),
     ...linksOf(value, report),
   ]);
   const others = all.filter(({ service, name }) => name !== names.get(service));
   const owners = new Map([...names].map(([service, name]) => [name, service]));
-  const aliases = new Map<string, Made[]>();
+  const aliases = new Map<string, DraftValue[]>();
   for (const other of others) {
     const { service, name, from, kind } = other;
     const owner = owners.get(name) ?? otherMeaning(other, others);
@@ -57,7 +57,7 @@ function otherMeaning({ service, name, kind }: OtherName, others: readonly Other
   return others.find((other) => other.name === name && other.service !== service)?.service;
 }
 
-function asideOf(service: string, tree: Tree): readonly OtherName[] {
+function implicitNamesOf(service: string, tree: Tree): readonly OtherName[] {
   const written = [memberOf(tree, "container_name"), memberOf(tree, "hostname")];
   const own: TextTree = { kind: "text", value: service, at: tree.at };
   return [own, ...written].flatMap((from) => {

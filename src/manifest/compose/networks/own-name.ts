@@ -13,7 +13,7 @@ import { memberOf, textOf, writtenText, type MapTree, type TextTree, type Tree }
  * checks. In Muster that name resolves only to ready replicas, but the container's host name always resolves
  * to itself, so it defaults to the service name.
  */
-export function setOwnName(name: string, service: MapTree, draft: Draft, report: Report): void {
+export function setHostname(name: string, service: MapTree, draft: Draft, report: Report): void {
   const replicas =
     textOf(memberOf(memberOf(service, "deploy"), "replicas")) ?? textOf(memberOf(service, "scale"));
   const hostname = withDomain(name, service, report);
@@ -25,7 +25,7 @@ export function setOwnName(name: string, service: MapTree, draft: Draft, report:
   }
   const own = hostname === undefined ? undefined : plainName(hostname, report);
   if (hostname !== undefined && own !== undefined) draft.set("hostname", own, hostname);
-  if (own !== name) refuseAskingItself(name, memberOf(memberOf(service, "healthcheck"), "test"), report);
+  if (own !== name) refuseSelfCheck(name, memberOf(memberOf(service, "healthcheck"), "test"), report);
 }
 
 /** Appends `domainname` to the host name, to match `hostname -f` in Docker. */
@@ -55,7 +55,7 @@ function plainName(hostname: TextTree, report: Report): string {
  * Rejects a health check that connects to the service's own name. Matches only `host:port`, URLs and paths
  * such as `/dev/tcp/web/80`, because a directory may have the same name.
  */
-function refuseAskingItself(name: string, test: Tree | undefined, report: Report): void {
+function refuseSelfCheck(name: string, test: Tree | undefined, report: Report): void {
   const texts = test?.kind === "list" ? test.items : [test];
   const host = RegExp.escape(name);
   const asked = new RegExp(`(?:^|[@\\s"']|/dev/(?:tcp|udp)/)${host}(?::\\d|/| \\d)|//${host}(?![\\w.-])`);

@@ -2,7 +2,7 @@
 import { listLengthMax } from "../../fields.ts";
 import { describe } from "../../check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { expectList, expectMap, expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type TextTree, type Tree } from "../files/tree.ts";
@@ -19,9 +19,9 @@ interface PortWords {
   readonly isDirect?: boolean;
 }
 
-export function portsOf(tree: Tree | undefined, report: Report): readonly Made[] {
+export function portsOf(tree: Tree | undefined, report: Report): readonly DraftValue[] {
   // Deduplicates entries with the same address, ports and protocol.
-  const ports = new Map<string, Made>();
+  const ports = new Map<string, DraftValue>();
   for (const item of expectList(tree, "ports", report)) {
     const words = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
     if (words === undefined) continue;

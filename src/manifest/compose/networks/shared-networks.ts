@@ -2,7 +2,7 @@
  * Translates Compose networks into `allow` and `private`: services can reach each other only if they share a
  * network.
  */
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectKeys } from "../files/expect.ts";
 import { labelOf } from "../../../model/label.ts";
 import type { Project } from "../files/project.ts";
@@ -10,7 +10,7 @@ import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 
 export interface ServiceReach {
-  readonly allow: readonly Made[];
+  readonly allow: readonly DraftValue[];
   /**
    * The setting that isolates the service from others in the project. Undefined if all of them can reach it.
    */

@@ -2,7 +2,7 @@
 import { noDomain } from "../../../model/spec.ts";
 import { describe } from "../../check.ts";
 import { isLoopback } from "../../resolver-values.ts";
-import type { Draft, Made } from "../services/draft.ts";
+import type { Draft, DraftValue } from "../services/draft.ts";
 import { expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
@@ -24,8 +24,8 @@ export function setSharing(service: MapTree, draft: Draft, report: Report): void
   draft.setMap("dns", resolversOf(service, report));
 }
 
-function resolversOf(service: MapTree, report: Report): ReadonlyMap<string, Made> {
-  const resolvers = new Map<string, Made>();
+function resolversOf(service: MapTree, report: Report): ReadonlyMap<string, DraftValue> {
+  const resolvers = new Map<string, DraftValue>();
   const fields = { dns: "servers", dns_search: "search", dns_opt: "options" } as const;
   for (const [key, field] of Object.entries(fields)) {
     const texts = expectTexts(memberOf(service, key), "strings", report, { orText: true }).filter((text) => {

@@ -3,7 +3,7 @@ import { pidsDefault } from "../../../model/template.ts";
 import { describe } from "../../check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { writtenSize } from "../amounts.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectMap, expectNamed, expectText } from "../files/expect.ts";
 import { setPlacement } from "./placement.ts";
 import type { Report } from "../files/report.ts";
@@ -36,8 +36,8 @@ export function setDeploy(service: MapTree, draft: Draft, report: Report): void 
   setResources(service, memberOf(deploy, "resources"), draft, report);
 }
 
-export function labelsOf(service: MapTree, report: Report): ReadonlyMap<string, Made> {
-  const labels = new Map<string, Made>();
+export function labelsOf(service: MapTree, report: Report): ReadonlyMap<string, DraftValue> {
+  const labels = new Map<string, DraftValue>();
   for (const tree of [memberOf(memberOf(service, "deploy"), "labels"), memberOf(service, "labels")])
     for (const [name, text, from] of expectNamed(tree, report))
       labels.set(name, { value: text?.value ?? "", from });
@@ -138,7 +138,7 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
   );
   const word = (map: MapTree | undefined, key: string): TextTree | undefined =>
     expectText(memberOf(map, key), "an amount", report);
-  const made = new Map<string, Made>();
+  const made = new Map<string, DraftValue>();
   const add = (name: string, value: Written | undefined, from: Tree | undefined): void => {
     if (value !== undefined && from !== undefined) made.set(name, { value, from });
   };
@@ -159,8 +159,8 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
   const pids = word(limits, "pids") ?? word(service, "pids_limit");
   add("pids", pids === undefined || /^(0|-1)$/.test(pids.value) ? pidsUnlimited : pids.value, pids);
   draft.setMap("resources", made);
-  tellSwap(service, memory, report);
-  if (pids === undefined) tellProcesses(memberOf(memberOf(service, "ulimits"), "nproc"), report);
+  noteNoSwap(service, memory, report);
+  if (pids === undefined) notePidsLimit(memberOf(memberOf(service, "ulimits"), "nproc"), report);
   for (const name of ["devices", "generic_resources"]) {
     const entry = reservations?.entries.get(name);
     if (entry !== undefined) report.refuse(entry.key, "device reservations are not supported: remove them");
@@ -171,7 +171,7 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
  * Warns that there is no swap. Docker allows as much swap as the memory limit, unless `memswap_limit` (memory
  * plus swap) says otherwise.
  */
-function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
+function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
   const both = expectText(memberOf(service, "memswap_limit"), "an amount", report);
   const limit = writtenSize(memory?.value ?? "0");
   if (memory === undefined || !limit.ok || limit.value === "0") return;
@@ -184,7 +184,7 @@ function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report
 }
 
 /** Warns if `nproc` exceeds the default pids limit, which Docker does not have. */
-function tellProcesses(nproc: Tree | undefined, report: Report): void {
+function notePidsLimit(nproc: Tree | undefined, report: Report): void {
   const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
   if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsWords);
 }

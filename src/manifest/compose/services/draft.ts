@@ -5,7 +5,7 @@ import type { Written } from "../../schemas/text-schemas.ts";
 import type { Report } from "../files/report.ts";
 import { placeOf, type Tree } from "../files/tree.ts";
 
-export interface Made {
+export interface DraftValue {
   readonly value: Written;
   readonly from: Tree;
 }
@@ -14,7 +14,7 @@ export class Draft {
   readonly #fields: Record<string, Written> = {};
   readonly #origins = new Map<string, Tree>();
   /** Maps each position returned by `document()` back to its source. */
-  readonly #told = new Map<string, Tree>();
+  readonly #sourceByPlace = new Map<string, Tree>();
   readonly #whole: Tree;
 
   constructor(whole: Tree) {
@@ -26,7 +26,7 @@ export class Draft {
     this.#origins.set(keyOf([field]), from);
   }
 
-  setList(field: string, items: readonly Made[]): void {
+  setList(field: string, items: readonly DraftValue[]): void {
     const [first] = items;
     if (first === undefined) return;
     this.set(
@@ -37,7 +37,7 @@ export class Draft {
     items.forEach(({ from }, index) => this.#origins.set(keyOf([field, index]), from));
   }
 
-  setMap(field: string, members: ReadonlyMap<string, Made>): void {
+  setMap(field: string, members: ReadonlyMap<string, DraftValue>): void {
     const [first] = members.values();
     if (first === undefined) return;
     this.set(field, Object.fromEntries([...members].map(([name, { value }]) => [name, value])), first.from);
@@ -53,15 +53,16 @@ export class Draft {
       place: (path) => {
         const from = this.#originOf(path);
         const place = placeOf(from.at);
-        this.#told.set(placeKey(place), from);
+        this.#sourceByPlace.set(placeKey(place), from);
         return place;
       },
     };
   }
 
   /** Reports the errors that the schema found in `document()`. */
-  tell(faults: readonly Fault[], report: Report): void {
-    for (const fault of faults) report.refuse(this.#told.get(placeKey(fault))?.at ?? fault, fault.message);
+  reportErrors(faults: readonly Fault[], report: Report): void {
+    for (const fault of faults)
+      report.refuse(this.#sourceByPlace.get(placeKey(fault))?.at ?? fault, fault.message);
   }
 
   #originOf(path: readonly PathKey[]): Tree {

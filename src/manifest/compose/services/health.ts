@@ -5,8 +5,8 @@
 import { probeOf } from "../../../model/container/health-check.ts";
 import { describe } from "../../check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
-import { spanMsOf } from "../amounts.ts";
-import type { Made } from "./draft.ts";
+import { durationMsOf } from "../amounts.ts";
+import type { DraftValue } from "./draft.ts";
 import { expectFlag, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree, type Tree } from "../files/tree.ts";
@@ -14,7 +14,7 @@ import { memberOf, writtenText, type MapTree, type Tree } from "../files/tree.ts
 const healthKeys = ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
 
 /** Returns the service's readiness probe. A service without `healthcheck` uses its image's check. */
-export function readinessOf(service: MapTree, report: Report): Made | undefined {
+export function readinessOf(service: MapTree, report: Report): DraftValue | undefined {
   const ofImage = { value: "image", from: service };
   const map = expectMap(memberOf(service, "healthcheck"), healthKeys, report);
   if (map === undefined) return ofImage;
@@ -73,7 +73,7 @@ function retriesOf(map: MapTree, report: Report): string {
 function spanOf(map: MapTree, key: string, report: Report): number | undefined {
   const text = expectText(memberOf(map, key), "a duration such as 30s", report);
   if (text === undefined) return undefined;
-  const span = spanMsOf(text.value);
+  const span = durationMsOf(text.value);
   if (!span.ok) report.refuse(text.at, `${describe(text.value)} ${span.error}`);
   return span.ok && span.value > 0 ? span.value : undefined;
 }

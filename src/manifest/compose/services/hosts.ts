@@ -8,22 +8,25 @@ import { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 import { portsOf } from "../networks/port-lists.ts";
 import { hostsOfLabels } from "../traefik/routers.ts";
-import type { Made } from "./draft.ts";
+import type { DraftValue } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
 
 /** Returns the hosts of each service. */
-export function hostsOfServices(project: Project, report: Report): ReadonlyMap<string, readonly Made[]> {
+export function hostsOfServices(
+  project: Project,
+  report: Report,
+): ReadonlyMap<string, readonly DraftValue[]> {
   const services = new Map(
     [...project.services].flatMap(([name, { value: tree }]) =>
       tree.kind === "map"
-        ? [[name, { tree, ports: tcpPortsOf(tree), hasHosts: saysHosts(tree) }] as const]
+        ? [[name, { tree, ports: tcpPortsOf(tree), hasHosts: declaresHosts(tree) }] as const]
         : [],
     ),
   );
   const hosts = new Map(hostsOfLabels(services, report));
   for (const [name, { tree, ports }] of services) {
     const items = expectList(memberOf(tree, "x-hosts"), "hosts", report, { orText: true });
-    const lacking = ports.length > 1 ? items.find((item) => !saysTarget(item)) : undefined;
+    const lacking = ports.length > 1 ? items.find((item) => !hasTarget(item)) : undefined;
     if (lacking !== undefined)
       report.refuse(
         lacking.at,
@@ -38,7 +41,7 @@ export function hostsOfServices(project: Project, report: Report): ReadonlyMap<s
   return hosts;
 }
 
-export function saysHosts(service: MapTree): boolean {
+export function declaresHosts(service: MapTree): boolean {
   const programs = memberOf(service, "x-programs");
   const names = programs?.kind === "map" ? [...programs.entries.keys()] : [];
   return service.entries.has("x-hosts") || names.map(programName).includes(ingressProgram);
@@ -55,14 +58,14 @@ function tcpPortsOf(service: MapTree): readonly string[] {
   return [...new Set(["ports", "expose"].flatMap((key) => tcpOf(memberOf(service, key))))];
 }
 
-function saysTarget(item: Tree): boolean {
+function hasTarget(item: Tree): boolean {
   return memberOf(item, "port") !== undefined || memberOf(item, "redirectTo") !== undefined;
 }
 
 /** Adds the port to a host item, because `expose` is not kept in the spec. */
-function withPort(item: Tree, [port]: readonly string[]): Made["value"] {
+function withPort(item: Tree, [port]: readonly string[]): DraftValue["value"] {
   const text = textOf(item);
-  if (port === undefined || saysTarget(item) || (text === undefined && item.kind !== "map"))
+  if (port === undefined || hasTarget(item) || (text === undefined && item.kind !== "map"))
     return writtenOf(item);
   return Object.assign({ port }, text === undefined ? writtenOf(item) : itemOfText(text.trim()));
 }

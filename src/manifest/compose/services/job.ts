@@ -4,7 +4,7 @@ import { expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { kindWords, memberOf, type MapTree } from "../files/tree.ts";
 import type { Restart } from "./deploy.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
 
 export function isJob(service: MapTree): boolean {
@@ -16,7 +16,7 @@ export function setJob(service: MapTree, restart: Restart, draft: Draft, report:
   const job = memberOf(service, "x-muster-job");
   if (job?.kind === "text" || job?.kind === "list")
     report.refuse(job.at, `expected a map such as {schedule: "30 2 * * *"}, found ${kindWords(job)}`);
-  const fields = new Map<string, Made>();
+  const fields = new Map<string, DraftValue>();
   if (restart.policy === "never") fields.set("tries", { value: "1", from: restart.from });
   else if (restart.limit !== undefined) {
     const { value, from } = restart.limit;

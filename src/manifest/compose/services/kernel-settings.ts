@@ -1,7 +1,7 @@
 /** Translates `shm_size`, `extra_hosts`, `ulimits` and `devices`. */
 import { describe } from "../../check.ts";
 import { writtenSize } from "../amounts.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { linesOf } from "../files/merge.ts";
 import type { Report } from "../files/report.ts";
@@ -25,8 +25,8 @@ export function setKernel(service: MapTree, draft: Draft, report: Report): void 
 }
 
 /** Reads the ulimits. Each is a number or a map such as `{soft: 1024, hard: 2048}`. */
-function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, Made> {
-  const ulimits = new Map<string, Made>();
+function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, DraftValue> {
+  const ulimits = new Map<string, DraftValue>();
   if (tree !== undefined && tree.kind !== "map" && tree.kind !== "nothing")
     report.refuse(tree.at, "expected a map such as {nofile: 1024}");
   for (const [name, { value: limit }] of tree?.kind === "map" ? tree.entries : []) {
@@ -42,8 +42,8 @@ function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, 
 }
 
 /** Returns the devices. If two have the same target, the last one wins. */
-function devicesOf(tree: Tree | undefined, report: Report): readonly Made[] {
-  const devices = new Map<string, Made>();
+function devicesOf(tree: Tree | undefined, report: Report): readonly DraftValue[] {
+  const devices = new Map<string, DraftValue>();
   for (const item of expectList(tree, "devices", report)) {
     const map =
       item.kind === "map" ? expectMap(item, ["source", "target", "permissions"], report) : undefined;

@@ -4,7 +4,7 @@
  */
 import { describe } from "../../check.ts";
 import { writtenSize } from "../amounts.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectMap, expectNamed, expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type Tree } from "../files/tree.ts";
@@ -36,7 +36,7 @@ export function setLogs(tree: Tree | undefined, draft: Draft, report: Report): v
     else report.note(driver.at, note);
     return;
   }
-  const made = new Map<string, Made>();
+  const made = new Map<string, DraftValue>();
   for (const [name, text] of expectNamed(memberOf(logging, "options"), report)) {
     if (text === undefined) continue;
     const size = name === "max-size" ? writtenSize(text.value) : undefined;

@@ -1,6 +1,6 @@
 /** Translates `deploy.placement` and `mode: global` into placement rules. */
 import { constraintOfDocker } from "../../place.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree, type TextTree } from "../files/tree.ts";
@@ -12,7 +12,7 @@ const isTrivial = (text: string): boolean => /^node\.(role|platform\.os) *[=!]=/
 const isZone = (text: string): boolean => /^(node|engine)\.labels\.zone$/.test(text.trim());
 
 export function setPlacement(deploy: MapTree | undefined, draft: Draft, report: Report): void {
-  const place = new Map<string, Made>();
+  const place = new Map<string, DraftValue>();
   const mode = expectText(memberOf(deploy, "mode"), "a mode", report);
   if (mode?.value === "global") place.set("everywhere", { value: "true", from: mode });
   else if (mode !== undefined && mode.value !== "replicated")
@@ -26,7 +26,7 @@ export function setPlacement(deploy: MapTree | undefined, draft: Draft, report: 
   const on = constraints.flatMap((text) => constraintOf(text, report));
   const [first] = constraints;
   if (first !== undefined && on.length > 0) place.set("on", { value: on, from: first });
-  tellPreferences(placement, report);
+  noteIgnoredPreferences(placement, report);
   const most = expectText(memberOf(placement, "max_replicas_per_node"), "a whole number", report);
   // In Docker, 0 means no limit.
   if (most !== undefined && most.value !== "0") place.set("perNode", { value: most.value, from: most });
@@ -47,7 +47,7 @@ function constraintOf(text: TextTree, report: Report): readonly string[] {
   return [];
 }
 
-function tellPreferences(placement: MapTree | undefined, report: Report): void {
+function noteIgnoredPreferences(placement: MapTree | undefined, report: Report): void {
   const list = memberOf(placement, "preferences");
   if (list?.kind !== "list") return;
   for (const item of list.items) {

@@ -1,6 +1,6 @@
 /** Translates a service's capabilities and security options. */
 import { describe } from "../../check.ts";
-import type { Draft, Made } from "./draft.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectFlag, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
@@ -18,7 +18,7 @@ export function setPrivileges(service: MapTree, draft: Draft, report: Report): v
   setSecurity(service, draft, report);
 }
 
-function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, Made> {
+function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, DraftValue> {
   return new Map(
     (["add", "drop"] as const).flatMap((what) => {
       const names = expectTexts(memberOf(service, `cap_${what}`), "capabilities", report);
@@ -32,7 +32,7 @@ function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, M
  * Options that change nothing: SELinux does not confine containers here, and AppArmor forbids nothing that
  * other settings allow.
  */
-const isSoAnyway = /^(?:apparmor[:=]unconfined|label[:=]disable|no-new-privileges[:=]false)$/;
+const noOpOption = /^(?:apparmor[:=]unconfined|label[:=]disable|no-new-privileges[:=]false)$/;
 
 function setSecurity(service: MapTree, draft: Draft, report: Report): void {
   // Docker allows privilege escalation, such as sudo, by default.
@@ -40,7 +40,7 @@ function setSecurity(service: MapTree, draft: Draft, report: Report): void {
   for (const option of expectTexts(memberOf(service, "security_opt"), "options", report)) {
     if (/^no-new-privileges(?:[:=]true)?$/.test(option.value)) mayGain = false;
     else if (/^seccomp[:=]unconfined$/.test(option.value)) draft.set("allSystemCalls", "true", option);
-    else if (!isSoAnyway.test(option.value))
+    else if (!noOpOption.test(option.value))
       report.refuse(
         option.at,
         `${describe(writtenText(option))} is not supported: use no-new-privileges or seccomp=unconfined; by default, system calls are filtered as in Docker's profile`,

@@ -1,5 +1,5 @@
 /** Translates a service's `entrypoint`, `command` and `pre_stop` hook. */
-import { wordsOf } from "../amounts.ts";
+import { splitArguments } from "../amounts.ts";
 import type { Draft } from "./draft.ts";
 import { expectList, expectMap, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
@@ -8,17 +8,17 @@ import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 export function setProgram(service: MapTree, draft: Draft, report: Report): void {
   for (const key of ["entrypoint", "command"]) {
     const tree = memberOf(service, key);
-    const words = wordsIn(tree, key, report);
+    const words = argumentsIn(tree, key, report);
     if (tree !== undefined && words !== undefined) draft.set(key, words, tree);
   }
   setStopHook(memberOf(service, "pre_stop"), draft, report);
 }
 
 /** Returns the arguments. A string is split into arguments without running a shell. */
-function wordsIn(tree: Tree | undefined, key: string, report: Report): readonly string[] | undefined {
+function argumentsIn(tree: Tree | undefined, key: string, report: Report): readonly string[] | undefined {
   if (tree === undefined || tree.kind === "nothing") return undefined;
   if (tree.kind === "list") return expectTexts(tree, "strings", report).map(({ value }) => value);
-  const words = tree.kind === "text" ? wordsOf(tree.value) : undefined;
+  const words = tree.kind === "text" ? splitArguments(tree.value) : undefined;
   if (words?.ok === true) return words.value;
   report.refuse(
     tree.at,
@@ -41,7 +41,7 @@ function setStopHook(tree: Tree | undefined, draft: Draft, report: Report): void
       report.refuse(entry.key, `the hook runs with the service's own settings: remove ${key}`);
   }
   const command = memberOf(hook, "command");
-  const words = wordsIn(command, "command", report);
+  const words = argumentsIn(command, "command", report);
   if (command === undefined || command.kind === "nothing") report.refuse(hook.at, "command is missing");
   else if (words !== undefined) draft.set("preStop", { exec: words }, command);
 }

@@ -2,11 +2,11 @@
 import type { MissingPath } from "../volumes/brought-files.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
-import type { Surroundings } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/surroundings.ts";
 
 export interface ServiceContext {
   readonly project: Project;
-  readonly surroundings: Surroundings;
+  readonly surroundings: ComposeHost;
   readonly report: Report;
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;

@@ -2,7 +2,7 @@
 import { allRows } from "../../tables/spec-fields.ts";
 
 /** Keys that can safely be ignored without a note. */
-export const idleKeys: ReadonlySet<string> = new Set([
+export const ignoredKeys: ReadonlySet<string> = new Set([
   // These control how `docker compose up` shows output, watches sources and selects services.
   ...["attach", "develop", "profiles"],
   // All ports are open within a namespace.
@@ -21,7 +21,7 @@ const translatedKeys = [
   ...["tmpfs", "ulimits", "volumes"],
 ];
 
-export const takenKeys: readonly string[] = [
+export const supportedKeys: readonly string[] = [
   ...translatedKeys,
   ...allRows.flatMap(({ compose }) => compose?.key ?? []),
 ].toSorted();

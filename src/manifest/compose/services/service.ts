@@ -2,7 +2,7 @@
 import { ofRegistry } from "../../../model/images/own-image.ts";
 import { describe } from "../../check.ts";
 import { notedKeys, refusedKeys } from "../../not-supported.ts";
-import { writtenSpan } from "../amounts.ts";
+import { writtenDuration } from "../amounts.ts";
 import { imageOf } from "./build-advice.ts";
 import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy.ts";
 import { Draft } from "./draft.ts";
@@ -15,7 +15,7 @@ import { mountsOf } from "../volumes/mount-lists.ts";
 import { checkPlatform } from "./platform.ts";
 import { setPlainKeys } from "./plain-keys.ts";
 import { setNetwork } from "../networks/network-mode.ts";
-import { setOwnName } from "../networks/own-name.ts";
+import { setHostname } from "../networks/own-name.ts";
 import { setPrivileges } from "./privileges.ts";
 import { setProgram } from "./program.ts";
 import type { Report } from "../files/report.ts";
@@ -23,14 +23,14 @@ import type { ServiceContext } from "./service-context.ts";
 import { setSharing } from "../networks/sharing.ts";
 import { storedFilesOf } from "../volumes/stored-files.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
-import { unnamedData } from "../volumes/unnamed-data.ts";
+import { anonymousVolumes } from "../volumes/unnamed-data.ts";
 import { variablesOf } from "./variables-of-service.ts";
 
 /** Returns the manifest draft. `name` is the deployment's name. */
 export function draftOf(name: string, service: MapTree, context: ServiceContext): Draft {
   const { project, report } = context;
   for (const [key, { key: at, value }] of service.entries) {
-    if (saysNothing(value, key)) continue;
+    if (isDefaultValue(value, key)) continue;
     const message = refusedKeys[key];
     if (message !== undefined) report.refuse(at, `${key} is not supported: ${message}`);
     const note = notedKeys[key];
@@ -58,32 +58,34 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   setSharing(service, draft, report);
   const { mounts, files } = mountsOf(service, context);
   // A job uses a database's image for its client. A volume would tie the job to one machine.
-  draft.setList("mounts", [...mounts, ...(isJob(service) ? [] : unnamedData(image, mounts))]);
+  draft.setList("mounts", [...mounts, ...(isJob(service) ? [] : anonymousVolumes(image, mounts))]);
   draft.setList("files", [...storedFilesOf(service, context), ...files]);
   const readiness = readinessOf(service, report);
   if (readiness !== undefined) draft.setMap("probes", new Map([["readiness", readiness]]));
-  setOwnName(name, service, draft, report);
+  setHostname(name, service, draft, report);
   setLogs(memberOf(service, "logging"), draft, report);
   return draft;
 }
 
-const soAnyway: Readonly<Record<string, string>> = {
+const defaultValues: Readonly<Record<string, string>> = {
   cgroup: "private",
   isolation: "default",
   userns_mode: "host",
 };
 
 /** Returns true for empty and default values, such as `oom_kill_disable: false`. */
-function saysNothing(value: Tree, key: string): boolean {
+function isDefaultValue(value: Tree, key: string): boolean {
   if (value.kind === "text")
-    return /^(|false|no|0)$/i.test(value.value) ? key !== "mem_swappiness" : soAnyway[key] === value.value;
+    return /^(|false|no|0)$/i.test(value.value)
+      ? key !== "mem_swappiness"
+      : defaultValues[key] === value.value;
   if (value.kind === "list") return value.items.length === 0;
   return value.kind === "nothing" || value.entries.size === 0;
 }
 
 function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
   const grace = expectText(memberOf(service, "stop_grace_period"), "a duration", report);
-  const span = grace === undefined ? undefined : writtenSpan(grace.value);
+  const span = grace === undefined ? undefined : writtenDuration(grace.value);
   if (grace !== undefined && span?.ok === true) draft.set("stopTimeout", span.value, grace);
   else if (grace !== undefined && span?.ok === false)
     report.refuse(grace.at, `${describe(grace.value)} ${span.error}`);

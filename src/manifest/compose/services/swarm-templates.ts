@@ -26,7 +26,7 @@ export function templateWords(text: string): string | undefined {
 }
 
 /** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */
-export function tellTemplate(text: string, at: Origin, report: Report): void {
+export function noteTemplate(text: string, at: Origin, report: Report): void {
   const words = templateWords(text);
   if (words !== undefined) report.note(at, words);
 }

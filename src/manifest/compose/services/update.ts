@@ -4,8 +4,8 @@ import { replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
 import { allVolumeMountsOf } from "../../../model/template.ts";
 import { describe } from "../../check.ts";
 import { canonicalUpdate, orderConflict } from "../../schemas/update-schema.ts";
-import { spanMsOf } from "../amounts.ts";
-import type { Draft, Made } from "./draft.ts";
+import { durationMsOf } from "../amounts.ts";
+import type { Draft, DraftValue } from "./draft.ts";
 import { expectMap, expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree, type TextTree } from "../files/tree.ts";
@@ -18,7 +18,7 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
   if (back !== undefined)
     report.note(back.key, "rollback_config is ignored: a rollback uses the parallelism of update_config");
   const config = expectMap(memberOf(deploy, "update_config"), keys, report);
-  const made = new Map<string, Made>();
+  const made = new Map<string, DraftValue>();
   const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
   // A parallelism of 0 means all replicas at once.
   if (parallelism !== undefined)
@@ -50,20 +50,20 @@ function spanOf(
   report: Report,
 ): { readonly spanMs: number; readonly from: TextTree } | undefined {
   if (text === undefined) return undefined;
-  const span = spanMsOf(text.value);
+  const span = durationMsOf(text.value);
   if (span.ok) return { spanMs: span.value, from: text };
   report.refuse(text.at, `${describe(text.value)} ${span.error}`);
   return undefined;
 }
 
-function setOrder(order: TextTree | undefined, made: Map<string, Made>, report: Report): void {
+function setOrder(order: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
   if (order === undefined) return;
   if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
   // `withStartFirst` handles start-first, because it needs the whole spec.
   else if (order.value !== "start-first") report.refuse(order.at, "expected start-first or stop-first");
 }
 
-function setFailureAction(action: TextTree | undefined, made: Map<string, Made>, report: Report): void {
+function setFailureAction(action: TextTree | undefined, made: Map<string, DraftValue>, report: Report): void {
   if (action === undefined || action.value === "rollback") return;
   if (action.value === "pause") made.set("onFailure", { value: action.value, from: action });
   else if (action.value === "continue")

@@ -1,16 +1,16 @@
 /** Builds a container's variables from `environment` and `env_file`. */
 import { resolve } from "node:path";
-import type { Made } from "./draft.ts";
+import type { DraftValue } from "./draft.ts";
 import { envOfFiles, type EnvFile } from "../files/env-files.ts";
 import { expectFlag, expectList, expectMap, expectNamed, expectText } from "../files/expect.ts";
 import { shownPath } from "../files/shown-path.ts";
 import type { ServiceContext } from "./service-context.ts";
-import { tellTemplate } from "./swarm-templates.ts";
+import { noteTemplate } from "./swarm-templates.ts";
 import { memberOf, type Lookup, type MapTree, type Tree } from "../files/tree.ts";
 
-type Variable = Made & { readonly value: string };
+type Variable = DraftValue & { readonly value: string };
 
-export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, Made> {
+export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, DraftValue> {
   const { surroundings, report } = context;
   const own = new Map<string, Variable>();
   const handedOn = new Set<string>();
@@ -37,7 +37,7 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
   }
   for (const name of handedOn) variables.delete(name);
   const all = new Map([...variables, ...own]);
-  for (const { value, from } of all.values()) tellTemplate(value, from.at, report);
+  for (const { value, from } of all.values()) noteTemplate(value, from.at, report);
   return all;
 }
 

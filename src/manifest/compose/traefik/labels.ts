@@ -31,7 +31,7 @@ export interface TraefikLabels {
 }
 
 /** The reason why a router is skipped, and the label that causes it. */
-export interface Obstacle {
+export interface SkipReason {
   readonly from: Tree;
   readonly why: string;
 }
@@ -108,7 +108,7 @@ const lineOf = ({ key, value }: Label): string => `${key}=${value}`.toLowerCase(
  * Returns an error for the first label that `options` do not cover, or that matches `vital` and uses an unset
  * variable. For example, an empty middleware list would remove all protection.
  */
-export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): Obstacle | undefined {
+export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): SkipReason | undefined {
   for (const label of labels.values()) {
     const { key, from } = label;
     const line = lineOf(label);

@@ -2,10 +2,10 @@
 import { siteValues } from "../../../model/entrance/site-values.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
-import { spanMsOf } from "../amounts.ts";
+import { durationMsOf } from "../amounts.ts";
 import { headersOf } from "./headers.ts";
 import { differencesIn, isTrue, itemsOf, ownName, unknownIn } from "./labels.ts";
-import type { Difference, Label, Obstacle, Part } from "./labels.ts";
+import type { Difference, Label, SkipReason, Part } from "./labels.ts";
 import { middlewareOptions } from "./options.ts";
 import { mayHidePath, redirectOf } from "./rewrites.ts";
 import type { Match } from "./rule.ts";
@@ -48,7 +48,7 @@ export function isGuard(middleware: Part): boolean {
 export function middlewaresOf(
   label: Label | undefined,
   defined: (name: string) => readonly Part[],
-): Outcome<readonly Part[], Obstacle> {
+): Outcome<readonly Part[], SkipReason> {
   if (label === undefined) return ok([]);
   const { from } = label;
   const waiting = [...itemsOf(label.value)];
@@ -83,7 +83,7 @@ function textOf({ labels }: Part): string {
 export function convertMiddlewares(
   middlewares: readonly Part[],
   match: Match,
-): Outcome<Conversion, Obstacle> {
+): Outcome<Conversion, SkipReason> {
   const all: Record<string, Written | undefined> = {};
   const headers = headersOf(middlewares.filter((one) => kindOf(one) === "headers"));
   const differences = [...headers.differences];
@@ -186,7 +186,7 @@ function passwordsOf(
  */
 function rateOf(average: number, burst: number, period: string): Converted {
   if (average === 0) return ok({});
-  const span = spanMsOf(/^\d+$/.test(period) ? `${period}s` : period);
+  const span = durationMsOf(/^\d+$/.test(period) ? `${period}s` : period);
   const spanMs = span.ok ? span.value : Number.NaN;
   const periods = Math.ceil(Math.max(1, burst / average, 1000 / spanMs));
   const rateLimit = `${average * periods}/${(spanMs * periods) / 1000}s`;

@@ -4,10 +4,10 @@
  */
 import { somePort, faultWords, httpsPort, readSites } from "../../../model/entrance/site.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import { makesUser } from "../../schemas/hosts-schema.ts";
+import { passwordHint } from "../../schemas/hosts-schema.ts";
 import type { EntryPoint, Traefik } from "./entry-points.ts";
 import { differencesIn, isFalse, isTrue, itemsOf, ownName, unknownIn } from "./labels.ts";
-import type { Difference, Obstacle, Part, TraefikLabels } from "./labels.ts";
+import type { Difference, SkipReason, Part, TraefikLabels } from "./labels.ts";
 import { convertMiddlewares, isGuard, middlewaresOf, type Conversion, type Fields } from "./middlewares.ts";
 import { serviceOptions, type Options } from "./options.ts";
 import { readRule, type Match } from "./rule.ts";
@@ -26,7 +26,7 @@ export interface Router {
   readonly isPlainOnly: boolean;
   readonly hasTls: boolean;
   /** One item per match. An item without `port` and `redirectTo` gets its port from the image. */
-  readonly items: Outcome<readonly Fields[], Obstacle>;
+  readonly items: Outcome<readonly Fields[], SkipReason>;
   readonly differences: readonly Difference[];
 }
 
@@ -62,11 +62,11 @@ const silenceWords = {
 export function routerOf(part: Part, context: RouterContext): Router | undefined {
   const { layer, labels } = part;
   const value = (key: string): string | undefined => labels.get(key)?.value;
-  const at = (key: string, why: string): Obstacle => ({ from: labels.get(key)?.from ?? part.from, why });
+  const at = (key: string, why: string): SkipReason => ({ from: labels.get(key)?.from ?? part.from, why });
   const text = value("rule") ?? "";
   const priority = Number(value("priority")) || text.length;
   const base = { service: context.service, part, priority };
-  const unreached = (obstacle: Obstacle): Router => ({
+  const unreached = (obstacle: SkipReason): Router => ({
     ...base,
     matches: [],
     isGuarded: false,
@@ -151,7 +151,9 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     const [fault] = found.flatMap((item) => readSites([JSON.parse(JSON.stringify(item))], somePort).faults);
     if (fault === undefined) return ok(found);
     const words = faultWords({ ...fault, at: fault.at.slice(1) });
-    return refused(fault.at[1] === "users" ? at("middlewares", `${words}; ${makesUser}`) : at("rule", words));
+    return refused(
+      fault.at[1] === "users" ? at("middlewares", `${words}; ${passwordHint}`) : at("rule", words),
+    );
   };
   const isGuarded = doubt !== undefined || !middlewares.ok || middlewares.value.some(isGuard);
   return { ...base, matches: rule.matches, isGuarded, isPlainOnly, hasTls, items: items(), differences };
@@ -182,7 +184,7 @@ function targetOf(
   { layer, labels, from, name }: Part,
   own: readonly Part[],
   { ports }: RouterContext,
-): Outcome<Conversion, Obstacle> {
+): Outcome<Conversion, SkipReason> {
   const named = labels.get("service");
   const [service, second] = own;
   if (named !== undefined && service === undefined)

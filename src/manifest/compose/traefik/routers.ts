@@ -8,7 +8,7 @@ import { refused } from "../../../model/outcome.ts";
 import { programsBytesMax } from "../../../model/programs.ts";
 import type { Report } from "../files/report.ts";
 import type { MapTree } from "../files/tree.ts";
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { traefikOf } from "./entry-points.ts";
 import { traefikLabelsOf } from "./labels.ts";
 import type { Fields } from "./middlewares.ts";
@@ -38,7 +38,7 @@ const routersMax = 2 * sitesMax;
 export function hostsOfLabels(
   services: ReadonlyMap<string, LabelledService>,
   report: Report,
-): ReadonlyMap<string, readonly Made[]> {
+): ReadonlyMap<string, readonly DraftValue[]> {
   const traefik = traefikOf([...services.values()].map(({ tree }) => tree));
   const enabled = [...services]
     .map(([service, one]) => ({ service, ...one, labels: traefikLabelsOf(one.tree, report) }))
@@ -65,9 +65,9 @@ export function hostsOfLabels(
     );
   });
   const rivalsOf = rivalIndex(read);
-  const hosts = new Map<string, readonly Made[]>();
+  const hosts = new Map<string, readonly DraftValue[]>();
   for (const [service, all] of Map.groupBy(read, (router) => router.service)) {
-    const own = withoutExposing(all.map((router) => leftOut(router, rivalWords(router, rivalsOf(router)))));
+    const own = withoutExposing(all.map((router) => skipped(router, rivalWords(router, rivalsOf(router)))));
     const items = joined(own);
     const json = JSON.stringify(items.map(({ value }) => value));
     const [fault] = readSites(JSON.parse(json), somePort).faults;
@@ -77,7 +77,7 @@ export function hostsOfLabels(
         ? "its hosts are too large together"
         : fault && faultWords({ ...fault, at: [] });
     if (why === undefined) hosts.set(service, items);
-    for (const router of own) tell(leftOut(router, why), report);
+    for (const router of own) reportRouter(skipped(router, why), report);
   }
   return hosts;
 }
@@ -98,7 +98,7 @@ function rivalIndex(all: readonly Router[]): (router: Router) => readonly Router
   };
 }
 
-function tell({ service, part, items, differences }: Router, report: Report): void {
+function reportRouter({ service, part, items, differences }: Router, report: Report): void {
   if (items.ok) for (const { from, message } of differences) report.note(from.at, message);
   else
     report.note(
@@ -107,7 +107,7 @@ function tell({ service, part, items, differences }: Router, report: Report): vo
     );
 }
 
-function leftOut(router: Router, why: string | undefined): Router {
+function skipped(router: Router, why: string | undefined): Router {
   return why === undefined || !router.items.ok
     ? router
     : { ...router, items: refused({ from: router.part.from, why }) };
@@ -184,7 +184,7 @@ function withoutExposing(routers: readonly Router[]): readonly Router[] {
         meet(router, other, (own, lost) => common(own, lost) !== undefined && !wins(own, lost))
       );
     });
-    return leftOut(
+    return skipped(
       router,
       exposed && `it would expose requests protected by the router ${exposed.part.name}, which is left out`,
     );
@@ -192,8 +192,8 @@ function withoutExposing(routers: readonly Router[]): readonly Router[] {
   return next.every((router, index) => router === routers[index]) ? routers : withoutExposing(next);
 }
 
-function joined(routers: readonly Router[]): readonly Made[] {
-  const items = new Map<string, Made>();
+function joined(routers: readonly Router[]): readonly DraftValue[] {
+  const items = new Map<string, DraftValue>();
   for (const router of routers)
     for (const item of itemsOf(router)) {
       if (items.has(keyOf(item)) && item["redirect"] === undefined) continue;

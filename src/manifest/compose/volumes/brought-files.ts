@@ -4,10 +4,10 @@ import { describe } from "../../check.ts";
 import { parseMode } from "../../container-values.ts";
 import { expectFlag, expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
-import type { Surroundings } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/surroundings.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
 
-export interface BroughtFile {
+export interface InlineFile {
   readonly content: string;
   /** Permission bits. */
   readonly mode: number;
@@ -17,14 +17,14 @@ export interface BroughtFile {
 export interface MissingPath {
   /** The absolute path. */
   readonly path: string;
-  readonly file?: BroughtFile;
+  readonly file?: InlineFile;
 }
 
 /** Extra keys in the long form of a volume, in addition to those of Compose. */
-export const broughtKeys = ["content", "is_directory", "isDirectory", "mode"] as const;
+export const inlineKeys = ["content", "is_directory", "isDirectory", "mode"] as const;
 
 /** Returns the inline file, or undefined if the source is a directory or unspecified. */
-export function broughtFileOf(volume: MapTree | undefined, report: Report): BroughtFile | undefined {
+export function inlineFileOf(volume: MapTree | undefined, report: Report): InlineFile | undefined {
   const folder = memberOf(volume, "is_directory") ?? memberOf(volume, "isDirectory");
   const isFolder = expectFlag(folder, report);
   const content = expectText(memberOf(volume, "content"), "a string", report);
@@ -36,7 +36,7 @@ export function broughtFileOf(volume: MapTree | undefined, report: Report): Brou
 }
 
 /** Returns a file system view in which the inline file exists. An existing file takes precedence. */
-export function withFile(surroundings: Surroundings, path: string, file: BroughtFile): Surroundings {
+export function withFile(surroundings: ComposeHost, path: string, file: InlineFile): ComposeHost {
   if (surroundings.look(path) !== undefined) return surroundings;
   return {
     ...surroundings,

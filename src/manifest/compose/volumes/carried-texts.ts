@@ -4,9 +4,9 @@
  */
 import { posix } from "node:path";
 import { readText } from "../../plain-text.ts";
-import type { Surroundings } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/surroundings.ts";
 
-export interface CarriedText {
+export interface EmbeddedFile {
   readonly [key: string]: string;
   /** The path in the container. */
   readonly path: string;
@@ -15,20 +15,20 @@ export interface CarriedText {
 }
 
 /** Maximum total size of a service's embedded files in bytes. Leaves room for the rest of the spec. */
-export const carriedBytesMax = 128 * 1024;
+export const embeddedBytesMax = 128 * 1024;
 
 /**
  * Returns the text file at `source`, or all files under it. Returns undefined if any is binary or missing, or
  * if they are too large.
  */
-export function carriedTexts(
+export function embeddedFiles(
   { source, target }: { readonly source: string; readonly target: string },
   bytesMax: number,
-  surroundings: Surroundings,
-): readonly CarriedText[] | undefined {
+  surroundings: ComposeHost,
+): readonly EmbeddedFile[] | undefined {
   const look = surroundings.look(source);
   const names = look?.isFile === true ? [""] : (surroundings.filesBelow(source) ?? []);
-  const texts: CarriedText[] = [];
+  const texts: EmbeddedFile[] = [];
   let bytes = 0;
   for (const name of names) {
     const text = textAt(posix.join(source, name), posix.join(target, name), surroundings);
@@ -39,11 +39,11 @@ export function carriedTexts(
   return texts.length === 0 ? undefined : texts;
 }
 
-export function bytesOf(text: CarriedText | undefined): number {
+export function bytesOf(text: EmbeddedFile | undefined): number {
   return Buffer.byteLength(JSON.stringify(text ?? ""));
 }
 
-function textAt(path: string, target: string, surroundings: Surroundings): CarriedText | undefined {
+function textAt(path: string, target: string, surroundings: ComposeHost): EmbeddedFile | undefined {
   const look = surroundings.look(path);
   const read = surroundings.read(path);
   if (look === undefined || !read.ok) return undefined;

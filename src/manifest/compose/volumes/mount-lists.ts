@@ -5,15 +5,15 @@ import { describe } from "../../check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { writtenSize } from "../amounts.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
-import { broughtFileOf, broughtKeys, withFile, type BroughtFile } from "./brought-files.ts";
-import { bytesOf, carriedBytesMax, carriedTexts, type CarriedText } from "./carried-texts.ts";
-import type { Made } from "../services/draft.ts";
+import { inlineFileOf, inlineKeys, withFile, type InlineFile } from "./brought-files.ts";
+import { bytesOf, embeddedBytesMax, embeddedFiles, type EmbeddedFile } from "./carried-texts.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
-import { tellLabels } from "../services/other-labels.ts";
-import { tellTemplate } from "../services/swarm-templates.ts";
+import { noteIgnoredLabels } from "../services/other-labels.ts";
+import { noteTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
-import type { Surroundings } from "../files/surroundings.ts";
+import type { ComposeHost } from "../files/surroundings.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 
 const mountKeys = [
@@ -26,7 +26,7 @@ const mountKeys = [
   "volume",
   "tmpfs",
   "image",
-  ...broughtKeys,
+  ...inlineKeys,
 ];
 
 /** The part of the host's /sys that a container's own /sys lacks, apart from the network. */
@@ -45,14 +45,14 @@ interface MountWords {
   /** For a bind mount, true if a missing source must not be created. */
   readonly mustExist?: boolean;
   /** For a bind mount, the file to create if the source is missing. */
-  readonly brought?: BroughtFile | undefined;
+  readonly brought?: InlineFile | undefined;
 }
 
 /** Returns the mounts and embedded files. If two have the same target, the last one wins. */
 export function mountsOf(
   service: MapTree,
   context: ServiceContext,
-): { readonly mounts: readonly Made[]; readonly files: readonly Made[] } {
+): { readonly mounts: readonly DraftValue[]; readonly files: readonly DraftValue[] } {
   const { report } = context;
   const all = new Map<string, { readonly words: MountWords; readonly from: Tree }>();
   const add = (words: MountWords | undefined, from: Tree): void => {
@@ -67,12 +67,12 @@ export function mountsOf(
     add(item.kind === "map" ? longMount(item, report) : shortMount(item, report), item);
   for (const text of expectTexts(memberOf(service, "tmpfs"), "paths", report, { orText: true }))
     add(memoryMount(text, report), text);
-  const mounts: Made[] = [];
-  const files: Made[] = [];
+  const mounts: DraftValue[] = [];
+  const files: DraftValue[] = [];
   const volumes = new Map<string, string>();
   let carried = 0;
   for (const [place, { words, from }] of all) {
-    const texts = textsOf(words, from, carriedBytesMax - carried, context);
+    const texts = textsOf(words, from, embeddedBytesMax - carried, context);
     let isFile = false;
     for (const text of texts ?? []) {
       carried += bytesOf(text);
@@ -105,11 +105,11 @@ function textsOf(
   from: Tree,
   bytesMax: number,
   { surroundings }: ServiceContext,
-): readonly CarriedText[] | undefined {
-  if (type !== "bind" || !isReadOnly || !isBeside(source)) return undefined;
+): readonly EmbeddedFile[] | undefined {
+  if (type !== "bind" || !isReadOnly || !isRelative(source)) return undefined;
   const path = absolutePath(source, from, surroundings);
   const seen = brought === undefined ? surroundings : withFile(surroundings, path, brought);
-  return carriedTexts({ source: path, target }, bytesMax, seen);
+  return embeddedFiles({ source: path, target }, bytesMax, seen);
 }
 
 const knownOptions =
@@ -166,7 +166,7 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
   );
   const propagation = expectText(memberOf(bind, "propagation"), "a string", report);
   const volume = expectMap(memberOf(map, "volume"), ["nocopy", "subpath", "labels"], report);
-  tellLabels(volume, report);
+  noteIgnoredLabels(volume, report);
   const recursive = expectText(memberOf(bind, "recursive"), "a string", report);
   if (recursive !== undefined && /^(disabled|writable)$/.test(recursive.value))
     report.note(
@@ -178,7 +178,7 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
   if (nocopy !== undefined && expectFlag(nocopy, report) === true) report.refuse(nocopy.at, noCopy);
   const tmpfs = expectMap(memberOf(map, "tmpfs"), ["size", "mode"], report);
   const mode = memberOf(tmpfs, "mode");
-  if (mode !== undefined) report.note(mode.at, openMemory);
+  if (mode !== undefined) report.note(mode.at, tmpfsModeNote);
   const size = sizeOf(expectText(memberOf(tmpfs, "size"), "a size", report), report);
   const source = expectText(memberOf(map, "source"), "a string", report);
   if (type.value === "bind" && (source?.value ?? "") === "") {
@@ -192,7 +192,7 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
     isReadOnly: expectFlag(memberOf(map, "read_only"), report) === true,
     propagation: propagationOf(propagation?.value),
     mustExist: expectFlag(memberOf(bind, "create_host_path"), report) === false,
-    brought: broughtFileOf(map, report),
+    brought: inlineFileOf(map, report),
     subpath: type.value !== "volume" || /^(\.\/*)?$/.test(subpath) ? undefined : subpath,
     ...(size === undefined ? {} : { size }),
   };
@@ -202,7 +202,7 @@ function propagationOf(word: string | undefined): string | undefined {
   return word === undefined || /^r?private$/.test(word) ? undefined : word;
 }
 
-const openMemory = "mode and owner are ignored: a tmpfs is writable by all users in the container";
+const tmpfsModeNote = "mode and owner are ignored: a tmpfs is writable by all users in the container";
 
 /** Parses `TARGET[:size=64m,mode=1777]`. */
 function memoryMount(text: TextTree, report: Report): MountWords {
@@ -212,7 +212,7 @@ function memoryMount(text: TextTree, report: Report): MountWords {
   for (const option of options.split(",")) {
     const [name = "", value = ""] = option.split("=");
     if (name === "size") size = sizeOf({ ...text, value }, report);
-    else if (/^(uid|gid|mode)=0?(?!0?1?777$)/.test(option)) report.note(text.at, openMemory);
+    else if (/^(uid|gid|mode)=0?(?!0?1?777$)/.test(option)) report.note(text.at, tmpfsModeNote);
     // These options match Muster's tmpfs defaults: world-writable, nodev and noexec.
     else if (!/^(|rw|nosuid|nodev|noexec|mode=0?1?777)$/.test(option))
       report.refuse(text.at, `the tmpfs option ${describe(name)} is not supported; only size is`);
@@ -236,7 +236,7 @@ function writtenMount(
   const { report, project } = context;
   const { type, source, target, isReadOnly, size, subpath, propagation, mustExist, brought } = words;
   const readOnly = `${isReadOnly}`;
-  tellTemplate(type === "bind" ? source : "", from.at, report);
+  noteTemplate(type === "bind" ? source : "", from.at, report);
   if (type === "tmpfs" && isReadOnly)
     report.note(from.at, "read_only is ignored: a tmpfs is always writable");
   if (type === "tmpfs") return { target, tmpfs: size ?? "0" };
@@ -305,9 +305,9 @@ function boundPath(
       );
   }
   // System paths exist on every node, so only project and home paths get a note.
-  if (isBeside(source) || source.startsWith("~")) {
+  if (isRelative(source) || source.startsWith("~")) {
     const canTravel =
-      isBeside(source) && carriedTexts({ source: path, target: "/" }, carriedBytesMax, surroundings);
+      isRelative(source) && embeddedFiles({ source: path, target: "/" }, embeddedBytesMax, surroundings);
     report.note(
       from.at,
       `this local path is bind-mounted, so the service runs only on a node that has it${canTravel ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
@@ -348,7 +348,7 @@ function checkSocket(isThere: boolean, from: Tree, report: Report): void {
 }
 
 /** Returns whether the path is relative to the Compose file. */
-function isBeside(source: string): boolean {
+function isRelative(source: string): boolean {
   return !/^[/~]/.test(source);
 }
 
@@ -357,7 +357,7 @@ export function isPath(source: string): boolean {
   return /^[./~]/.test(source);
 }
 
-function absolutePath(source: string, from: Tree, { env }: Surroundings): string {
+function absolutePath(source: string, from: Tree, { env }: ComposeHost): string {
   return posix.resolve(from.at.source.folder, source.replace(/^~(?=\/|$)/, env["HOME"] ?? "/root"));
 }
 

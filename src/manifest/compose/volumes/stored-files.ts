@@ -7,10 +7,10 @@ import { secretBytesMax } from "../../../model/container/secret-file.ts";
 import { describe } from "../../check.ts";
 import { readText } from "../../plain-text.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { expectFlag, expectList, expectMap, expectText } from "../files/expect.ts";
 import { sectionKeys } from "../files/section-keys.ts";
-import { tellLabels } from "../services/other-labels.ts";
+import { noteIgnoredLabels } from "../services/other-labels.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import { memberOf, textOf, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { parseConfigName } from "../../schemas/variable-schema.ts";
@@ -18,8 +18,8 @@ import { parseConfigName } from "../../schemas/variable-schema.ts";
 const folders = { configs: "/", secrets: "/run/secrets/" } as const;
 
 /** Returns the files. If two have the same target path, the last one wins. */
-export function storedFilesOf(service: MapTree, context: ServiceContext): readonly Made[] {
-  const files = new Map<string, Made>();
+export function storedFilesOf(service: MapTree, context: ServiceContext): readonly DraftValue[] {
+  const files = new Map<string, DraftValue>();
   for (const kind of ["configs", "secrets"] as const)
     for (const item of expectList(memberOf(service, kind), kind, context.report)) {
       const file = fileOf(item, kind, context);
@@ -83,7 +83,7 @@ function originOf(
 ): { readonly [key: string]: Written } | undefined {
   const { report } = context;
   const map = expectMap(declared, sectionKeys[kind], report);
-  tellLabels(map, report);
+  noteIgnoredLabels(map, report);
   const external = memberOf(map, "external");
   if (external === undefined || (external.kind !== "map" && expectFlag(external, report) !== true)) {
     const content = contentOf(declared, map, context);

@@ -4,7 +4,7 @@
  * so only the databases commonly run this way are covered. For any other image, VOLUME data is lost with the
  * replica.
  */
-import type { Made } from "../services/draft.ts";
+import type { DraftValue } from "../services/draft.ts";
 import { ownVolume } from "./mount-lists.ts";
 import type { TextTree } from "../files/tree.ts";
 
@@ -19,7 +19,10 @@ const databases: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Returns the volume to add, or none if a mount is at, above or below the data directory. */
-export function unnamedData(image: TextTree | undefined, mounts: readonly Made[]): readonly Made[] {
+export function anonymousVolumes(
+  image: TextTree | undefined,
+  mounts: readonly DraftValue[],
+): readonly DraftValue[] {
   const name = /([^/:@]+)(?::[^/]*)?(?:@.*)?$/.exec(image?.value ?? "")?.[1] ?? "";
   const place = databases.get(name);
   if (image === undefined || place === undefined) return [];

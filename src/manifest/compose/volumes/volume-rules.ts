@@ -1,7 +1,7 @@
 /** Validates the top-level volumes of a Compose project, which its services share. */
 import { describe } from "../../check.ts";
 import { nearest } from "../../nearest.ts";
-import { tellLabels } from "../services/other-labels.ts";
+import { noteIgnoredLabels } from "../services/other-labels.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { expectFlag, expectMap, expectText } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";
@@ -33,14 +33,14 @@ export function checkVolumes(project: Project, namespace: string, report: Report
       );
     byName.set(name, other ?? volume);
   }
-  tellNames([...used], { project, namespace }, report);
+  noteIgnoredNames([...used], { project, namespace }, report);
 }
 
 /**
  * Warns about `name`. Docker identifies a volume by `name` across the host, but Muster uses its key, and
  * existing projects have their data under that key.
  */
-function tellNames(
+function noteIgnoredNames(
   used: readonly string[],
   { project, namespace }: { readonly project: Project; readonly namespace: string },
   report: Report,
@@ -91,7 +91,7 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
 
 function checkVolume(volume: Tree | undefined, report: Report): void {
   const map = expectMap(volume, sectionKeys.volumes, report);
-  tellLabels(map, report);
+  noteIgnoredLabels(map, report);
   const external = memberOf(map, "external");
   if (external !== undefined && (external.kind === "map" || expectFlag(external, report) === true))
     report.refuse(

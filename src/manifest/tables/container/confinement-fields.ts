@@ -5,7 +5,7 @@ import { parseDevice, parseUlimitLine } from "../../container-values.ts";
 import { resourceFlags, resourcesForm, ulimitNames } from "../../schemas/limits-schema.ts";
 import { listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
-import { mark, optionalTextMap, textSet, truth } from "../forms.ts";
+import { optionalTrueForm, optionalTextMap, textSet, booleanForm } from "../forms.ts";
 
 export const confinementFields = {
   resources: {
@@ -34,7 +34,7 @@ export const confinementFields = {
     compose: undefined,
   },
   privileged: {
-    form: mark,
+    form: optionalTrueForm,
     type: "true or false",
     meaning:
       "Runs the container with all capabilities and devices, no masked paths and no seccomp filter. Root in the container is root on the host, so a compromised container compromises the node.",
@@ -59,7 +59,7 @@ export const confinementFields = {
     compose: undefined,
   },
   allSystemCalls: {
-    form: mark,
+    form: optionalTrueForm,
     type: "true or false",
     meaning:
       "Disables the seccomp filter (Docker: seccomp=unconfined), as debuggers and profilers require. Capabilities are still enforced.",
@@ -79,7 +79,7 @@ export const confinementFields = {
     otherNames: ["securityContext"],
   },
   readOnlyRoot: {
-    form: truth,
+    form: booleanForm,
     type: "true or false",
     meaning:
       "Makes the container's root file system read-only. Mounts and the image's volumes remain writable.",
@@ -89,7 +89,7 @@ export const confinementFields = {
     otherNames: ["readOnlyRootFilesystem"],
   },
   allowNewPrivileges: {
-    form: truth,
+    form: booleanForm,
     type: "true or false",
     meaning: "Allows processes to gain privileges through setuid programs such as sudo.",
     example: "true",
@@ -103,7 +103,7 @@ export const confinementFields = {
     compose: undefined,
   },
   userNamespace: {
-    form: truth,
+    form: booleanForm,
     type: "true or false",
     meaning:
       "Runs the container in a user namespace, which maps its root user to an unprivileged user on the host.",
@@ -118,7 +118,7 @@ export const confinementFields = {
     compose: undefined,
   },
   init: {
-    form: mark,
+    form: optionalTrueForm,
     type: "true or false",
     meaning:
       "Runs a small init process as PID 1 to reap orphaned processes and forward signals. Requires catatonit or tini on the node.",

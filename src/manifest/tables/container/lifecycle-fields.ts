@@ -5,7 +5,7 @@ import { parseStopSignal } from "../../container-values.ts";
 import { probesSchema, stopHookSchema, writtenAction, writtenProbes } from "../../schemas/probe-schema.ts";
 import { parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
-import { mark, optional } from "../forms.ts";
+import { optionalTrueForm, optional } from "../forms.ts";
 
 export const lifecycleFields = {
   probes: {
@@ -30,7 +30,7 @@ export const lifecycleFields = {
     otherNames: ["lifecycle", "hooks"],
   },
   sidecar: {
-    form: mark,
+    form: optionalTrueForm,
     notOfInit: true,
     type: "true or false",
     meaning:
@@ -40,7 +40,7 @@ export const lifecycleFields = {
     compose: undefined,
   },
   stdin: {
-    form: mark,
+    form: optionalTrueForm,
     notOfInit: true,
     type: "true or false",
     meaning: "Keeps standard input open for `muster attach`. If false, the container has no standard input.",
@@ -50,7 +50,7 @@ export const lifecycleFields = {
   },
   terminal: {
     name: "tty",
-    form: mark,
+    form: optionalTrueForm,
     notOfInit: true,
     type: "true or false",
     meaning: "Allocates a terminal for the container. All output then goes to standard output.",

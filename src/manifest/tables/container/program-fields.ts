@@ -6,7 +6,7 @@ import { parseGroup, parsePath, parseUser } from "../../container-values.ts";
 import { parseImage } from "../../fields.ts";
 import { choice, listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
-import { defaulted, optional, required, textSet, words } from "../forms.ts";
+import { defaulted, optional, required, textSet, argumentsForm } from "../forms.ts";
 import { variablesForm } from "../../schemas/variable-schema.ts";
 
 export const programFields = {
@@ -38,7 +38,7 @@ export const programFields = {
     otherNames: ["imagePullPolicy", "pull_policy"],
   },
   entrypoint: {
-    form: words,
+    form: argumentsForm,
     type: "list of strings",
     meaning: "Overrides the image's entrypoint. The image's command is then ignored.",
     example: "[/bin/web]",
@@ -53,7 +53,7 @@ export const programFields = {
     compose: undefined,
   },
   command: {
-    form: words,
+    form: argumentsForm,
     type: "list of strings",
     meaning: "Arguments passed to the entrypoint. Overrides the image's command.",
     example: '[--port, "80"]',
