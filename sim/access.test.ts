@@ -4,7 +4,7 @@
  */
 import { afterEach, expect, test } from "bun:test";
 import { membershipDefaults } from "../src/core/membership/options.ts";
-import { rightWords, type AccessChange, type WantedGrant } from "../src/model/rights/access.ts";
+import { formatPermission, type AccessChange, type WantedGrant } from "../src/model/rights/access.ts";
 import { defined } from "../src/model/assert.ts";
 import { roles, type Caller } from "../src/model/rights/caller.ts";
 import { caughtUpWithinMs } from "../src/node/fleet/fleet-record.ts";
@@ -40,7 +40,7 @@ const remove = async (node: SimulatedNode, name: string) => done(await tryToRemo
 const wordsAt = (node: SimulatedNode): string =>
   accessAt(node)
     .current()
-    .map((grant) => `${grant.name} ${rightWords(grant)}`)
+    .map((grant) => `${grant.name} ${formatPermission(grant)}`)
     .join("; ");
 /**
  * Returns the distinct sets of grants on the nodes, as text. The result has one element if all nodes agree.

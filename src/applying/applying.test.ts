@@ -43,7 +43,7 @@ test("an application is planned, applied, changed and pruned", async () => {
   const web = (password: string): string => `{ name: web, image: web, env: { PASSWORD: ${password} } }`;
   const first = await shop(web("one"), "{ name: migrate, image: job, restart: never }");
   const { changes } = await plan(client, first);
-  expect(changes.map((change) => kindOf(change).changeWords(change))).toEqual([
+  expect(changes.map((change) => kindOf(change).formatChange(change))).toEqual([
     "create, 1 replica of web",
     "create, 1 replica of job",
   ]);

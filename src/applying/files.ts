@@ -6,7 +6,7 @@ import { ProblemError } from "../model/problem.ts";
 import { readAtMost } from "../client/bounded-input.ts";
 import { readCompose } from "../manifest/compose/compose.ts";
 import { isComposeText } from "../manifest/compose/files/detect.ts";
-import { isBelow, outsideWords, surroundingsOf } from "../manifest/compose/files/disk.ts";
+import { isBelow, outsideMessage, surroundingsOf } from "../manifest/compose/files/disk.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
@@ -161,7 +161,7 @@ function rootsOf(
 function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string {
   onAccess?.(resolve(folder ?? ".", path));
   if (within !== undefined && !isBelow(resolve(folder ?? ".", path), within))
-    throw unusable(`${path} ${outsideWords}`);
+    throw unusable(`${path} ${outsideMessage}`);
   return folder === undefined ? path : resolve(folder, path);
 }
 

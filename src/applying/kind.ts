@@ -91,7 +91,7 @@ export interface Kind<K extends DeclarationKind> {
   wait(client: MusterClient, write: Extract<Write, { kind: K }>): (options: WaitOptions) => Promise<Reached>;
 
   /** Formats the text after the name in a plan: `create, 2 replicas of web:1`. */
-  changeWords(change: Extract<Change, { kind: K }>): string;
+  formatChange(change: Extract<Change, { kind: K }>): string;
   /** Formats the text after the name once it is applied: `running, 2 replicas`. */
-  writeWords(write: Extract<Write, { kind: K }>, reached: Reached): string;
+  formatWrite(write: Extract<Write, { kind: K }>, reached: Reached): string;
 }

@@ -1,6 +1,6 @@
 /** Collects a fleet's stores for a backup. */
 import { ProblemError } from "../model/problem.ts";
-import { storeName, storeWords, type SavedStore } from "../model/store.ts";
+import { storeName, storeLabelPrefix, type SavedStore } from "../model/store.ts";
 import type { StoreClient } from "../client/store-client.ts";
 
 export interface SavedStores {
@@ -17,7 +17,7 @@ export interface SavedStores {
 export async function savedStores(client: StoreClient, isPartial: boolean): Promise<SavedStores> {
   const told = { stores: new Array<SavedStore>(), stale: new Array<string>(), missing: new Array<string>() };
   for (const key of await client.list()) {
-    const words = `${storeWords}${storeName(key)}`;
+    const words = `${storeLabelPrefix}${storeName(key)}`;
     try {
       const saved = await client.saved(key, { stale: isPartial }).catch(unlessAbsent);
       if (saved !== undefined) told.stores.push(saved.store);

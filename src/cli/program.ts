@@ -4,7 +4,7 @@
  */
 import { createRoot, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
-import { exampleWords, rootHelp } from "./words/examples.ts";
+import { formatExamples, rootHelp } from "./words/examples.ts";
 import { groups } from "./words/groups.ts";
 import { registerChaos } from "../lab/chaos-cli.ts";
 import { registerLab } from "../lab/cli.ts";
@@ -398,7 +398,7 @@ export function createProgram(
       .at(-1)
       ?.description(description)
       .helpGroup(group)
-      .addHelpText("after", () => exampleWords(name));
+      .addHelpText("after", () => formatExamples(name));
   }
   return program
     .commandsGroup(groups.others)

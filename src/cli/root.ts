@@ -48,7 +48,7 @@ export function createRoot(env: CliContext["env"]) {
     )
     .configureHelp({
       showGlobalOptions: true,
-      optionDescription: optionWords,
+      optionDescription: formatOptionHelp,
       minWidthToWrap: 24,
       subcommandTerm: (command) => withoutAlias(new Help().subcommandTerm(command)),
       commandUsage: (command) => withoutAlias(new Help().commandUsage(command)),
@@ -85,7 +85,7 @@ export function givenNamespace(
 }
 
 /** Returns the help text of an option, with its choices and its default as the user would type them. */
-function optionWords(option: Option): string {
+function formatOptionHelp(option: Option): string {
   const { description, flags, defaultValue, defaultValueDescription, argChoices } = option;
   const typed = (): string =>
     defaultValueDescription ??

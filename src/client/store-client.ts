@@ -8,7 +8,7 @@ import { ProblemError } from "../model/problem.ts";
 import {
   type RecoveryConsent,
   valueKeyPattern,
-  valueKeyWords,
+  valueKeyRule,
   type ReadValue,
   type StoreKey,
   type StoreView,
@@ -131,7 +131,7 @@ function valueAt({ namespace, name }: StoreKey, key: string) {
   if (valueKeyPattern.test(key)) return { namespace, name, key };
   throw new ProblemError({
     code: "invalid-request",
-    message: `${JSON.stringify(key)} is not ${valueKeyWords}`,
+    message: `${JSON.stringify(key)} is not ${valueKeyRule}`,
   });
 }
 

@@ -20,7 +20,7 @@ export async function storesNeeding(client: MusterClient, machine: string): Prom
     .map(storeName);
 }
 
-export function storesWords(names: readonly string[]): string {
+export function formatStores(names: readonly string[]): string {
   const more = names.length > 3 ? ` and ${names.length - 3} more` : "";
   return `the ${names.length === 1 ? "store" : "stores"} ${names.slice(0, 3).join(", ")}${more}`;
 }

@@ -37,7 +37,7 @@ export function formatMemory(bytes: number): string {
 }
 
 /** `820 KiB`, `1.3 MiB`; empty for an unknown value. */
-export function bytesWords(bytes: number | undefined): string {
+export function formatByteSize(bytes: number | undefined): string {
   if (bytes === undefined) return "";
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));

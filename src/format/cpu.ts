@@ -6,6 +6,6 @@ export function formatCpu(millis: number): string {
 }
 
 /** As a percentage of one core: `0.4 %`, `130 %`; empty for an unknown value. */
-export function cpuWords(cpuMillis: number | undefined): string {
+export function formatCpuPercent(cpuMillis: number | undefined): string {
   return cpuMillis === undefined ? "" : `${(cpuMillis / 10).toFixed(cpuMillis < 100 ? 1 : 0)} %`;
 }

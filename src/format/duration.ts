@@ -1,4 +1,4 @@
-/** Formats durations. Cores use `passWords` in the text of a volume move. */
+/** Formats durations. Cores use `formatPassTime` in the text of a volume move. */
 
 /** Formats an age with at most two units: `45s`, `3m`, `2h5m`, `4d`. */
 export function formatAge(ageMs: number): string {
@@ -43,6 +43,6 @@ export function formatOffset(ms: number): string {
  * Formats the duration of a copy pass. Uses milliseconds, because a pass is often shorter than the 0.1 s
  * resolution of `formatElapsed`.
  */
-export function passWords(ms: number): string {
+export function formatPassTime(ms: number): string {
   return ms < 1_000 ? `${ms} ms` : formatElapsed(ms);
 }

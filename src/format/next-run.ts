@@ -3,10 +3,10 @@
  */
 import type { JobSpec } from "../model/jobs/job.ts";
 import { nextDue } from "../model/jobs/calendar.ts";
-import { dueWords } from "./run-words.ts";
+import { formatDueTime } from "./run-words.ts";
 
 /** `next run 27 Dec 02:30 CET`; undefined without a schedule. */
-export function nextRunWords(job: JobSpec, nowMs = Date.now()): string | undefined {
+export function formatNextRun(job: JobSpec, nowMs = Date.now()): string | undefined {
   const dueMs = nextDue(job, nowMs);
-  return dueMs === undefined ? undefined : `next run ${dueWords(dueMs, job.timeZone)}`;
+  return dueMs === undefined ? undefined : `next run ${formatDueTime(dueMs, job.timeZone)}`;
 }

@@ -1,23 +1,23 @@
 import { anyPort, type PortSpec } from "../model/spec.ts";
 import type { ReplicaView } from "../model/views.ts";
-import { placeOf, placeWords } from "../model/network/port-place.ts";
+import { placeOf, formatHostPort } from "../model/network/port-place.ts";
 
 /**
  * Formats a deployment's published ports. They are open on every node, except for automatic ports, which each
  * replica's node chooses.
  */
-export function publishedWords(
+export function formatPublishedPorts(
   ports: readonly PortSpec[],
   replicas: readonly ReplicaView[],
 ): readonly string[] {
   const published = ports.filter((port) => port.published !== undefined);
   const chosen = replicas.flatMap(({ chosenPorts = [] }) => chosenPorts);
   const shown = chosen.length === 0 ? published : published.filter((port) => port.published !== anyPort);
-  return [...new Set([...shown, ...chosen].map(outsideWords))];
+  return [...new Set([...shown, ...chosen].map(formatPublishedPort))];
 }
 
 /** `8080`, `53/udp`, `127.0.0.1:8080`. */
-function outsideWords(port: PortSpec): string {
+function formatPublishedPort(port: PortSpec): string {
   if (port.published === anyPort) return "auto";
-  return `${port.local === true ? "127.0.0.1:" : ""}${placeWords(placeOf(port)).replace(/\/tcp$/, "")}`;
+  return `${port.local === true ? "127.0.0.1:" : ""}${formatHostPort(placeOf(port)).replace(/\/tcp$/, "")}`;
 }

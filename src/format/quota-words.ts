@@ -9,7 +9,7 @@ import { formatCpu } from "./cpu.ts";
 const namedMax = 3;
 
 /** The resource names that manifests and flags use. */
-export const resourceWords: Readonly<Record<QuotaResource, string>> = {
+export const resourceNames: Readonly<Record<QuotaResource, string>> = {
   cpuMillis: "cpu",
   memoryBytes: "memory",
   replicas: "replicas",
@@ -23,7 +23,7 @@ const memoryUnits = [
 ] as const;
 
 /** Formats an amount as a user would type it: `1500m`, `8G`, `512Mi`, `20`. */
-export function amountWords(resource: QuotaResource, amount: number): string {
+export function formatAmount(resource: QuotaResource, amount: number): string {
   if (resource === "replicas" || amount === 0) return `${amount}`;
   if (resource === "cpuMillis") return formatCpu(amount);
   const [unit, size] = memoryUnits.find(([, bytes]) => amount % bytes === 0) ?? [];
@@ -34,7 +34,7 @@ export function amountWords(resource: QuotaResource, amount: number): string {
 export function overQuotaProblem(namespace: string, breaches: readonly Breach[]): Problem {
   const lacking = breaches
     .filter(({ kind }) => kind === "unlimited")
-    .map((one) => resourceWords[one.resource]);
+    .map((one) => resourceNames[one.resource]);
   const remedies = [
     ...(lacking.length === 0
       ? []
@@ -47,18 +47,18 @@ export function overQuotaProblem(namespace: string, breaches: readonly Breach[])
     code: "over-quota",
     message: `the quota of ${namespace} does not allow this; nothing was changed`,
     places: breaches.map((breach) => ({
-      path: resourceWords[breach.resource],
-      message: breachWords(breach),
+      path: resourceNames[breach.resource],
+      message: formatBreach(breach),
     })),
     ...advise`${remedies.join("; ")}; ${{ kind: "show-quota", namespace }} shows the usage, and lets an operator change the quota`,
   };
 }
 
-function breachWords(breach: Breach): string {
+function formatBreach(breach: Breach): string {
   const who = someOf(breach.names);
   if (breach.kind === "unlimited") return `${who} would get more replicas without a limit`;
   const { resource, limit, more, names, held } = breach;
-  const words = (amount: number): string => amountWords(resource, amount);
+  const words = (amount: number): string => formatAmount(resource, amount);
   const users = held
     .filter((use) => use[resource] > 0)
     .toSorted((a, b) => b[resource] - a[resource] || (a.name < b.name ? -1 : 1))

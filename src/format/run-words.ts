@@ -6,7 +6,7 @@ import { formatAge } from "./duration.ts";
 import { formatReason } from "./event-cause.ts";
 
 /** Formats a time as `22 Dec 02:30 CET`. A zone without an abbreviation is shown as an offset. */
-export function dueWords(atMs: number, timeZone: string): string {
+export function formatDueTime(atMs: number, timeZone: string): string {
   const parts = new Intl.DateTimeFormat("en-GB", {
     ...{ timeZone, timeZoneName: "short", hourCycle: "h23" },
     ...{ day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" },
@@ -17,7 +17,7 @@ export function dueWords(atMs: number, timeZone: string): string {
 }
 
 /** Formats a run's result: `ok`, `failed: exited with 7`, `running: 3 of 10 done`. */
-export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "completions">): string {
+export function formatRunResult(run: Pick<Run, "result" | "reason" | "completed" | "completions">): string {
   const { result, completed, completions } = run;
   const reason = run.reason && formatReason(run.reason);
   const isPart = completions > 1 && completed < completions && (completed > 0 || result === "working");
@@ -32,15 +32,15 @@ export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "
  * Returns the parts of a job's status that are not problems: `run 41 running for 26h, 1 time skipped`, `next
  * in 3h`.
  */
-export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
+export function formatJobStatus(job: JobView, nowMs: number): readonly string[] {
   const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
   const isProblem = last?.number === unmet?.number && isStopped !== true;
   const crashOutput =
-    last === undefined ? [] : [`run ${last.number} ${last.result} ${agoWords(last, nowMs)}`];
+    last === undefined ? [] : [`run ${last.number} ${last.result} ${formatAgo(last, nowMs)}`];
   return [
     ...(isStopped === true ? ["stopped"] : []),
     // Skip overdue and unsuccessful runs, because they are already reported as problems.
-    ...(working === undefined || isOverdue(job) ? [] : [workWords(working, nowMs)]),
+    ...(working === undefined || isOverdue(job) ? [] : [formatActiveRun(working, nowMs)]),
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
       ? crashOutput
       : []),
@@ -49,11 +49,11 @@ export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
   ];
 }
 
-function agoWords({ endedMs, dueMs }: Run, nowMs: number): string {
+function formatAgo({ endedMs, dueMs }: Run, nowMs: number): string {
   return `${formatAge(nowMs - (endedMs ?? dueMs))} ago`;
 }
 
-export function workWords(
+export function formatActiveRun(
   { number, begunMs, completed, completions, skipped }: RunAtWork,
   nowMs: number,
 ): string {

@@ -6,7 +6,7 @@ import type { PortSpec } from "../model/spec.ts";
 import { singleContainer } from "../model/template.ts";
 import { problemsOf, type Circumstances } from "../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
-import { statusWords, formatProblem } from "./trouble-words.ts";
+import { formatStatus, formatProblem } from "./trouble-words.ts";
 
 const nowMs = 100_000_000;
 const data = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
@@ -41,7 +41,7 @@ function viewOf(more: Partial<DeploymentView>): DeploymentView {
 function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
   const view = viewOf(more);
   const problems = problemsOf(view, { nowMs, ...around });
-  return `${statusWords(view, problems)} [${problems[0]?.needs ?? "nothing"}]`;
+  return `${formatStatus(view, problems)} [${problems[0]?.needs ?? "nothing"}]`;
 }
 
 const rollout: RolloutView = { version: 2, declaredMs: 0, status: "under-way", former: [] };

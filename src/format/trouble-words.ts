@@ -4,17 +4,17 @@ import type { Advice } from "../model/advice.ts";
 import { unreachable } from "../model/assert.ts";
 import type { DeploymentName } from "../model/ids.ts";
 import { formatOpenRun } from "../model/jobs/open-run.ts";
-import { limitWords } from "../model/limit-hits.ts";
+import { formatLimitHits } from "../model/limit-hits.ts";
 import { loadImageAdvice } from "../model/images/missing-image.ts";
-import { waitingForDataWords } from "../model/obstacle.ts";
-import { placeWords } from "../model/network/port-place.ts";
+import { formatWaitingForData } from "../model/obstacle.ts";
+import { formatHostPort } from "../model/network/port-place.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Symptom, Help, DeploymentProblem } from "../model/trouble.ts";
 import type { DeploymentView } from "../model/views.ts";
-import { circleWords } from "../model/order.ts";
+import { formatCycle } from "../model/order.ts";
 import { formatAge } from "./duration.ts";
 import { listed } from "./broken-ways.ts";
-import { jobStatusWords, workWords } from "./run-words.ts";
+import { formatJobStatus, formatActiveRun } from "./run-words.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
@@ -24,13 +24,16 @@ export function formatProblem(
   key: Key,
   problem: DeploymentProblem,
 ): { readonly what: string; readonly next: string } {
-  return { what: symptomWords(problem), next: problem.helps.map((help) => helpWords(key, help)).join("; ") };
+  return {
+    what: formatSymptom(problem),
+    next: problem.helps.map((help) => formatHelp(key, help)).join("; "),
+  };
 }
 
 /** Returns the first problem of each kind, with a count of the others. */
 export function summary(
   problems: readonly DeploymentProblem[],
-  words = symptomWords,
+  words = formatSymptom,
 ): readonly { readonly trouble: DeploymentProblem; readonly what: string }[] {
   return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([problem, ...alike]) => {
     const more = alike.length === 0 ? "" : `, and ${alike.length} more`;
@@ -43,7 +46,7 @@ export function summary(
  */
 export function details(
   problems: readonly DeploymentProblem[],
-  words = symptomWords,
+  words = formatSymptom,
 ): ReturnType<typeof summary> {
   const groups = Map.groupBy(problems, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
   return [...groups.values()].flatMap((group) => summary(group, words));
@@ -64,34 +67,36 @@ export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): 
 }
 
 /** Formats the error with which a wait fails, including the deployment's name. */
-export function dismissalWords(key: Key, symptom: Symptom): string {
+export function formatWaitFailure(key: Key, symptom: Symptom): string {
   const name = deploymentName(key);
-  if (symptom.kind === "awaits") return `${name} cannot start: it ${symptomWords(symptom)}`;
+  if (symptom.kind === "awaits") return `${name} cannot start: it ${formatSymptom(symptom)}`;
   if (symptom.kind === "cannot-start")
     return `${name}/${symptom.replica} cannot start with this spec${symptom.message === undefined ? "" : `: ${formatReason(symptom.message)}`}`;
-  if (symptom.kind !== "failed") return `${name}: ${symptomWords(symptom)}`;
+  if (symptom.kind !== "failed") return `${name}: ${formatSymptom(symptom)}`;
   const how = symptom.exitCode === undefined ? "with an unknown status" : `with code ${symptom.exitCode}`;
   return `${name}/${symptom.replica} exited ${how}, and its restart policy does not restart it`;
 }
 
 /** Formats the one-line status. It ends with `ok` only if nothing is wrong. */
-export function statusWords(
+export function formatStatus(
   view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
   problems: readonly DeploymentProblem[],
   nowMs = Date.now(),
-  words = symptomWords,
+  words = formatSymptom,
 ): string {
   const [first, ...rest] = problems;
   if (first?.kind === "no-steward")
-    return `${symptomWords(first)}; last known: ${rest.length === 0 ? "healthy" : statusWords(view, rest, nowMs, words)}`;
+    return `${formatSymptom(first)}; last known: ${rest.length === 0 ? "healthy" : formatStatus(view, rest, nowMs, words)}`;
   if (view.job !== undefined && first?.kind !== "deleting")
     return (
-      [...briefWords(view, problems, words), ...jobStatusWords(view.job, nowMs)].join("; ") || "no run yet"
+      [...formatBriefProblems(view, problems, words), ...formatJobStatus(view.job, nowMs)].join("; ") ||
+      "no run yet"
     );
   const state = view.desired > 0 && view.running === 0 ? "completed" : "ok";
-  return [...(problems.every(isAboutVersions) ? [state] : []), ...briefWords(view, problems, words)].join(
-    "; ",
-  );
+  return [
+    ...(problems.every(isAboutVersions) ? [state] : []),
+    ...formatBriefProblems(view, problems, words),
+  ].join("; ");
 }
 
 /** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
@@ -106,10 +111,10 @@ function isAboutVersions(problem: DeploymentProblem): boolean {
 /**
  * Formats problems without hints. Problems with volumes keep their hint, because the fix is hard to guess.
  */
-export function briefWords(
+export function formatBriefProblems(
   key: Key,
   problems: readonly DeploymentProblem[],
-  words = symptomWords,
+  words = formatSymptom,
 ): readonly string[] {
   return summary(problems, words).map(({ trouble: problem, what }) =>
     "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
@@ -120,11 +125,13 @@ export function briefWords(
  * A variant for the dashboards, whose users need not know the phases. `ps` keeps the word `backoff`, because
  * scripts match it.
  */
-export function plainSymptomWords(symptom: Symptom): string {
-  return symptom.kind === "backoff" ? replicaWords("keeps restarting", symptom) : symptomWords(symptom);
+export function formatPlainSymptom(symptom: Symptom): string {
+  return symptom.kind === "backoff"
+    ? formatReplicaProblem("keeps restarting", symptom)
+    : formatSymptom(symptom);
 }
 
-export function symptomWords(symptom: Symptom): string {
+export function formatSymptom(symptom: Symptom): string {
   switch (symptom.kind) {
     case "no-member":
       return "no member of its cohort responds";
@@ -147,9 +154,9 @@ export function symptomWords(symptom: Symptom): string {
     case "try-failed":
       return `a try of run ${symptom.number} failed: ${formatReason(symptom.reason)}`;
     case "run-overdue":
-      return workWords(symptom, symptom.nowMs);
+      return formatActiveRun(symptom, symptom.nowMs);
     case "circle":
-      return `dependency cycle: ${circleWords(symptom.circle)}`;
+      return `dependency cycle: ${formatCycle(symptom.circle)}`;
     case "awaits":
       return formatSchedulingReasons(symptom.reasons);
     case "held":
@@ -159,9 +166,9 @@ export function symptomWords(symptom: Symptom): string {
     case "no-image":
       return `the update is blocked, and the old replicas keep running; ${symptom.nodeName}: ${symptom.detail}`;
     case "data-away":
-      return `not scheduled: ${waitingForDataWords(symptom)}${volumeWords(symptom)}`;
+      return `not scheduled: ${formatWaitingForData(symptom)}${formatVolumes(symptom)}`;
     case "data-refused":
-      return `not scheduled: ${formatRefusedData(symptom)}${volumeWords(symptom)}`;
+      return `not scheduled: ${formatRefusedData(symptom)}${formatVolumes(symptom)}`;
     case "moving":
       return `moving: replica ${symptom.replica} is stopped on ${symptom.nodeName} while its data moves`;
     case "misplaced":
@@ -179,37 +186,37 @@ export function symptomWords(symptom: Symptom): string {
     case "lost":
     case "backoff":
     case "failed":
-      return replicaWords(symptom.kind, symptom);
+      return formatReplicaProblem(symptom.kind, symptom);
     case "cannot-start":
-      return replicaWords("cannot start", symptom);
+      return formatReplicaProblem("cannot start", symptom);
     case "not-ready":
-      return replicaWords("not ready", symptom);
+      return formatReplicaProblem("not ready", symptom);
     case "starting": {
       const pulls = symptom.pulls.length === 0 ? {} : { message: `pulling ${symptom.pulls.join(", ")}` };
-      return replicaWords("starting", { ...pulls, ...symptom });
+      return formatReplicaProblem("starting", { ...pulls, ...symptom });
     }
     case "restarted":
-      return replicaWords(`restarted ${formatAge(symptom.agoMs)} ago`, symptom);
+      return formatReplicaProblem(`restarted ${formatAge(symptom.agoMs)} ago`, symptom);
     case "limited":
-      return replicaWords(`hit a limit ${formatAge(symptom.agoMs)} ago`, {
+      return formatReplicaProblem(`hit a limit ${formatAge(symptom.agoMs)} ago`, {
         ...symptom,
-        message: limitWords(symptom),
+        message: formatLimitHits(symptom),
       });
     case "port-taken":
-      return `port ${placeWords(symptom)} on ${symptom.nodeName} is in use by ${symptom.holder}`;
+      return `port ${formatHostPort(symptom)} on ${symptom.nodeName} is in use by ${symptom.holder}`;
     case "firewall": {
       const { nodeName, chains, stopsIn, stopsOut } = symptom;
       const cut = [...(stopsIn ? ["published ports"] : []), ...(stopsOut ? ["outbound traffic"] : [])];
       return `a firewall on ${nodeName} blocks ${cut.join(" and ")} (${chains.join(", ")})`;
     }
     case "port-nowhere":
-      return `port ${placeWords(symptom)} is not served: no reachable machine has this address`;
+      return `port ${formatHostPort(symptom)} is not served: no reachable machine has this address`;
     default:
       return unreachable(symptom);
   }
 }
 
-/** The display form of `refusedDataWords`, whose text is stored in the cohort's state. */
+/** The display form of `storedRefusedDataText`, whose text is stored in the cohort's state. */
 function formatRefusedData({
   replicas,
   nodeName,
@@ -230,11 +237,11 @@ function formatMisfit(misfit: string): string {
     .replace(/^is tainted /, "has the taint ");
 }
 
-function volumeWords({ volumes = [] }: { readonly volumes?: readonly string[] }): string {
+function formatVolumes({ volumes = [] }: { readonly volumes?: readonly string[] }): string {
   return volumes.length === 0 ? "" : ` (${volumes.length === 1 ? "volume" : "volumes"} ${listed(volumes)})`;
 }
 
-function replicaWords(
+function formatReplicaProblem(
   word: string,
   { message, container, replica, nodeName }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
 ): string {
@@ -242,7 +249,7 @@ function replicaWords(
   return `${word}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
 }
 
-export function helpWords(key: Key, help: Help): string {
+export function formatHelp(key: Key, help: Help): string {
   const name = deploymentName(key);
   switch (help.kind) {
     case "declare-anew":
@@ -266,11 +273,11 @@ export function helpWords(key: Key, help: Help): string {
     case "mend-awaited":
       return `fix ${help.names.join(" and ")} and apply again; this deployment then starts automatically`;
     default:
-      return adviceWords(name, help);
+      return formatAdvice(name, help);
   }
 }
 
-function adviceWords(deployment: DeploymentName, advice: Advice): string {
+function formatAdvice(deployment: DeploymentName, advice: Advice): string {
   const command = commandOf(advice);
   const machine = ("nodeName" in advice ? advice.nodeName : undefined) ?? "that machine";
   switch (advice.kind) {

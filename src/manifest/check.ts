@@ -27,10 +27,10 @@ export function describe(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value === "object") return "a map";
   const text = String(value);
-  return quotedWords(text.length > 60 ? `${text.slice(0, 57)}...` : text);
+  return quoteEscaped(text.length > 60 ? `${text.slice(0, 57)}...` : text);
 }
 
 /** Quotes a string, escaping invisible characters and unusual spaces. */
-export function quotedWords(text: string): string {
+export function quoteEscaped(text: string): string {
   return JSON.stringify(text).replace(/[^\P{Z} ]|\p{Cf}|[\x7f-\x9f]/gu, escapeOf);
 }

@@ -25,7 +25,7 @@ interface FieldText {
 }
 
 /** Placeholder for the content of a secret file. */
-export const secretWords = "(secret)";
+export const secretPlaceholder = "(secret)";
 
 /** Maps whose values may be sensitive. */
 const privateMaps: ReadonlySet<PathKey | undefined> = new Set(["env", "headers", "requestHeaders"]);
@@ -44,8 +44,8 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
     return [
       {
         path,
-        ...(from === undefined ? {} : { before: isSecret ? secretWords : from.text }),
-        ...(to === undefined ? {} : { after: isSecret ? secretWords : to.text }),
+        ...(from === undefined ? {} : { before: isSecret ? secretPlaceholder : from.text }),
+        ...(to === undefined ? {} : { after: isSecret ? secretPlaceholder : to.text }),
         ...(from?.isPrivate === true || to?.isPrivate === true ? { isPrivate: true } : {}),
       },
     ];
@@ -100,7 +100,7 @@ function addContainer(
 ): void {
   const { name: _name, mounts: _mounts, files: _files, ...rest } = writtenContainer(container);
   add(fields, path, rest);
-  for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], mountWords(mount));
+  for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
   for (const file of container.files) {
     const { content = "", secret } = file;
     add(fields, [...path, "files", file.path], { from: file.from, reload: file.reload });
@@ -118,7 +118,7 @@ function addContainer(
   }
 }
 
-function mountWords(mount: Mount): string {
+function formatMount(mount: Mount): string {
   if (mount.kind === "tmpfs")
     return mount.sizeBytes === 0 ? "tmpfs" : `tmpfs of ${exactBytes(mount.sizeBytes)}`;
   const source =

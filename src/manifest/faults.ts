@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
-import { quotedWords } from "./check.ts";
+import { quoteEscaped } from "./check.ts";
 import type { PathKey } from "./field-path.ts";
 import { nearest } from "./nearest.ts";
 import { notSupported } from "./not-supported.ts";
@@ -73,7 +73,7 @@ export function pathOf(issue: v.BaseIssue<unknown>): readonly PathKey[] {
 const namesShownMax = 12;
 
 function unknownKey(key: string, known: string): string {
-  const unknown = `unknown field ${quotedWords(key.slice(0, 64))}`;
+  const unknown = `unknown field ${quoteEscaped(key.slice(0, 64))}`;
   if (known === "") return `${unknown}; no fields are allowed here`;
   const names = known.split(" ");
   const instead = notSupported.get(key);

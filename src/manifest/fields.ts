@@ -2,7 +2,7 @@
 import { imageMeantBy, ownImage } from "../model/images/own-image.ts";
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
-import { hostWords } from "../model/network/port-place.ts";
+import { formatHostAddress } from "../model/network/port-place.ts";
 import { anyPort, replicasMax, type PortSpec } from "../model/spec.ts";
 
 /** A DNS label (RFC 1123, 2.1). */
@@ -145,6 +145,6 @@ export function parsePort(written: string): Outcome<PortSpec, string> {
 /** Formats a port in the syntax that `parsePort` accepts. */
 export function writtenPort({ container, published, local, address, protocol }: PortSpec): string {
   const outside = published === anyPort ? "auto" : published;
-  const host = local === true ? "127.0.0.1" : address === undefined ? undefined : hostWords(address);
+  const host = local === true ? "127.0.0.1" : address === undefined ? undefined : formatHostAddress(address);
   return `${host === undefined ? "" : `${host}:`}${outside === undefined ? "" : `${outside}:`}${container}/${protocol}`;
 }

@@ -2,7 +2,7 @@
 import type { DeploymentName } from "../model/ids.ts";
 import {
   circleThrough,
-  circleWords,
+  formatCycle,
   milestones,
   type Milestone,
   type Prerequisites,
@@ -114,7 +114,7 @@ export function orderFaults(
     for (const member of circle) reported.add(member);
     faults.push({
       ...placeOf(name, circle[1] ?? name),
-      message: `dependency cycle: ${circleWords(circle)}`,
+      message: `dependency cycle: ${formatCycle(circle)}`,
     });
   }
   return faults;

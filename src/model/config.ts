@@ -10,7 +10,7 @@ export type ConfigKind = (typeof configKinds)[number];
 
 /** Accepts Docker's secret names. */
 export const configNamePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
-export const configNameWords = "a name of at most 63 letters, digits, dots, hyphens and underscores";
+export const configNameRule = "a name of at most 63 letters, digits, dots, hyphens and underscores";
 
 /** Small enough that the sealed content and its version metadata fit into one store value. */
 export const configBytesMax = 95 * 1024;
@@ -127,19 +127,19 @@ export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplat
 }
 
 /** `secret db-password version 3`. */
-export function copyWords(copy: Pick<ConfigCopy, "name" | "version" | "secret">): string {
+export function formatCopy(copy: Pick<ConfigCopy, "name" | "version" | "secret">): string {
   return `${kindOf(copy)} ${copy.name} version ${copy.version}`;
 }
 
 /** Returns one line for each config whose newest version the deployment rolled back from. */
-export function stayWords(
+export function formatDeclinedCopies(
   { configs = [] }: ReplicaTemplate,
   formatCause: (cause: string) => string,
 ): readonly string[] {
   return configs.flatMap(({ declined, ...copy }) =>
     declined === undefined
       ? []
-      : `stays on ${copyWords(copy)}: version ${declined.version} ${formatCause(declined.cause)}`,
+      : `stays on ${formatCopy(copy)}: version ${declined.version} ${formatCause(declined.cause)}`,
   );
 }
 

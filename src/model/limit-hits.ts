@@ -22,7 +22,7 @@ export function areSameCounts(one: LimitCounts | undefined, other: LimitCounts |
   );
 }
 
-export function limitWords({ oomKills, refusedForks }: LimitCounts): string {
+export function formatLimitHits({ oomKills, refusedForks }: LimitCounts): string {
   const processes = (count: number): string => (count === 1 ? "1 process" : `${count} processes`);
   return [
     ...(oomKills === 0 ? [] : [`out of memory, ${processes(oomKills)} killed`]),

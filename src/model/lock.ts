@@ -1,7 +1,7 @@
 /** Locks in stores. A lock is held under a lease (`lease.ts`), which the holder's node keeps renewing. */
 
 export const lockNamePattern = /^[A-Za-z0-9][\w.-]{0,127}$/;
-export const lockNameWords = "up to 128 letters, digits, dots, dashes and underscores";
+export const lockNameRule = "up to 128 letters, digits, dots, dashes and underscores";
 /** Maximum number of held or awaited locks per store. */
 export const locksMax = 256;
 /** Maximum number of waiters per store, across all its locks. */

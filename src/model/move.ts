@@ -127,6 +127,6 @@ export function volumeLabel({ owner, volume }: MoveSetVolume): string {
 }
 
 /** Such as `shop/db/data`. */
-export function volumeWords(volume: MoveSetVolume): DeploymentName {
+export function formatVolumeName(volume: MoveSetVolume): DeploymentName {
   return `${volume.owner.namespace}/${volumeLabel(volume)}`;
 }

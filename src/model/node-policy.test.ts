@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { accessWords, policyRefusal, type NodePolicy } from "./node-policy.ts";
+import { accessKinds, policyRefusal, type NodePolicy } from "./node-policy.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "./spec.ts";
 import { containerDefaults, needsOf, singleContainer } from "./template.ts";
 
@@ -55,5 +55,5 @@ test.each<[string, Partial<ContainerTemplate>, Partial<ReplicaTemplate>]>([
   [both, {}, { runtime: "other" }],
 ])("the refuseAccess values [%s] refuse %j %j", (words, container, replica) => {
   const template = singleContainer({ image: "page", ...container }, replica);
-  expect(accessWords.filter((word) => isRefused({ refuseAccess: [word] }, template)).join(" ")).toBe(words);
+  expect(accessKinds.filter((word) => isRefused({ refuseAccess: [word] }, template)).join(" ")).toBe(words);
 });

@@ -3,8 +3,8 @@ import { imageAsWritten, ownImage } from "./images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "./images/image-name.ts";
 import { machineAccesses, type MachineAccess } from "./rights/machine-access.ts";
 
-export const accessWords = ["privileged", "paths", "api"] as const;
-export type AccessWord = (typeof accessWords)[number];
+export const accessKinds = ["privileged", "paths", "api"] as const;
+export type AccessWord = (typeof accessKinds)[number];
 
 export interface NodePolicy {
   /** Image name patterns, where `*` matches any text: `docker.io/*`, `*:latest`. */

@@ -63,7 +63,7 @@ export interface Why extends Omit<CommonRefusal, "reason"> {
 }
 
 /** Such as `replica 0 has its data on n2, which is without disk=big`. */
-export function refusedDataWords({
+export function storedRefusedDataText({
   replicas,
   nodeName,
   detail,
@@ -74,7 +74,7 @@ export function refusedDataWords({
   return `${who} data on ${nodeName}, which ${isLasting ? "is" : "refuses:"} ${detail}`;
 }
 
-export function fitNodeWords(nodeName: string): string {
+export function storedFitNodeText(nodeName: string): string {
   return `change ${nodeName} or the declaration so that they fit`;
 }
 
@@ -87,7 +87,7 @@ export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Ad
   return advise`start ${nodeName} again, or give the data up: ${{ kind: "forget-data", deployment, nodeName }}`;
 }
 
-export function waitingForDataWords({
+export function formatWaitingForData({
   replicas,
   nodeName,
 }: Extract<Obstacle, { readonly kind: "data-away" }>): string {
@@ -95,6 +95,6 @@ export function waitingForDataWords({
   return `${who} for ${nodeName}, which has the data`;
 }
 
-export function waitingUpdateWords(details: readonly string[]): string {
+export function storedWaitingUpdateText(details: readonly string[]): string {
   return `the update waits, and what runs goes on; ${details.join("; ")}`;
 }

@@ -28,17 +28,17 @@ export type Progress = (typeof progresses)[number];
 export type Standing = Progress | "ready" | "idle" | "missing" | "taken-back";
 
 export function areSamePrerequisites(some: Prerequisites = {}, others: Prerequisites = {}): boolean {
-  return prerequisiteWords(some) === prerequisiteWords(others);
+  return formatPrerequisites(some) === formatPrerequisites(others);
 }
 
 /** Formats prerequisites in CLI notation: `shop/db=ready`, separated by commas. */
-export function prerequisiteWords(after: Prerequisites): string {
+export function formatPrerequisites(after: Prerequisites): string {
   return Object.entries(after)
     .map((pair) => pair.join("="))
     .join();
 }
 
-/** The inverse of `prerequisiteWords`. Returns undefined for invalid text. */
+/** The inverse of `formatPrerequisites`. Returns undefined for invalid text. */
 export function parsePrerequisites(text: string): Prerequisites | undefined {
   const pairs = text.split(",").flatMap((pair): readonly (readonly [DeploymentName, Milestone])[] => {
     const [name = "", word] = pair.split("=");
@@ -75,7 +75,7 @@ export function hindranceOf(standing: Standing | undefined): string | undefined 
   return standing === undefined ? undefined : hindrances[standing];
 }
 
-export function waitingWords(name: DeploymentName, milestone: Milestone, standing?: Standing): string {
+export function formatWaiting(name: DeploymentName, milestone: Milestone, standing?: Standing): string {
   const hindrance = hindranceOf(standing);
   return `waits for ${name} ${words[milestone].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
 }
@@ -83,17 +83,17 @@ export function waitingWords(name: DeploymentName, milestone: Milestone, standin
 /**
  * Formats milestones as `migrate has completed and db is ready`. Names in `namespace` are shown without it.
  */
-export function onceWords(awaited: Prerequisites, namespace: string): string {
+export function formatMilestones(awaited: Prerequisites, namespace: string): string {
   const own = `${namespace}/`;
   return Object.entries(awaited)
     .map(([name, milestone]) => {
       const shown = name.startsWith(own) ? name.slice(own.length) : name;
-      return milestone === "ended" ? `${shown} has completed` : reachedWords(shown, milestone);
+      return milestone === "ended" ? `${shown} has completed` : formatReached(shown, milestone);
     })
     .join(" and ");
 }
 
-export function reachedWords(name: DeploymentName, milestone: Milestone): string {
+export function formatReached(name: DeploymentName, milestone: Milestone): string {
   return `${name} ${words[milestone].reached}`;
 }
 
@@ -123,7 +123,7 @@ function wayTo(
 }
 
 /** `a waits for b, b for c, c for a`. */
-export function circleWords(circle: readonly DeploymentName[]): string {
+export function formatCycle(circle: readonly DeploymentName[]): string {
   return circle
     .map(
       (name, at) => `${name} ${at === 0 ? "waits for" : "for"} ${circle[(at + 1) % circle.length] ?? name}`,

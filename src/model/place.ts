@@ -97,10 +97,10 @@ export function misfit(place: Place | undefined, site: Site): string | undefined
   const taint = site.marks?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;
   const broken = place?.on?.find((constraint) => holds(constraint, site) === false);
-  return broken === undefined ? undefined : missingWords(broken);
+  return broken === undefined ? undefined : formatUnmetConstraint(broken);
 }
 
-function missingWords(constraint: Constraint): string {
+function formatUnmetConstraint(constraint: Constraint): string {
   const { name = constraint, value, isWanted = true } = constraintParts(constraint) ?? {};
   return `${isWanted ? "without" : "with"} ${value === undefined ? name : `${name}=${value}`}`;
 }
@@ -172,7 +172,7 @@ export function isPriority(text: string | undefined): text is Priority {
  * Formats a placement as `on disk=ssd, zone!=b; prefers zone=a`. The text is stored in histories, so it must
  * not change.
  */
-export function placeWords({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
+export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
   const words = [
     ...(everywhere === undefined ? [] : ["one on each machine"]),
     ...(on === undefined ? [] : [`on ${on.join(", ")}`]),

@@ -65,7 +65,7 @@ export function isBehind(protocol: number, version: number): boolean {
 }
 
 /** Returns the message about an outdated machine, for that machine and for the others. */
-export function outdatedWords(machine: string): string {
+export function formatOutdated(machine: string): string {
   return `${machine} runs a release that is too old for this fleet: upgrade it to 0.2.0 or later; it keeps its data. A fleet of 0.1.0 must run 0.2.0 on all machines before any later release`;
 }
 

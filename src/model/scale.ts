@@ -59,14 +59,14 @@ export function reservedCpuOf({ containers }: ReplicaTemplate): number {
 }
 
 /** Formats the settings. Equal settings give equal text, which is stored in histories and must not change. */
-export function scaleWords(scale: Scale | undefined): string {
+export function formatScale(scale: Scale | undefined): string {
   if (scale === undefined) return "none";
   return `${scale.min} to ${scale.max} replicas at ${scale.cpuPercent}% of the reserved CPU`;
 }
 
 /** Returns the reason why `muster scale` and similar requests are refused. */
-export function followsLoadWords(name: string, scale: Scale): string {
-  return `${name} follows its load, by the field scale: ${scaleWords(scale)}`;
+export function formatAutoscaled(name: string, scale: Scale): string {
+  return `${name} follows its load, by the field scale: ${formatScale(scale)}`;
 }
 
 /** Returns why the spec's `scale` is invalid, as a phrase whose subject is that field. */

@@ -1,12 +1,12 @@
 /** Describes the differences between two specs, apart from the template and the replica count. */
 import { programsChange } from "./programs.ts";
-import { jobWords } from "./jobs/job.ts";
-import { areSamePrerequisites, prerequisiteWords } from "./order.ts";
-import { placeText, placeWords } from "./place.ts";
+import { formatJob } from "./jobs/job.ts";
+import { areSamePrerequisites, formatPrerequisites } from "./order.ts";
+import { placeText, formatPlace } from "./place.ts";
 import { reachChanges, type Reach } from "./network/reach.ts";
 import type { DeploymentSpec } from "./spec.ts";
-import { areSameUpdates, updateWords } from "./update.ts";
-import { scaleWords } from "./scale.ts";
+import { areSameUpdates, formatUpdatePolicy } from "./update.ts";
+import { formatScale } from "./scale.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -17,14 +17,14 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
 export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee } = spec;
   const changes: Readonly<Record<Beside, string | false>> = {
-    scale: scaleWords(spec.scale) !== scaleWords(before.scale) && `scale ${scaleWords(spec.scale)}`,
+    scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
-    after: !areSamePrerequisites(after, before.after) && `after ${prerequisiteWords(after) || "none"}`,
+    after: !areSamePrerequisites(after, before.after) && `after ${formatPrerequisites(after) || "none"}`,
     programs: programsChange(before.programs, spec.programs),
-    update: !areSameUpdates(update, before.update) && `update ${updateWords(update)}`,
-    place: placeText(place) !== placeText(before.place) && placeWords(place),
+    update: !areSameUpdates(update, before.update) && `update ${formatUpdatePolicy(update)}`,
+    place: placeText(place) !== placeText(before.place) && formatPlace(place),
     guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
-    job: jobWords(spec.job) !== jobWords(before.job) && jobWords(spec.job),
+    job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((words) => words !== false)];
 }

@@ -1,10 +1,15 @@
 /** Spec versions for optimistic concurrency: a write can name the version on which it is based. */
-import { areSamePrerequisites, parsePrerequisites, prerequisiteWords, type Prerequisites } from "./order.ts";
+import {
+  areSamePrerequisites,
+  parsePrerequisites,
+  formatPrerequisites,
+  type Prerequisites,
+} from "./order.ts";
 import { isEverywhere, parsePlaceText, placeText, type Place } from "./place.ts";
 import { reachChanges, type Reach } from "./network/reach.ts";
 import { programsDigestOf, type Programs } from "./programs.ts";
 import type { DeploymentView } from "./views.ts";
-import { scaleWords, type Scale } from "./scale.ts";
+import { formatScale, type Scale } from "./scale.ts";
 
 /**
  * A template's hash identifies the running version. A rolling restart replaces all replicas without changing
@@ -67,7 +72,7 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
   return (
     one.templateHash === other.templateHash &&
     (one.replicas === other.replicas || (hasOwnNumber(one) && one.replicas * other.replicas > 0)) &&
-    scaleWords(one.scale) === scaleWords(other.scale) &&
+    formatScale(one.scale) === formatScale(other.scale) &&
     reachChanges(one, other).length === 0 &&
     areSamePrerequisites(one.after, other.after) &&
     placeText(one.place) === placeText(other.place) &&
@@ -85,7 +90,7 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
       : [Math.min(1, spec.replicas), scale.min, scale.max, scale.cpuPercent].join(":");
   const mark = spec.private === true ? "!" : "";
   const callers = allow.length === 0 ? [] : [allow.join()];
-  const order = after === undefined ? "" : `;${prerequisiteWords(after)}`;
+  const order = after === undefined ? "" : `;${formatPrerequisites(after)}`;
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
   const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
   const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;

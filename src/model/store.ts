@@ -25,7 +25,7 @@ export const removalMarkerKey = "muster.removed";
 
 /** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
 export const valueKeyPattern = new RegExp(`^[A-Za-z0-9_][A-Za-z0-9_.:@=+-]{0,${valueKeyLengthMax - 1}}$`);
-export const valueKeyWords = `a key of at most ${valueKeyLengthMax} letters, digits and _ . : @ = + -, which begins with a letter, a digit or _`;
+export const valueKeyRule = `a key of at most ${valueKeyLengthMax} letters, digits and _ . : @ = + -, which begins with a letter, a digit or _`;
 
 /** Deployment names cannot contain a colon, so a store's cohort never collides with a deployment's. */
 export const storePrefix = "store:";
@@ -49,11 +49,11 @@ export function storeName({ namespace, name }: StoreKey): string {
   return `${namespace}/${name}`;
 }
 
-export const storeWords = "the store ";
+export const storeLabelPrefix = "the store ";
 
 /** Names any cohort in a message: `shop/web`, or `the store shop/web`. */
-export function cohortWords(cohort: StoreKey): string {
-  return isStore(cohort) ? `${storeWords}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
+export function formatCohortName(cohort: StoreKey): string {
+  return isStore(cohort) ? `${storeLabelPrefix}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
 }
 
 /** A write is refused as `changed` unless all of these hold. */

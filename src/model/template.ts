@@ -16,7 +16,7 @@ import {
   type Setting,
   type SharedSettings,
 } from "./spec.ts";
-import { copyWords, isReloaded } from "./config.ts";
+import { formatCopy, isReloaded } from "./config.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -287,16 +287,16 @@ export function callNeedsOf(spec: {
 }
 
 /** Returns the first image and a count of the others, for a table row. */
-export function imageWords(template: ReplicaTemplate): string {
+export function formatImages(template: ReplicaTemplate): string {
   const { image } = mainContainer(template);
   const more = template.containers.length - 1;
   return more === 0 ? image : `${image} and ${more} more`;
 }
 
-/** Like `imageWords`, plus the config versions, which may be the only difference between two versions. */
+/** Like `formatImages`, plus the config versions, which may be the only difference between two versions. */
 export function versionContents(template: ReplicaTemplate): string {
   const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
-  return [imageWords(template), ...fixed.map(copyWords)].join(", ");
+  return [formatImages(template), ...fixed.map(formatCopy)].join(", ");
 }
 
 /**

@@ -40,14 +40,20 @@ export function parallelOf(
 }
 
 export function areSameUpdates(one: UpdatePolicy = {}, other: UpdatePolicy = {}): boolean {
-  return updateWords(one) === updateWords(other);
+  return formatUpdatePolicy(one) === formatUpdatePolicy(other);
 }
 
 /**
  * Formats a policy as `parallel 3, watch 30 s`, or `default` if it is empty. The text is stored in histories,
  * so it must not change.
  */
-export function updateWords({ parallel, watchMs, readyWithinMs, order, onFailure }: UpdatePolicy): string {
+export function formatUpdatePolicy({
+  parallel,
+  watchMs,
+  readyWithinMs,
+  order,
+  onFailure,
+}: UpdatePolicy): string {
   const words = [
     ...(parallel === undefined ? [] : [`parallel ${parallel}`]),
     ...(watchMs === undefined ? [] : [`watch ${watchMs / 1_000} s`]),

@@ -5,7 +5,7 @@
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
 import type { Caller } from "../model/rights/caller.ts";
-import { callerWords } from "../model/rights/access.ts";
+import { formatCaller } from "../model/rights/access.ts";
 import { tokenHeader } from "../model/rights/token.ts";
 import { ProblemError } from "../model/problem.ts";
 import { accessEndpoints } from "./endpoints/access-endpoints.ts";
@@ -116,7 +116,7 @@ function rejectUnauthorizedImpersonation(caller: Caller, { headers }: Request): 
   if (header === undefined || caller.through !== undefined) return;
   throw new ProblemError({
     code: "forbidden",
-    message: `${callerWords(caller)}, and only a program with api: fleet may send ${header}`,
+    message: `${formatCaller(caller)}, and only a program with api: fleet may send ${header}`,
     next: "remove the header",
   });
 }

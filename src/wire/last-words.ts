@@ -21,7 +21,7 @@ export const keptWordsSchema = v.object({
   /** The lines as JSON, encrypted. */
   sealed: v.string(),
 });
-export type KeptWords = v.InferOutput<typeof keptWordsSchema>;
+export type StoredCrashOutput = v.InferOutput<typeof keptWordsSchema>;
 
 /** An absent field matches any value. */
 export const crashOutputRequestSchema = v.object({

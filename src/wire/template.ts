@@ -22,7 +22,7 @@ import {
 } from "../model/spec.ts";
 import { apiScopes } from "../model/rights/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
-import { configNamePattern, configNameWords, copiesMax, type ConfigCopy } from "../model/config.ts";
+import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../model/config.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -105,7 +105,7 @@ export type FieldsOf<T> = Readonly<Record<keyof T, v.GenericSchema>>;
 
 const optional = v.exactOptional;
 
-export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameWords}`));
+export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
 export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
 export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
   v.array(

@@ -10,7 +10,7 @@ import type {
 import { ownImage } from "../../model/images/own-image.ts";
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import { lacksImageWords } from "../../model/images/missing-image.ts";
+import { formatMissingImage } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PullPolicy } from "../../model/spec.ts";
@@ -51,7 +51,7 @@ export class MemoryRegistry {
       });
     const config = this.#configs.get(reference);
     if (config !== undefined) return config;
-    throw new ImageError(lacksImageWords(reference), {
+    throw new ImageError(formatMissingImage(reference), {
       code: "not-found",
       reference,
     });

@@ -1,7 +1,7 @@
 /** Computes the proxy's desired state as a pure function of routes, host owners and certificates. */
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
-import { faultWords, httpsPort, readSites, type Site } from "../../model/entrance/site.ts";
+import { formatSiteError, httpsPort, readSites, type Site } from "../../model/entrance/site.ts";
 import type { InvalidItem } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/route.ts";
@@ -93,7 +93,7 @@ export function claimsOf(
   );
   return {
     claims: sites.map((site) => ({ deployment, site, hasApi })),
-    invalid: [...faults.map(faultWords), ...closedPortErrors].map((fault) => ({ deployment, fault })),
+    invalid: [...faults.map(formatSiteError), ...closedPortErrors].map((fault) => ({ deployment, fault })),
   };
 }
 

@@ -140,7 +140,7 @@ async function applyCommit(
         if (end !== undefined) log(`${key.name}: deleted`);
         else if (one === undefined || !answer.changed) continue;
         else if (isNew || wasDue) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
-        else putBack = [...putBack, { atMs: Date.now(), what: driftWords(one) }].slice(-putBackMax);
+        else putBack = [...putBack, { atMs: Date.now(), what: formatDrift(one) }].slice(-putBackMax);
       }
     }
     const isOnlyWaiting = notYetPruned.size > 0 && faults.length + failed.length === 0;
@@ -181,7 +181,7 @@ async function desiredDeploymentOf(
   return { name: spec.name, after, newHostOwners, isDown, ...(await standingOf(client, spec, view)) };
 }
 
-function driftWords({ name, has, fields }: DesiredDeployment): string {
+function formatDrift({ name, has, fields }: DesiredDeployment): string {
   return `${name}, ${has === "nothing" ? "which was deleted" : `changed in ${fields.join(", ")}`}`.slice(
     0,
     lineLengthMax,

@@ -53,7 +53,7 @@ export function managerOf(view: DeploymentView, all: readonly DeploymentView[]):
     : undefined;
 }
 
-const outcomeWords = {
+const outcomeTexts = {
   applying: "is being applied",
   applied: "is applied",
   partly: "is partly applied",
@@ -70,7 +70,7 @@ export function statusLines(
   return [
     ...(commit && outcome
       ? [
-          `commit ${commit.id.slice(0, 12)} "${commit.subject}"${ago("seen ", commit.seenMs)} ${outcomeWords[outcome]}`,
+          `commit ${commit.id.slice(0, 12)} "${commit.subject}"${ago("seen ", commit.seenMs)} ${outcomeTexts[outcome]}`,
         ]
       : []),
     ...faults.map((fault) => `  ${fault}`),

@@ -1,5 +1,5 @@
 /** Derives the health of each node and deployment, worded as in the CLI and dashboards. No I/O. */
-import { details, plainSymptomWords, formatProblem } from "../../format/trouble-words.ts";
+import { details, formatPlainSymptom, formatProblem } from "../../format/trouble-words.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/story/causes.ts";
@@ -76,7 +76,7 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
   );
   const plain = { about: "deployment", name: deployment, marks: [], isIncident: false, details: [] } as const;
-  const [first, ...rest] = details(serious, plainSymptomWords);
+  const [first, ...rest] = details(serious, formatPlainSymptom);
   if (first === undefined)
     return {
       ...plain,

@@ -45,7 +45,7 @@ const isAmount = (value: unknown): value is number => typeof value === "number" 
 const isBytes = (value: unknown): value is number => isAmount(value) && Number.isSafeInteger(value);
 const isObject = (value: unknown): value is object =>
   typeof value === "object" && value !== null && !Array.isArray(value);
-const isWords = (value: unknown): value is string[] => Array.isArray(value) && value.every(isText);
+const isStringArray = (value: unknown): value is string[] => Array.isArray(value) && value.every(isText);
 const isMapOf =
   <T>(is: (value: unknown) => value is T) =>
   (value: unknown): value is Record<string, T> =>
@@ -75,7 +75,7 @@ export function readTask(json: unknown, id: string, now: string): Task {
     NodeID: "",
     State: states.pending,
     Image: text("Image"),
-    Command: field("Command", isWords, "an array of strings"),
+    Command: field("Command", isStringArray, "an array of strings"),
     Memory: bytes("Memory"),
     Disk: bytes("Disk"),
     Cpu: field("Cpu", isAmount, "a number of cores") ?? 0,

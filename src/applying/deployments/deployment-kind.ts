@@ -1,6 +1,6 @@
 /** The `Kind` implementation for deployments. Each deployment is stored in the Raft log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
-import { nextRunWords } from "../../format/next-run.ts";
+import { formatNextRun } from "../../format/next-run.ts";
 import { deploymentsIn } from "../../model/declaration.ts";
 import { ok } from "../../model/outcome.ts";
 import { shortManifest } from "../../manifest/manifest-text.ts";
@@ -10,7 +10,7 @@ import type { Key, Kind } from "../kind.ts";
 import { planDeployments, type DeploymentChange } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";
 import { waitFor } from "./writes.ts";
-import { onceWords, type Prerequisites } from "../../model/order.ts";
+import { formatMilestones, type Prerequisites } from "../../model/order.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   name: "deployment",
@@ -24,29 +24,29 @@ export const deploymentKind: Kind<"deployment"> = {
   plan: planDeployments,
   work: workOfDeployments,
   wait: waitFor,
-  changeWords: (change) => `${changeWords(change)}${awaitedWords(change, change.awaits)}`,
-  writeWords: ({ key, answer, awaits, job }, reached) =>
-    `${answer.changed ? reached : "unchanged"}, ${job === undefined ? replicas(answer.desired) : jobWords(job, "replicas" in key && key.replicas === 0)}${reached === "accepted" ? awaitedWords(key, awaits) : ""}`,
+  formatChange: (change) => `${formatChange(change)}${formatAwaited(change, change.awaits)}`,
+  formatWrite: ({ key, answer, awaits, job }, reached) =>
+    `${answer.changed ? reached : "unchanged"}, ${job === undefined ? replicas(answer.desired) : formatJob(job, "replicas" in key && key.replicas === 0)}${reached === "accepted" ? formatAwaited(key, awaits) : ""}`,
 };
 
-function awaitedWords({ namespace }: Key, awaits: Prerequisites | undefined): string {
-  return awaits === undefined ? "" : ` once ${onceWords(awaits, namespace)}`;
+function formatAwaited({ namespace }: Key, awaits: Prerequisites | undefined): string {
+  return awaits === undefined ? "" : ` once ${formatMilestones(awaits, namespace)}`;
 }
 
-function changeWords({ action, desired, replaced, images, runs, awaits, job }: DeploymentChange): string {
+function formatChange({ action, desired, replaced, images, runs, awaits, job }: DeploymentChange): string {
   if (runs === "again") return "failed, will run again";
   if (runs === "once") return awaits === undefined ? "runs once" : "runs";
   if (job !== undefined && action !== "delete")
-    return `${action === "none" ? "unchanged" : action}, ${jobWords(job, desired === 0)}`;
+    return `${action === "none" ? "unchanged" : action}, ${formatJob(job, desired === 0)}`;
   if (action === "none") return "unchanged";
   if (action === "delete") return `delete, ${replicas(replaced)} of ${images}`;
   if (action === "create") return `create, ${replicas(desired)} of ${images}`;
   return replaced === 0 ? "change, no replicas replaced" : `change, ${replicas(replaced)} replaced`;
 }
 
-function jobWords(job: JobSpec, isStopped: boolean): string {
+function formatJob(job: JobSpec, isStopped: boolean): string {
   if (isStopped) return "a stopped job";
-  const next = nextRunWords(job);
+  const next = formatNextRun(job);
   return next === undefined ? "a job" : `a job, ${next}`;
 }
 

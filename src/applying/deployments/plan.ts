@@ -8,7 +8,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { changesBeside } from "../../model/spec-changes.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { imageWords, versionContents } from "../../model/template.ts";
+import { formatImages, versionContents } from "../../model/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -200,7 +200,7 @@ export function changeOf(
     namespace: spec.namespace,
     name: spec.name,
     desired: spec.replicas,
-    images: imageWords(spec.template),
+    images: formatImages(spec.template),
     ...(spec.job === undefined ? {} : { job: spec.job }),
   } as const;
   if (view === undefined) return { ...about, action: "create", replaced: 0, fields: [] };
@@ -230,7 +230,7 @@ function deletionOf({ namespace, name, replicas, spec }: DeploymentView): Deploy
     action: "delete",
     replaced: replicas.length,
     desired: 0,
-    images: imageWords(spec.template),
+    images: formatImages(spec.template),
     fields: [],
     notes: [],
   };

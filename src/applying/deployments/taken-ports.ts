@@ -1,7 +1,7 @@
 /** Published ports that another deployment has claimed. A fixed port is open on all machines, so the later claim is refused. */
 import { ProblemError } from "../../model/problem.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
-import { areOne, placeWords, type PortPlace } from "../../model/network/port-place.ts";
+import { areOne, formatHostPort, type PortPlace } from "../../model/network/port-place.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
 import type { NodeNetworkView } from "../../model/network/network-views.ts";
@@ -36,7 +36,7 @@ export function portsInTheWay(
           other.status === "active" &&
           publishedBy(other.spec).some((one) => areOne(one, port)),
       );
-      return holder === undefined ? [] : [{ port: placeWords(port), holder: deploymentName(holder) }];
+      return holder === undefined ? [] : [{ port: formatHostPort(port), holder: deploymentName(holder) }];
     });
 }
 

@@ -5,9 +5,9 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import {
   configNamePattern,
-  configNameWords,
+  configNameRule,
   copyOf,
-  stayWords,
+  formatDeclinedCopies,
   type ConfigAnswer,
   type ConfigKind,
   type ConfigVersion,
@@ -204,7 +204,7 @@ function targetOf(text: string, namespace: string): DeploymentKey {
   const key = at < 0 ? { namespace, name: text } : { namespace: text.slice(0, at), name: text.slice(at + 1) };
   if (namePattern.test(key.namespace) && configNamePattern.test(key.name)) return key;
   throw usageFailure(
-    `expected ${configNameWords}`,
+    `expected ${configNameRule}`,
     `use ${nameHelp}; the content comes from a file or standard input`,
   );
 }
@@ -241,7 +241,7 @@ async function waitForConsumer(
   if (copy.declined?.version === version)
     throw new CommandFailure({
       code: "failed",
-      message: `${name} ${stayWords({ ...view.spec.template, configs: [copy] }, formatReason).join()}`,
+      message: `${name} ${formatDeclinedCopies({ ...view.spec.template, configs: [copy] }, formatReason).join()}`,
       next: declinedHint,
     });
   const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
@@ -267,7 +267,7 @@ async function waitForConsumer(
   return [`${name}: runs with version ${version}\n`];
 }
 
-const effectWords: Readonly<Record<ToldUser["effect"], string | undefined>> = {
+const effectMessages: Readonly<Record<ToldUser["effect"], string | undefined>> = {
   update: "its replicas are replaced",
   reload: "its files are rewritten and its containers are signalled",
   "next-run": "uses it from its next run",
@@ -281,7 +281,7 @@ function formatSetResult(
   { version, changed, users }: ConfigAnswer,
 ): string {
   const lines = users.flatMap((user) => {
-    const words = effectWords[user.effect];
+    const words = effectMessages[user.effect];
     return words === undefined ? [] : `${namespace}/${user.name}: ${words}\n`;
   });
   return `${kind} ${namespace}/${name}: ${changed ? "" : "unchanged, "}version ${version}\n${lines.join("")}`;

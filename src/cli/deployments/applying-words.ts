@@ -4,13 +4,13 @@ import { stopsFirstWarning } from "../../model/stop-first.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { Note } from "../../applying/note.ts";
 import { formatBlock } from "../../client/entrance/blocked-names.ts";
-import { symptomWords, formatProblem } from "../../format/trouble-words.ts";
+import { formatSymptom, formatProblem } from "../../format/trouble-words.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { commandOf } from "../../model/advice-words.ts";
 
 const together = new Intl.ListFormat("en-GB");
 
-export function noteWords(key: Key, note: Note): string {
+export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
     case "not-known":
     case "not-scraped":
@@ -27,7 +27,7 @@ export function noteWords(key: Key, note: Note): string {
       return `${note.name} is not routed: ${cause}; ${next}`;
     }
     case "port-nowhere":
-      return symptomWords({ kind: "port-nowhere", ...note.place });
+      return formatSymptom({ kind: "port-nowhere", ...note.place });
     case "firewall": {
       const { what, next } = formatProblem(key, note.trouble);
       return `${what}; ${next}`;
@@ -71,7 +71,7 @@ export async function printOrphanNotes(
 }
 
 /** Returns the note for a deployment that was updated successfully by an apply that failed overall. */
-export function stayingWords({ key, update }: Write): string {
+export function formatKeptUpdate({ key, update }: Write): string {
   const name = deploymentName(key);
   const version = update?.undoTo;
   const undo =

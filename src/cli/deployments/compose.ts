@@ -4,7 +4,7 @@
  */
 import { deploymentsIn } from "../../model/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../model/template.ts";
-import { pidsWords } from "../../manifest/compose/services/deploy.ts";
+import { pidsLimitNote } from "../../manifest/compose/services/deploy.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { showManifests } from "./manifest.ts";
 import { envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
@@ -53,7 +53,7 @@ export function registerCompose(program: Program, context: CliContext): void {
         flags.json !== true &&
         specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)
       )
-        await context.console.writeError(`note: ${pidsWords}\n`);
+        await context.console.writeError(`note: ${pidsLimitNote}\n`);
       return showManifests(context, flags, declarations);
     });
 }

@@ -116,7 +116,7 @@ async function showAll(
   try {
     for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
       if (one.kind === "event") await printEvent(one.event);
-      else if (one.kind !== "node") await console.writeError(withoutUnseen(`${gapWords(one)}\n`));
+      else if (one.kind !== "node") await console.writeError(withoutUnseen(`${formatGap(one)}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
@@ -164,7 +164,7 @@ function retryPolicy(console: CliContext["console"]): Resuming {
   };
 }
 
-function gapWords(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
+function formatGap(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
   if (gap.kind === "missed")
     return `some events of ${gap.deployment} were missed: its cohort no longer retains them`;
   const [first, ...others] = gap.deployments;

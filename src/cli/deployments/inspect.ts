@@ -1,33 +1,33 @@
 import { formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
-import { jobWords, type JobView } from "../../model/jobs/job.ts";
+import { formatJob, type JobView } from "../../model/jobs/job.ts";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
 import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
-import { prerequisiteWords } from "../../model/order.ts";
-import { updateWords } from "../../model/update.ts";
-import { placeWords } from "../../model/place.ts";
+import { formatPrerequisites } from "../../model/order.ts";
+import { formatUpdatePolicy } from "../../model/update.ts";
+import { formatPlace } from "../../model/place.ts";
 import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView } from "../../model/views.ts";
 import { writtenPort } from "../../manifest/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { failedVersionWords } from "./last-words.ts";
+import { formatFailedVersionOutput } from "./last-words.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, show, type Program } from "../root.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
 import { problemFacts } from "../../format/trouble-words.ts";
-import { dueWords, resultWords } from "../../format/run-words.ts";
+import { formatDueTime, formatRunResult } from "../../format/run-words.ts";
 import { waitsFor } from "../../format/replica-words.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { formatAge } from "../../format/duration.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { imageWords, mainContainer, portsOf, requestOf } from "../../model/template.ts";
-import { reservedCpuOf, scaleWords } from "../../model/scale.ts";
-import { kindOf, stayWords } from "../../model/config.ts";
+import { formatImages, mainContainer, portsOf, requestOf } from "../../model/template.ts";
+import { reservedCpuOf, formatScale } from "../../model/scale.ts";
+import { kindOf, formatDeclinedCopies } from "../../model/config.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 import { formatReason } from "../../format/event-cause.ts";
 
-const withheldWords = `viewers see ${withheld} instead of commands, variables and file contents`;
+const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
 export function registerInspect(program: Program, context: CliContext): void {
   program
@@ -44,13 +44,13 @@ export function registerInspect(program: Program, context: CliContext): void {
           : withProblems(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
-          await context.console.writeError(`note: ${withheldWords}; this manifest cannot be applied\n`);
+          await context.console.writeError(`note: ${withheldNote}; this manifest cannot be applied\n`);
         // The YAML library is needed only for `--manifest`.
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }
       const names = flags.json === true ? String : await nodeNames(client);
-      const words = flags.json === true ? "" : await failedVersionWords(context, client, view);
+      const words = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
       const around = await circumstancesOf(client, [view]);
       await show(
         context,
@@ -67,9 +67,9 @@ function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
     ["name", `${view.namespace}/${view.name}`],
     ["id", view.id],
     ["status", `${view.status}, ${view.running} of ${view.desired} running`],
-    ["image", imageWords(template)],
+    ["image", formatImages(template)],
     ["template", view.templateHash],
-    ["reserved", reservedWords(requestOf(template))],
+    ["reserved", formatReservation(requestOf(template))],
     ...limitFacts(template),
     [
       "restart",
@@ -88,30 +88,30 @@ function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
   for (const port of portsOf(template))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
   const { allow, aliases, application, after, update, place, guarantee } = view.spec;
-  if (view.scale !== undefined) facts.push(["scale", scaleWords(view.scale)], ["load", loadWords(view)]);
+  if (view.scale !== undefined) facts.push(["scale", formatScale(view.scale)], ["load", formatLoad(view)]);
   if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
   if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
   if (view.spec.private === true) facts.push(["private", "true"]);
   for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
     facts.push(["program", `${program} ${JSON.stringify(settings)}`]);
   if (application !== undefined) facts.push(["application", application]);
-  if (after !== undefined) facts.push(["after", prerequisiteWords(after).replaceAll(",", ", ")]);
-  if (update !== undefined) facts.push(["update", updateWords(update)]);
-  if (place !== undefined) facts.push(["place", placeWords(place)]);
+  if (after !== undefined) facts.push(["after", formatPrerequisites(after).replaceAll(",", ", ")]);
+  if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
+  if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
   const { job } = view.spec;
   if (job !== undefined)
-    facts.push(["job", jobWords(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
+    facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
   for (const copy of template.configs ?? [])
     facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
-  for (const words of stayWords(template, formatReason)) facts.push(["note", words]);
+  for (const words of formatDeclinedCopies(template, formatReason)) facts.push(["note", words]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
-  if (hasWithheld(view.spec)) facts.push(["note", withheldWords]);
+  if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
   facts.push(...problemFacts(view, view.troubles));
   return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
 }
 
-function loadWords({ scale, spec, desired }: DeploymentView): string {
+function formatLoad({ scale, spec, desired }: DeploymentView): string {
   if (desired === 0) return "none: it is stopped";
   if (reservedCpuOf(spec.template) === 0)
     return "unknown: this version reserves no CPU, so the replica count does not change";
@@ -124,12 +124,12 @@ function runFacts({ working, waiting, last, nextDueMs }: JobView, zone: string):
   const runs = [last, working, waiting].filter((run) => run !== undefined);
   const facts = runs.map((run): [string, string] => [
     `run ${run.number}`,
-    `due ${dueWords(run.dueMs, zone)}, ${resultWords(run)}`,
+    `due ${formatDueTime(run.dueMs, zone)}, ${formatRunResult(run)}`,
   ]);
-  return nextDueMs === undefined ? facts : [...facts, ["next run", dueWords(nextDueMs, zone)]];
+  return nextDueMs === undefined ? facts : [...facts, ["next run", formatDueTime(nextDueMs, zone)]];
 }
 
-function reservedWords({ cpuMillis, memoryBytes }: Resources): string {
+function formatReservation({ cpuMillis, memoryBytes }: Resources): string {
   return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}`;
 }
 
@@ -160,7 +160,7 @@ function formatReplicas(view: JudgedDeployment): string {
     ],
     view.replicas.map((replica) => [
       `${replica.replica}${replica.templateHash === view.templateHash ? "" : " (old)"}`,
-      phaseWords(view, replica),
+      formatPhase(view, replica),
       replica.nodeName,
       formatAge(nowMs - replica.sinceMs),
       `${replica.restarts}`,
@@ -172,7 +172,7 @@ function formatReplicas(view: JudgedDeployment): string {
   );
 }
 
-function phaseWords(
+function formatPhase(
   { troubles: problems }: JudgedDeployment,
   { replica, phase, ready }: ReplicaView,
 ): string {
@@ -195,7 +195,7 @@ function formatContainers({ replicas }: DeploymentView): string {
           container.phase,
           container.ready ? "yes" : "no",
           `${container.restarts}`,
-          endWords(container),
+          formatLastExit(container),
           formatReason(container.message ?? ""),
         ]),
   );
@@ -204,7 +204,7 @@ function formatContainers({ replicas }: DeploymentView): string {
   return `\n${formatTable(titles, rows)}`;
 }
 
-function endWords({ exitCode, oomKilled }: ContainerView): string {
+function formatLastExit({ exitCode, oomKilled }: ContainerView): string {
   if (oomKilled === true) return "out of memory";
   return exitCode === undefined ? "" : `${exitCode}`;
 }

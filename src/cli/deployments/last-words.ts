@@ -77,7 +77,7 @@ async function outputOfRun(
  * Returns the crash output of `versions` (default: the version reported as failed), as paragraphs to append
  * to other text.
  */
-export async function failedVersionWords(
+export async function formatFailedVersionOutput(
   context: CliContext,
   client: MusterClient,
   view: DeploymentView,

@@ -7,7 +7,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { statusWords } from "../../format/trouble-words.ts";
+import { formatStatus } from "../../format/trouble-words.ts";
 
 test("OOM kills and refused forks produce an event, a metric and a temporary status", async () => {
   const node = await createMemoryNode();
@@ -24,7 +24,7 @@ test("OOM kills and refused forks produce an event, a metric and a temporary sta
     );
     const view: DeploymentView = JSON.parse((await node.muster("inspect pool --json")).out);
     const { atMs } = defined(view.replicas[0]?.containers[0]?.limitHits, "its hits");
-    const after = (ms: number): string => statusWords(view, problemsOf(view, { nowMs: atMs + ms }));
+    const after = (ms: number): string => formatStatus(view, problemsOf(view, { nowMs: atMs + ms }));
     expect(after(4_000)).toBe(`hit a limit 4s ago: ${words} (replica 0 on n1)`);
     expect(after(600_000)).toBe("ok");
     const kills = (await node.agent.fleet.metrics()).find(

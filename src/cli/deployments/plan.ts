@@ -17,7 +17,7 @@ import {
   pullOption,
   readChosen,
 } from "./applying-flags.ts";
-import { noteWords, printOrphanNotes } from "./applying-words.ts";
+import { formatNote, printOrphanNotes } from "./applying-words.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program
@@ -57,17 +57,17 @@ export function registerPlan(program: Program, context: CliContext): void {
 function jsonOf({ kind: _kind, notes, ...change }: Change): object {
   return {
     ...change,
-    ...(notes.length === 0 ? {} : { notes: notes.map((note) => noteWords(change, note)) }),
+    ...(notes.length === 0 ? {} : { notes: notes.map((note) => formatNote(change, note)) }),
   };
 }
 
 function formatChanges(changes: readonly Change[]): string {
   const count = (action: Change["action"]): number => changes.filter((one) => one.action === action).length;
   const lines = changes.flatMap((change) => [
-    `${change.step === undefined ? "" : `${change.step}. `}${deploymentName(change)}: ${kindOf(change).changeWords(change)}\n`,
+    `${change.step === undefined ? "" : `${change.step}. `}${deploymentName(change)}: ${kindOf(change).formatChange(change)}\n`,
     ...change.fields.map(lineOf),
     ...(change.kind === "deployment" ? (change.takenPorts ?? []).map(portLine) : []),
-    ...change.notes.map((note) => `  ${noteWords(change, note)}\n`),
+    ...change.notes.map((note) => `  ${formatNote(change, note)}\n`),
   ]);
   return `${lines.join("")}plan: ${count("create")} to create, ${count("change")} to change, ${count("none")} unchanged${count("delete") === 0 ? "" : `, ${count("delete")} to delete`}; nothing was done\n`;
 }
@@ -79,19 +79,19 @@ function portLine({ port, holder }: { readonly port: string; readonly holder: st
 function lineOf({ path, before, after }: Difference): string {
   if (before === after) return `  ${path}: changes\n`;
   if (before?.includes("\n") === true || after?.includes("\n") === true)
-    return `  ${path}: ${textWords(before)} -> ${textWords(after)}${formatFirstDifference(before, after)}\n`;
-  return `  ${path}: ${valueWords(before)} -> ${valueWords(after)}\n`;
+    return `  ${path}: ${formatLineCount(before)} -> ${formatLineCount(after)}${formatFirstDifference(before, after)}\n`;
+  return `  ${path}: ${formatValue(before)} -> ${formatValue(after)}\n`;
 }
 
 const shownMax = 200;
 
-function valueWords(value: string | undefined): string {
+function formatValue(value: string | undefined): string {
   if (value === undefined) return "(none)";
   const shown = value.length > shownMax ? `${value.slice(0, shownMax)}...` : value;
   return value === "" || /[\p{Cc}]|^ | $/u.test(shown) ? JSON.stringify(shown) : shown;
 }
 
-function textWords(text: string | undefined): string {
+function formatLineCount(text: string | undefined): string {
   if (text === undefined) return "(none)";
   const lines = text.replace(/\n$/, "").split("\n").length;
   return lines === 1 ? "1 line" : `${lines} lines`;
@@ -103,5 +103,5 @@ function formatFirstDifference(before: string | undefined, after: string | undef
   const recent = after.split("\n");
   const at = recent.findIndex((line, index) => line !== old[index]);
   const line = at < 0 ? recent.length : at;
-  return `, line ${line + 1}: ${valueWords(old[line])} -> ${valueWords(recent[line])}`;
+  return `, line ${line + 1}: ${formatValue(old[line])} -> ${formatValue(recent[line])}`;
 }

@@ -1,15 +1,15 @@
-import { publishedWords } from "../../format/published-words.ts";
-import { imageWords, portsOf } from "../../model/template.ts";
+import { formatPublishedPorts } from "../../format/published-words.ts";
+import { formatImages, portsOf } from "../../model/template.ts";
 import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
-import { statusWords } from "../../format/trouble-words.ts";
+import { formatStatus } from "../../format/trouble-words.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatTable } from "../terminal/table.ts";
 import { formatReason } from "../../format/event-cause.ts";
-import { stayWords } from "../../model/config.ts";
+import { formatDeclinedCopies } from "../../model/config.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
@@ -55,7 +55,9 @@ async function printOtherNamespaces(
 }
 
 function formatDeployments(views: readonly JudgedDeployment[]): string {
-  const ports = views.map(({ spec, replicas }) => publishedWords(portsOf(spec.template), replicas).join(","));
+  const ports = views.map(({ spec, replicas }) =>
+    formatPublishedPorts(portsOf(spec.template), replicas).join(","),
+  );
   const hasPorts = ports.some((words) => words !== "");
   const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
   const hasRestarts = restarts.some((count) => count > 0);
@@ -93,10 +95,10 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
  */
 function statusCell(view: JudgedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
-  const stays = stayWords(view.spec.template, formatReason).map((words) =>
+  const stays = formatDeclinedCopies(view.spec.template, formatReason).map((words) =>
     isFailureShown ? words.replace(/:.*/s, "") : words,
   );
-  return [statusWords(view, view.troubles), ...stays].join("; ");
+  return [formatStatus(view, view.troubles), ...stays].join("; ");
 }
 
 /**
@@ -118,6 +120,6 @@ function runningImages({ replicas, rollout, spec, templateHash }: DeploymentView
   const former = (rollout?.former ?? [])
     .filter((one) => held.has(one.templateHash))
     .map(({ images }) => images);
-  const declared = held.has(templateHash) || former.length === 0 ? [imageWords(spec.template)] : [];
+  const declared = held.has(templateHash) || former.length === 0 ? [formatImages(spec.template)] : [];
   return [...new Set([...former, ...declared])];
 }

@@ -1,7 +1,7 @@
 /** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import { copyWords, kindOf } from "../../model/config.ts";
+import { formatCopy, kindOf } from "../../model/config.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/promise.ts";
 import { hashAlone } from "../../model/spec-version.ts";
@@ -21,11 +21,11 @@ import { flag } from "../terminal/flags.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { failedVersionWords } from "./last-words.ts";
+import { formatFailedVersionOutput } from "./last-words.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
 
-const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
+const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 
 export function registerRollout(program: Program, context: CliContext): void {
   const rollout = program.command("rollout").helpCommand(false);
@@ -39,7 +39,8 @@ export function registerRollout(program: Program, context: CliContext): void {
     const view = await client.inspect(deploymentTarget(name, flags.namespace));
     const known = view.rollout;
     if (known === undefined) throw unknownRollout(view);
-    const words = flags.json === true ? "" : await failedVersionWords(context, client, view, failed?.(known));
+    const words =
+      flags.json === true ? "" : await formatFailedVersionOutput(context, client, view, failed?.(known));
     await show(context, flags, known, () => format(view, known) + words);
   };
   const changeRollout = async (
@@ -68,19 +69,19 @@ export function registerRollout(program: Program, context: CliContext): void {
   rollout
     .command("status")
     .description("show the progress of the current rollout, the replicas it waits for, and failures")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .action((name, _options, command) => showRollout(name, command.optsWithGlobals(), formatStatus));
   rollout
     .command("history")
     .description("list the versions with their declaration time and outcome")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .action((name, _options, command) =>
       showRollout(name, command.optsWithGlobals(), formatHistory, failedVersions),
     );
   rollout
     .command("undo")
     .description("roll back to the last working version with a rolling update")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .option(
       "--to <version>",
       "roll back to this version from the history, with the current secrets and configs",
@@ -94,7 +95,7 @@ export function registerRollout(program: Program, context: CliContext): void {
   rollout
     .command("pause")
     .description("pause the rollout; lost replicas are recreated with the version they had")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const key = deploymentTarget(name, flags.namespace);
@@ -109,7 +110,7 @@ export function registerRollout(program: Program, context: CliContext): void {
   rollout
     .command("resume")
     .description("resume a paused rollout, or retry a failed version")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .option("--wait", "wait until all replicas run the declared version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
@@ -120,7 +121,7 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
   return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
     declined === undefined
       ? []
-      : `rolls back to ${copyWords(copy)}, although version ${declined.version} is the newest; ` +
+      : `rolls back to ${formatCopy(copy)}, although version ${declined.version} is the newest; ` +
         `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
   );
 }
@@ -148,7 +149,7 @@ function unknownRollout(view: DeploymentView): Error {
   });
 }
 
-const statusWords: Readonly<Record<string, string>> = { "under-way": "in progress", done: "complete" };
+const statusLabels: Readonly<Record<string, string>> = { "under-way": "in progress", done: "complete" };
 
 function formatStatus(view: DeploymentView, { version, status, declaredMs }: RolloutView): string {
   const nowMs = Date.now();
@@ -164,7 +165,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
       "version",
       `${version}, ${versionContents(view.spec.template)}, declared ${formatAge(nowMs - declaredMs)} ago`,
     ],
-    ["status", `${statusWords[status] ?? status}, ${run} of ${view.desired} replicas run it`],
+    ["status", `${statusLabels[status] ?? status}, ${run} of ${view.desired} replicas run it`],
     ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((words) => ["watched", words] as const),
     ...problemFacts(view, problems),
   ]);
@@ -185,13 +186,13 @@ function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: num
   const more = waiting.length - namedMax;
   const replicas = young.length === 1 ? "1 replica has run" : `${young.length} replicas have run`;
   return [
-    ...waiting.slice(0, namedMax).map((replica) => waitingWords(view, replica)),
+    ...waiting.slice(0, namedMax).map((replica) => formatWaitingReplica(view, replica)),
     ...(more > 0 ? [`${more} more that are not ready`] : []),
     ...(young.length > 0 ? [`${replicas} for less than ${formatAge(watchMs)}`] : []),
   ];
 }
 
-function waitingWords(view: DeploymentView, replica: ReplicaView): string {
+function formatWaitingReplica(view: DeploymentView, replica: ReplicaView): string {
   const { phase, nodeName, restarts } = replica;
   const again = restarts === 0 ? "" : `, restarted ${restarts === 1 ? "once" : `${restarts} times`}`;
   const why = waitsFor(view, replica);
@@ -230,14 +231,14 @@ function formatHistory(
     all.map((one) => [
       `${one.version}`,
       `${formatAge(nowMs - one.declaredMs)} ago`,
-      `${one.images}${digestWords(one.pins ?? [], all)}`,
+      `${one.images}${formatDigests(one.pins ?? [], all)}`,
       one.cause === undefined ? one.outcome : `${one.outcome}: ${formatReason(one.cause)}`,
     ]),
   );
 }
 
 /** Formats the short digests of the tags that point to a different image in another version. */
-function digestWords(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
+function formatDigests(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
   const moved = own.filter(({ image, digest }) =>
     versions.some(({ pins }) => (pinFor(pins, image)?.digest ?? digest) !== digest),
   );

@@ -104,7 +104,7 @@ function linesOf(one: Flag, lines: readonly string[]): readonly string[] {
 }
 
 export function checked(manifest: WrittenFields, namespace: string): DeploymentSpec {
-  const spec = specOf({ value: manifest, place: (path) => ({ path: placeWords(path) }) }, namespace);
+  const spec = specOf({ value: manifest, place: (path) => ({ path: formatErrorPrefix(path) }) }, namespace);
   if (spec.ok) return spec.value;
   const fault = spec.error.find(({ path }) => path?.startsWith("--")) ?? spec.error[0];
   throw usageFailure(`${fault?.path ?? ""}${fault?.message ?? ""}`);
@@ -114,7 +114,7 @@ export function checked(manifest: WrittenFields, namespace: string): DeploymentS
  * Returns the prefix of a validation error. Each flag was already validated on its own, so the error is
  * usually a conflict between fields.
  */
-function placeWords(path: readonly PathKey[]): string {
+function formatErrorPrefix(path: readonly PathKey[]): string {
   const [field, member] = path;
   if (field === "after") return member === undefined ? "--after: " : `--after ${member}: `;
   if (field === "place" && member === "on") return "--constraint ";

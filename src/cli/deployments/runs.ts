@@ -8,7 +8,7 @@ import { isKnown } from "../../model/listed-deployment.ts";
 import { noteUnknown } from "./unknown-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { dueWords, resultWords } from "../../format/run-words.ts";
+import { formatDueTime, formatRunResult } from "../../format/run-words.ts";
 import { runFailure } from "../../client/waiting/job-fulfilment.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
@@ -20,7 +20,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { printRunCrashOutput } from "./last-words.ts";
 import { waitWithProgress } from "./watched-wait.ts";
 
-const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
+const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 const timeoutOption = [
   "--timeout <duration>",
   "how long to wait (default: no limit)",
@@ -54,7 +54,7 @@ export function registerRuns(program: Program, context: CliContext): void {
   runs
     .command("begin")
     .description("start a run now, in addition to the scheduled runs")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .option("--wait", "wait until the run finishes; exit with 1 unless it succeeded")
     .option(...timeoutOption)
     .action(async (name, options, command) => {
@@ -78,7 +78,7 @@ export function registerRuns(program: Program, context: CliContext): void {
   runs
     .command("end")
     .description("stop the active run; later scheduled runs are not affected")
-    .argument(...nameWords)
+    .argument(...nameArgument)
     .option("--wait", "wait until the run has stopped")
     .option(...timeoutOption)
     .action(async (name, options, command) => {
@@ -103,7 +103,7 @@ function formatRuns({ runs, nextDueMs }: RunsView, zone: string): string {
     runs.map((run) => cellsOf(run, zone)),
   );
   if (nextDueMs === undefined) return table;
-  return `${table}next: ${dueWords(nextDueMs, zone)}, in ${formatAge(nextDueMs - Date.now())}\n`;
+  return `${table}next: ${formatDueTime(nextDueMs, zone)}, in ${formatAge(nextDueMs - Date.now())}\n`;
 }
 
 function formatJobs(jobs: readonly DeploymentView[]): string {
@@ -113,7 +113,7 @@ function formatJobs(jobs: readonly DeploymentView[]): string {
     return [
       view.namespace,
       view.name,
-      nextDueMs === undefined ? "" : dueWords(nextDueMs, zoneOf(view)),
+      nextDueMs === undefined ? "" : formatDueTime(nextDueMs, zoneOf(view)),
       ...(run === undefined ? headings.map(() => "") : cellsOf(run, zoneOf(view))),
     ];
   });
@@ -123,18 +123,18 @@ function formatJobs(jobs: readonly DeploymentView[]): string {
 function cellsOf(run: RunView, zone: string): readonly string[] {
   const { number, dueMs, untilMs, begunMs, tries, nodeNames, cause, by } = run;
   const remarks = [
-    ...(untilMs === undefined ? [] : [`all times until ${dueWords(untilMs, zone)}`]),
+    ...(untilMs === undefined ? [] : [`all times until ${formatDueTime(untilMs, zone)}`]),
     ...(cause === "asked" ? [`started ${by === undefined ? "manually" : `by ${by}`}`] : []),
     ...(run.isOfOtherSide === true ? ["on the other side of a network partition"] : []),
   ];
   return [
     `${number}`,
-    dueWords(dueMs, zone),
+    formatDueTime(dueMs, zone),
     begunMs === undefined ? "" : `+${formatRunTime(begunMs - dueMs)}`,
     begunMs === undefined ? "" : tookOf(run),
     tries === 0 ? "" : `${tries}`,
     [...new Set(nodeNames)].join(","),
-    `${resultWords(run)}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`,
+    `${formatRunResult(run)}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`,
   ];
 }
 

@@ -9,7 +9,7 @@ import { withoutUnseen } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";
-import { noteWords, stayingWords } from "./applying-words.ts";
+import { formatNote, formatKeptUpdate } from "./applying-words.ts";
 import { printCrashOutput } from "./last-words.ts";
 import { waitWithProgress } from "./watched-wait.ts";
 
@@ -52,7 +52,7 @@ export async function showWrites(
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
     for (const { write } of arrived.filter(isUpdated))
-      await context.console.writeError(withoutUnseen(`note: ${stayingWords(write)}\n`));
+      await context.console.writeError(withoutUnseen(`note: ${formatKeptUpdate(write)}\n`));
   if (flags.json !== true && untried.length > 0)
     await context.console.writeError(withoutUnseen(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
@@ -64,7 +64,7 @@ function isUpdated({ write, reached }: Arrived): boolean {
 }
 
 function notesOf({ key, answer, notes = [] }: Write): readonly string[] {
-  return [...answer.notes, ...notes.map((note) => noteWords(key, note))];
+  return [...answer.notes, ...notes.map((note) => formatNote(key, note))];
 }
 
 function jsonOf({ write }: Arrived): object {
@@ -88,7 +88,7 @@ function lineOf({ write, reached }: Arrived): string {
   const hasWaited = reached !== "accepted";
   if (end === "deleted") return deletionLine(key, hasWaited);
   if (end !== undefined) return stopLine(write, end.replicasBefore, hasWaited);
-  return `${deploymentName(key)}: ${kindOf(write).writeWords(write, reached)}\n`;
+  return `${deploymentName(key)}: ${kindOf(write).formatWrite(write, reached)}\n`;
 }
 
 export function deletionLine(key: Key, hasWaited: boolean): string {

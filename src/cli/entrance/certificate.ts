@@ -7,7 +7,11 @@ import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { harmless } from "../../model/unseen.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/entrance/certificates/pem.ts";
-import { namesCovering, certificateCommand, timeWords } from "../../addons/entrance/certificates/served.ts";
+import {
+  namesCovering,
+  certificateCommand,
+  formatUtcTime,
+} from "../../addons/entrance/certificates/served.ts";
 import { keyOf, type Stored } from "../../addons/entrance/certificates/stored.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -58,7 +62,7 @@ export function registerCertificate(ingress: ReturnType<typeof ingressParent>, c
       });
       const isAlone = lacksIssuer(pair);
       const lines = [
-        `${host}: your own certificate is ${changed ? "stored" : "unchanged"}. It expires on ${timeWords(pair.notAfterMs)}, and is not renewed automatically.\n`,
+        `${host}: your own certificate is ${changed ? "stored" : "unchanged"}. It expires on ${formatUtcTime(pair.notAfterMs)}, and is not renewed automatically.\n`,
         isAlone
           ? "The issuer's certificate is missing, and many clients need it: upload the full chain, such as fullchain.pem.\n"
           : "",

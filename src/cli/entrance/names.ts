@@ -3,12 +3,12 @@
  */
 import { joined } from "../../format/counting.ts";
 import {
-  certificateWords,
+  formatCertificate,
   counterTitles,
-  counterWords,
-  leadsToWords,
+  formatCounters,
+  formatTarget,
   namesTable,
-  readyWords,
+  formatReady,
   withDown,
 } from "../../client/entrance/cells.ts";
 import { formatAge } from "../../format/duration.ts";
@@ -53,10 +53,10 @@ export function formatHost(shown: IngressReport, nowMs: number): string {
     const { served } = row.certificate ?? {};
     const facts: readonly (readonly [string, string])[] = [
       ["name", row.name.endsWith("*") ? row.name : (row.url ?? row.name)],
-      ["routes to", leadsToWords(row)],
-      ["ready", readyWords(row)],
-      ["certificate", certificateWords(row, nowMs)],
-      ["valid", served ? [served.notBeforeMs, served.notAfterMs].map(momentWords).join(" to ") : ""],
+      ["routes to", formatTarget(row)],
+      ["ready", formatReady(row)],
+      ["certificate", formatCertificate(row, nowMs)],
+      ["valid", served ? [served.notBeforeMs, served.notAfterMs].map(formatTimestamp).join(" to ") : ""],
       ["requested by", row.certificate === undefined || served?.isOwn ? "" : (orderer ?? "")],
     ];
     const summary = formatFacts(facts.filter(([, value]) => value !== ""));
@@ -68,7 +68,7 @@ export function formatHost(shown: IngressReport, nowMs: number): string {
   return parts.join("\n") + formatFooter(shown);
 }
 
-function momentWords(atMs: number): string {
+function formatTimestamp(atMs: number): string {
   return new Date(atMs).toISOString().replace(/\.\d+Z$/, "Z");
 }
 
@@ -80,14 +80,14 @@ function machinesTable(row: NameRow, machines: readonly MachineReport[], nowMs: 
         node,
         "",
         silence === undefined ? "does not know the name yet" : "no response",
-        ...counterWords(undefined),
+        ...formatCounters(undefined),
         "",
       ];
     return [
       node,
       row.replicas === undefined ? "" : withDown(`${one.ready}`, one.down),
-      certificateWords({ ...one, kind: row.kind }, nowMs),
-      ...counterWords(one.counters),
+      formatCertificate({ ...one, kind: row.kind }, nowMs),
+      ...formatCounters(one.counters),
       one.countedMs === undefined ? "" : formatAge(one.countedMs),
     ];
   });

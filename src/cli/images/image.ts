@@ -98,7 +98,7 @@ function formatDetails(image: ImageDetails): string {
     ["directory", config.workingDirectory === "" ? "/" : config.workingDirectory],
     ["stop signal", config.stopSignal ?? "SIGTERM"],
     ["ports", image.exposedPorts.join(", ")],
-    ["health check", healthWords(image)],
+    ["health check", formatHealthCheck(image)],
     ["volumes", (config.volumes ?? []).join(", ")],
     ["labels", labels.join(", ")],
     ...config.env.map((line): [string, string] => ["environment", line]),
@@ -114,7 +114,7 @@ function formatDetails(image: ImageDetails): string {
   return `${formatFacts(facts)}\n${table}`;
 }
 
-function healthWords({ healthCheck }: ImageDetails): string {
+function formatHealthCheck({ healthCheck }: ImageDetails): string {
   if (healthCheck === undefined) return "";
   return healthCheck.command.map((word) => JSON.stringify(word)).join(" ");
 }

@@ -1,6 +1,6 @@
 /** `muster volume move`, and the data moves of a node drain. */
 import { joined } from "../../format/counting.ts";
-import { formatElapsed, passWords } from "../../format/duration.ts";
+import { formatElapsed, formatPassTime } from "../../format/duration.ts";
 import type { MoveRequest, MoveView } from "../../model/move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -85,7 +85,7 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
         context,
         flags,
         { moves: mover.moved },
-        ({ moves }) => moves.map(movedWords).join("") || nothing,
+        ({ moves }) => moves.map(formatMoved).join("") || nothing,
       );
     });
 }
@@ -203,7 +203,7 @@ export class Mover {
     try {
       await work;
     } catch (error) {
-      await this.#context.console.writeError(this.moved.map(movedWords).join(""));
+      await this.#context.console.writeError(this.moved.map(formatMoved).join(""));
       throw error;
     }
   }
@@ -235,13 +235,13 @@ export class Mover {
     const line = new ProgressLine(this.#context);
     const printed = new Set<string>();
     const onView = async (view: MoveView): Promise<void> => {
-      const news = [...(printed.size === 0 ? [beginningWords(view)] : []), ...statusMessagesOf(view)];
+      const news = [...(printed.size === 0 ? [formatMoveStart(view)] : []), ...statusMessagesOf(view)];
       for (const words of news.filter((one) => !printed.has(one))) {
         printed.add(words);
         await line.clear();
         await console.writeError(`${words}\n`);
       }
-      await line.show(progressWords(view));
+      await line.show(formatMoveProgress(view));
     };
     const request = {
       ...target,
@@ -272,7 +272,7 @@ function formatVolumeNames({ namespace, volumes }: MoveView): string {
   return joined(volumes.map((volume) => `${namespace}/${volume}`));
 }
 
-function beginningWords(view: MoveView): string {
+function formatMoveStart(view: MoveView): string {
   const size = view.bytes === undefined ? "" : ` (${formatSize(view.bytes)})`;
   return `copying ${formatVolumeNames(view)}${size} from ${view.fromName} to ${view.toName}`;
 }
@@ -285,19 +285,19 @@ function statusMessagesOf(view: MoveView): readonly string[] {
   if (stage === "waiting" || (stage === "deciding" && reason !== undefined)) news.push(`waiting: ${reason}`);
   if (passMs !== undefined && who !== "")
     news.push(
-      `pass ${view.passes} took ${passWords(passMs)}: expect ${who} to be down for a stop, one more such pass and a start`,
+      `pass ${view.passes} took ${formatPassTime(passMs)}: expect ${who} to be down for a stop, one more such pass and a start`,
     );
   return news;
 }
 
-function progressWords({ stage, passes, sentBytes, toName }: MoveView): string {
+function formatMoveProgress({ stage, passes, sentBytes, toName }: MoveView): string {
   const sent = `${formatSize(sentBytes)} sent`;
   if (stage === "preparing") return `${toName} is fetching the images`;
   if (stage === "copying") return `pass ${passes + 1}: ${sent}`;
   return stage === "finishing" ? `last pass: ${sent}` : stage.replace("-", " ");
 }
 
-export function movedWords(move: Moved): string {
+export function formatMoved(move: Moved): string {
   const { fromName, toName, outageMs, deployments } = move;
   const away =
     outageMs === undefined

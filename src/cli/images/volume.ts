@@ -125,12 +125,12 @@ function formatVolumes(volumes: readonly ((VolumeView | OldCopyView) & { readonl
       .map((one) => [
         ...[one.namespace, one.name ?? "(shared)", one.volume, one.node],
         one.bytes === undefined ? "?" : formatSize(one.bytes),
-        ...useWords(one),
+        ...formatUsage(one),
       ]),
   );
 }
 
-function useWords(one: VolumeView | OldCopyView): readonly [lastUsed: string, status: string] {
+function formatUsage(one: VolumeView | OldCopyView): readonly [lastUsed: string, status: string] {
   const ago = (atMs: number): string => `${formatAge(Date.now() - atMs)} ago`;
   if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), "left over"];
   return [ago(one.atMs), one.movedTo === undefined ? "old copy" : `old copy: moved to ${one.movedTo}`];

@@ -1,6 +1,6 @@
 import { formatSpan } from "../../format/duration.ts";
 import { sinceBootMs } from "../../linux/since-boot.ts";
-import { lockNamePattern, lockNameWords } from "../../model/lock.ts";
+import { lockNamePattern, lockNameRule } from "../../model/lock.ts";
 import { CommandFailure, Interrupted } from "../../client/failures.ts";
 import { LockLost, withLock } from "../../client/locks/with-lock.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -90,7 +90,7 @@ async function lockTarget(text: string, given: string, client: MusterClient) {
   if (more.length > 0 || !areNames || !lockNamePattern.test(lock))
     throw usageFailure(
       `${JSON.stringify(text)} is not a valid lock name`,
-      `use LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK; LOCK has ${lockNameWords}`,
+      `use LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK; LOCK has ${lockNameRule}`,
     );
   const name = store ?? (await client.self()).deployment?.split("/")[1] ?? defaultStore;
   return { store: { namespace, name }, lock };

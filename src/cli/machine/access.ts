@@ -1,7 +1,7 @@
 /**
  * `muster access ...`: manages the permissions of users with an account on the machines, and of API tokens.
  */
-import { isSameRight, rightWords, type AccessChange, type Grant } from "../../model/rights/access.ts";
+import { isSameRight, formatPermission, type AccessChange, type Grant } from "../../model/rights/access.ts";
 import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -47,8 +47,8 @@ export function registerAccess(program: Program, context: CliContext): void {
         ...(expires === undefined ? {} : { ttlMs: expires }),
       });
       // Standard output contains only the token, so that it can be piped.
-      await show(context, flags, change, () => (token ? `${change.token}\n` : changeWords(change)));
-      if (token && flags.json !== true) await context.console.writeError(changeWords(change));
+      await show(context, flags, change, () => (token ? `${change.token}\n` : formatChange(change)));
+      if (token && flags.json !== true) await context.console.writeError(formatChange(change));
       await noteUnreached(context, change);
     });
   access
@@ -74,7 +74,7 @@ export function registerAccess(program: Program, context: CliContext): void {
           "to revoke only some, list the namespaces to keep with muster access add",
         );
       const change = await connect(flags, context).revokeAccess(name);
-      await show(context, flags, change, changeWords);
+      await show(context, flags, change, formatChange);
       await noteUnreached(context, change);
     });
 }
@@ -102,23 +102,23 @@ function parseTtl(text: string): Outcome<number, string> {
   return refused(`is not between ${formatSpan(tokenTtlMsMin)} and ${formatSpan(tokenTtlMsMax)}`);
 }
 
-function changeWords(change: AccessChange): string {
-  return `${rightChangeWords(change)}${tokenChangeWords(change)}\n`;
+function formatChange(change: AccessChange): string {
+  return `${formatGrantChange(change)}${formatTokenChange(change)}\n`;
 }
 
-function rightChangeWords({ name, grant, before }: AccessChange): string {
+function formatGrantChange({ name, grant, before }: AccessChange): string {
   if (grant === undefined)
     return before === undefined
       ? `${name} has no access`
-      : `${name} no longer has access (was ${rightWords(before)})`;
-  const now = `${name} is ${rightWords(grant)}`;
+      : `${name} no longer has access (was ${formatPermission(before)})`;
+  const now = `${name} is ${formatPermission(grant)}`;
   if (before === undefined) return now;
-  return isSameRight(before, grant) ? `${now} already` : `${now} (was ${rightWords(before)})`;
+  return isSameRight(before, grant) ? `${now} already` : `${now} (was ${formatPermission(before)})`;
 }
 
-function tokenChangeWords({ grant, before, token }: AccessChange): string {
+function formatTokenChange({ grant, before, token }: AccessChange): string {
   if (grant?.token === undefined) return before?.token === undefined ? "" : "; the token is revoked";
-  const expiry = expiryWords(grant.token);
+  const expiry = formatExpiry(grant.token);
   if (token === undefined) return `; the token is unchanged${expiry}; use --token to replace it`;
   return `, with this token${expiry}. It is shown only once${before === undefined ? "" : ", and the previous token is revoked"}`;
 }
@@ -141,12 +141,12 @@ function formatGrants(grants: readonly Grant[]): string {
       namespaces?.join(",") ?? "(all)",
       by,
       formatAge(Date.now() - sinceMs),
-      ...(hasTokens ? [token === undefined ? "account" : `token${expiryWords(token)}`] : []),
+      ...(hasTokens ? [token === undefined ? "account" : `token${formatExpiry(token)}`] : []),
     ]),
   );
 }
 
-function expiryWords(token: KeptToken): string {
+function formatExpiry(token: KeptToken): string {
   if (token.expiresMs === undefined) return "";
   const time = new Date(token.expiresMs).toISOString().replace(/\.\d+/, "");
   return `, ${isExpired(token, Date.now()) ? "expired" : "until"} ${time}`;

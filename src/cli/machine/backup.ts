@@ -106,12 +106,12 @@ export function registerBackup(program: Program, context: CliContext): void {
         stale: content.stale,
         missing: content.missing,
       };
-      if (isStream) await context.console.writeError(answerWords(result));
-      else await show(context, flags, result, answerWords);
+      if (isStream) await context.console.writeError(formatResult(result));
+      else await show(context, flags, result, formatResult);
     });
 }
 
-function answerWords({
+function formatResult({
   path,
   deployments,
   stores = 0,

@@ -25,7 +25,7 @@ export async function startDetached(
   const logPath = join(dataDirectoryOf(flags, context), "agent.log");
   const log = await open(logPath, "a", 0o600);
   const { size: earlierBytes } = await log.stat();
-  const child = Bun.spawn([...selfCommand(), ...detachedWords(process.argv.slice(2))], {
+  const child = Bun.spawn([...selfCommand(), ...detachedArgs(process.argv.slice(2))], {
     detached: true,
     // The log holds one JSON object per line, so the agent's plain-text standard output is discarded.
     stdio: ["ignore", "ignore", log.fd],
@@ -84,7 +84,7 @@ export async function startDetached(
  * Returns the arguments for the detached agent. The invite is removed, because every user on the machine can
  * read a running process's command line.
  */
-function detachedWords(words: readonly string[]): readonly string[] {
+function detachedArgs(words: readonly string[]): readonly string[] {
   return words.filter(
     (word, at) =>
       word !== "--detach" &&

@@ -4,7 +4,7 @@ import { ProblemError } from "../../model/problem.ts";
 import type { NodeView } from "../../model/views.ts";
 import { hasIdentity } from "../../node/data-directory.ts";
 import { AgentUnreachable } from "../../client/failures.ts";
-import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../root.ts";
@@ -71,7 +71,7 @@ export function registerDown(program: Program, context: CliContext): void {
       if (kept) return;
       if (stores.length > 0 && !isToForget)
         await context.console.writeError(
-          `note: no other machine took over ${storesWords(stores)}; the newest values are on this disk\n`,
+          `note: no other machine took over ${formatStores(stores)}; the newest values are on this disk\n`,
         );
       if (isNoPeerAlive(nodes))
         await context.console.writeError(
@@ -97,7 +97,7 @@ async function halt(context: CliContext, flags: AgentFlags & { readonly json?: t
 function lastCopyError(machine: string, stores: readonly string[]): ProblemError {
   return new ProblemError({
     code: "conflict",
-    message: `${machine} has not left: no other machine is up to take over ${storesWords(stores)}, and --forget removes the values`,
+    message: `${machine} has not left: no other machine is up to take over ${formatStores(stores)}, and --forget removes the values`,
     next: "start another machine, or save the values with muster backup; use --force to leave anyway",
   });
 }

@@ -1,6 +1,6 @@
 /** How long a drain waits for store votes to move. They move quickly if another machine can take them. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 const handoverMs = 5_000;
@@ -20,6 +20,6 @@ export async function awaitStores(
   }
   if (stores.length > 0)
     await console.writeError(
-      `note: while ${machine} is off there is no quorum for ${storesWords(stores)}: no other machine has taken over its vote\n`,
+      `note: while ${machine} is off there is no quorum for ${formatStores(stores)}: no other machine has taken over its vote\n`,
     );
 }

@@ -3,7 +3,7 @@ import type { ForgottenView } from "../../api/fleet.ts";
 import { calledSo } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import { connect, show } from "../root.ts";
-import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import type { NodeCommand } from "./node.ts";
@@ -38,7 +38,7 @@ interface Situation {
 }
 
 function confirmationError(name: string, { found, nodes, stores }: Situation): Error {
-  const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${storesWords(stores)}`;
+  const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${formatStores(stores)}`;
   const staying = nodes.filter((node) => node !== found && node.status !== "left");
   return usageFailure(
     `this removes ${name} permanently: the fleet's keys change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} is abandoned, so its replicas start elsewhere with empty volumes${lost}`,
@@ -53,7 +53,7 @@ function notesOn({ name, untold, waiting }: ForgottenView, stores: readonly stri
     ...(stores.length === 0
       ? []
       : [
-          `there is no quorum for ${storesWords(stores)}: muster store recover rebuilds each from the remaining copies`,
+          `there is no quorum for ${formatStores(stores)}: muster store recover rebuilds each from the remaining copies`,
         ]),
     ...untold.map((node) => `${node} gets the new keys when it is back online`),
     ...(waiting.length === 0

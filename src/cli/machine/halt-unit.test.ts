@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { haltUnitWords, serviceIn } from "./halt-unit.ts";
+import { haltUnitCommand, serviceIn } from "./halt-unit.ts";
 
 test("the agent's service is found with cgroup v1 and v2, and user services are ignored", () => {
   expect(serviceIn("0::/system.slice/muster.service\n")).toBe("muster.service");
@@ -9,7 +9,7 @@ test("the agent's service is found with cgroup v1 and v2, and user services are 
 });
 
 test("the unit stops before the agent, halts only at shutdown, and expands nothing in its paths", () => {
-  const words = haltUnitWords("muster.service", { command: ["/opt/a b/muster"], socketPath: "/run/$x%n" });
+  const words = haltUnitCommand("muster.service", { command: ["/opt/a b/muster"], socketPath: "/run/$x%n" });
   expect(words).toContain("--unit=muster-halt.service");
   expect(words).toContain("--property=After=muster.service");
   expect(words).toContain(

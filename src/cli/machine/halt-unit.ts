@@ -29,7 +29,7 @@ export async function registerHaltUnit(options: HaltUnitOptions): Promise<void> 
   if ((await run("systemctl", "show", "--property=MainPID", "--value", service)) !== `${process.pid}`) return;
   // A unit left by the previous agent may name another program or socket. Usually none exists.
   await run("systemctl", "stop", haltUnitOf(service)).catch(() => undefined);
-  await run(...haltUnitWords(service, options));
+  await run(...haltUnitCommand(service, options));
 }
 
 /**
@@ -44,7 +44,10 @@ function haltUnitOf(service: string): string {
   return `${service.slice(0, -".service".length).replace("@", "-")}-halt.service`;
 }
 
-export function haltUnitWords(service: string, { command, socketPath }: HaltUnitOptions): readonly string[] {
+export function haltUnitCommand(
+  service: string,
+  { command, socketPath }: HaltUnitOptions,
+): readonly string[] {
   // The unit also stops whenever the service does, so `--at-shutdown` checks for a shutdown. A shell test
   // cannot do that, because systemd 252 corrupts a `$` in a transient unit on reload.
   const stop = [...command, "down", "--halt", "--at-shutdown", "--socket", socketPath];

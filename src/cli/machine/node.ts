@@ -17,8 +17,8 @@ import { registerForget } from "./forget-node.ts";
 import { awaitStores } from "./drained-stores.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag, flags as several } from "../terminal/flags.ts";
-import { labelWords } from "./nodes.ts";
-import { movedWords, Mover, parseWithin, withinHelp } from "../images/volume-move.ts";
+import { formatLabels } from "./nodes.ts";
+import { formatMoved, Mover, parseWithin, withinHelp } from "../images/volume-move.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
 const drainTimeoutMs = 5 * 60_000;
@@ -62,7 +62,7 @@ export function registerNode(program: Program, context: CliContext): void {
         context,
         flags,
         { ...drained, ...held, ...moves },
-        () => `${mover.moved.map(movedWords).join("")}${drainedWords(drained, held)}`,
+        () => `${mover.moved.map(formatMoved).join("")}${formatDrained(drained, held)}`,
       );
     });
   node
@@ -116,7 +116,7 @@ async function changeMarks(
   await show(context, given, marked, ({ name, labels, taints }) => {
     const kept =
       taints.length === 0 ? "" : `, and keeps away replicas that do not tolerate ${taints.join(", ")}`;
-    return `${name} has ${labelWords(labels) || "no labels"}${kept}\n`;
+    return `${name} has ${formatLabels(labels) || "no labels"}${kept}\n`;
   });
 }
 
@@ -149,7 +149,7 @@ async function waitUntilDrained(
   });
 }
 
-function drainedWords({ name }: NodeAvailability, held: HeldThere | undefined): string {
+function formatDrained({ name }: NodeAvailability, held: HeldThere | undefined): string {
   if (held === undefined) return `${name} is draining\n`;
   const staying = held.staying.map(({ replica, reason }) => `  ${replica}: ${reason}\n`);
   const rest =

@@ -1,7 +1,7 @@
 import { formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { shortId } from "../../model/ids.ts";
-import { isOutdated, outdatedWords } from "../../model/protocol.ts";
+import { isOutdated, formatOutdated } from "../../model/protocol.ts";
 import type { NodeView } from "../../model/views.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -14,11 +14,11 @@ export function registerNodes(program: Program, context: CliContext): void {
     const nodes = await connect(flags, context).nodes();
     await show(context, flags, nodes, formatNodes);
     for (const { name } of nodes.filter(needsUpgrade))
-      await context.console.writeError(withoutUnseen(`note: ${outdatedWords(name)}\n`));
+      await context.console.writeError(withoutUnseen(`note: ${formatOutdated(name)}\n`));
   });
 }
 
-export function labelWords(labels: NodeView["labels"]): string {
+export function formatLabels(labels: NodeView["labels"]): string {
   return Object.entries(labels)
     .map(([key, value]) => `${key}=${value}`)
     .join(",");
@@ -44,7 +44,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
       `${formatCpu(node.free.cpuMillis)} of ${formatCpu(node.capacity.cpuMillis)}`,
       `${formatBytes(node.free.memoryBytes)} of ${formatBytes(node.capacity.memoryBytes)}`,
       node.zone ?? "",
-      labelWords(node.labels),
+      formatLabels(node.labels),
       ...(areTainted ? [(node.taints ?? []).join(",")] : []),
       node.version,
     ]),

@@ -38,7 +38,7 @@ import {
 import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
 
 /** The `muster up` flag for a setting. */
-interface FlagWords {
+interface FlagDefinition {
   /** The flag in commander's syntax, such as `--cpu <amount>`. */
   readonly flag: string;
   readonly help: string;
@@ -47,7 +47,7 @@ interface FlagWords {
   readonly conflicts?: string;
 }
 
-interface SettingWords extends Partial<FlagWords> {
+interface SettingDefinition extends Partial<FlagDefinition> {
   readonly isList: boolean;
   /** Returns a validation error for the value or list item, or undefined if it is valid. */
   readonly validate: (text: string) => string | undefined;
@@ -56,8 +56,8 @@ interface SettingWords extends Partial<FlagWords> {
 function defineSetting(
   parse: (text: string) => Outcome<unknown, string>,
   isList: boolean,
-  flag?: FlagWords,
-): SettingWords {
+  flag?: FlagDefinition,
+): SettingDefinition {
   const validate = (text: string): string | undefined => {
     const outcome = parse(text);
     return outcome.ok ? undefined : outcome.error;
@@ -65,13 +65,13 @@ function defineSetting(
   return { ...flag, isList, validate };
 }
 
-function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
+function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
   return v.exactOptional(
     v.pipe(parsedText(what, parse), v.metadata({ words: defineSetting(parse, false, flag) })),
   );
 }
 
-function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
+function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
   return v.exactOptional(
     v.pipe(
       listOf(`a list of ${what}`, parsedText(what, parse)),
@@ -231,7 +231,7 @@ export type SettingName = keyof typeof entries;
 
 export const settingNames: readonly SettingName[] = Object.keys(entries).filter(isSettingName);
 
-export function definitionOf(name: SettingName): SettingWords {
+export function definitionOf(name: SettingName): SettingDefinition {
   return v.getMetadata(entries[name].wrapped).words;
 }
 

@@ -193,12 +193,12 @@ export interface ShownSetting {
 export function shownSettings({ config, origins }: Settings): readonly ShownSetting[] {
   return settingNames.map((setting) => ({
     setting,
-    value: valueWords(setting, config),
+    value: formatValue(setting, config),
     from: origins.get(setting) ?? "default",
   }));
 }
 
-function valueWords(setting: SettingName, config: UpConfig): string {
+function formatValue(setting: SettingName, config: UpConfig): string {
   const value = config[setting];
   if (setting === "invite") return value === undefined ? "" : "(hidden)";
   if (setting === "labels")

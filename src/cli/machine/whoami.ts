@@ -1,4 +1,4 @@
-import { callerWords } from "../../model/rights/access.ts";
+import { formatCaller } from "../../model/rights/access.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 
@@ -12,7 +12,7 @@ export function registerWhoami(program: Program, context: CliContext): void {
       ({ caller: name, deployment, replica = 0, api, node, ...right }) => {
         const program =
           deployment === undefined || api === undefined ? {} : { program: { deployment, replica, api } };
-        return `${callerWords({ name, ...right, ...program })}, at ${node}\n`;
+        return `${formatCaller({ name, ...right, ...program })}, at ${node}\n`;
       },
     );
   });

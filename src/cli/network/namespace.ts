@@ -1,14 +1,14 @@
 /** `muster namespace ...`: manages network isolation between namespaces, and their quotas. */
 import { formatSpan } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
-import { resourceWords } from "../../format/quota-words.ts";
+import { resourceNames } from "../../format/quota-words.ts";
 import { quotaResources } from "../../model/quota/quota.ts";
 import { parseNameArgument } from "../terminal/target.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
-import { registerQuota, shareWords } from "./quota.ts";
+import { registerQuota, formatUsageOfQuota } from "./quota.ts";
 
 export function registerNamespace(program: Program, context: CliContext): void {
   const namespace = program.command("namespace").helpCommand(false);
@@ -28,7 +28,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const change = await connect(flags, context).setNamespace(name, false);
-      await show(context, flags, change, changeWords);
+      await show(context, flags, change, formatChange);
       if (change.alike !== undefined)
         await context.console.writeError(
           `note: ${change.alike.join(", ")} can still connect: packets of the two namespaces are indistinguishable, so move one of them to a namespace with another name\n`,
@@ -40,7 +40,7 @@ export function registerNamespace(program: Program, context: CliContext): void {
     .argument("<name>", "the namespace", flag(parseNameArgument))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
-      await show(context, flags, await connect(flags, context).setNamespace(name, true), changeWords);
+      await show(context, flags, await connect(flags, context).setNamespace(name, true), formatChange);
     });
   registerQuota(namespace, context);
 }
@@ -48,17 +48,17 @@ export function registerNamespace(program: Program, context: CliContext): void {
 function formatNamespaces(namespaces: readonly NamespaceView[]): string {
   const shown = namespaces.some(({ quota }) => quota !== undefined) ? quotaResources : [];
   return formatTable(
-    ["NAMESPACE", "STATUS", "DEPLOYMENTS", ...shown.map((resource) => resourceWords[resource].toUpperCase())],
+    ["NAMESPACE", "STATUS", "DEPLOYMENTS", ...shown.map((resource) => resourceNames[resource].toUpperCase())],
     namespaces.map((view) => [
       view.name,
       view.isOpen ? "open" : "closed",
       `${view.deployments}`,
-      ...shown.map((resource) => shareWords(view, resource) ?? "-"),
+      ...shown.map((resource) => formatUsageOfQuota(view, resource) ?? "-"),
     ]),
   );
 }
 
-function changeWords({ name, isOpen, changed, withinMs }: NamespaceChange): string {
+function formatChange({ name, isOpen, changed, withinMs }: NamespaceChange): string {
   const state = isOpen ? "open" : "closed";
   return changed
     ? `${name}: ${state}, effective for new connections on all machines within ${formatSpan(withinMs)}\n`

@@ -1,8 +1,8 @@
-import { placeWords } from "../../model/network/port-place.ts";
+import { formatHostPort } from "../../model/network/port-place.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { formatAge } from "../../format/duration.ts";
 import { brokenWays } from "../../format/broken-ways.ts";
-import { symptomWords } from "../../format/trouble-words.ts";
+import { formatSymptom } from "../../format/trouble-words.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";
@@ -41,7 +41,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
       node.roundTripMs === undefined ? "" : formatRoundTrip(node.roundTripMs),
       node.mtuBytes === 0 ? "" : `${node.mtuBytes}`,
       node.block === undefined ? "" : node.encryption,
-      repairWords(node),
+      formatRepairs(node),
     ]),
   );
   const problems = nodes.flatMap(({ nodeName, problems: found }) =>
@@ -50,28 +50,28 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
   const ports = nodes.flatMap(({ nodeName, heldPorts }) =>
     heldPorts.map(
       ({ namespace, name, holder, ...place }) =>
-        `${nodeName}: port ${placeWords(place)} is not forwarded to ${namespace}/${name}: it is in use by ${holder}\n`,
+        `${nodeName}: port ${formatHostPort(place)} is not forwarded to ${namespace}/${name}: it is in use by ${holder}\n`,
     ),
   );
   return [
     table,
     ...brokenWays(nodes).map((line) => `${line}\n`),
     ...problems,
-    ...nodes.flatMap(firewallWords),
-    ...plainWords(nodes),
+    ...nodes.flatMap(formatFirewall),
+    ...formatUnencrypted(nodes),
     ...ports,
     ...absentPorts.map(
       ({ namespace, name, ...place }) =>
-        `${namespace}/${name}: ${symptomWords({ kind: "port-nowhere", ...place })}\n`,
+        `${namespace}/${name}: ${formatSymptom({ kind: "port-nowhere", ...place })}\n`,
     ),
-    openWords(openNamespaces),
+    formatOpenNamespaces(openNamespaces),
     formatMissing(unreachable),
   ].join("");
 }
 
-function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly string[] {
+function formatFirewall({ nodeName, firewall = [] }: NodeNetworkView): readonly string[] {
   if (firewall.length === 0) return [];
-  const what = symptomWords({
+  const what = formatSymptom({
     kind: "firewall",
     nodeName,
     chains: firewall.map(({ chain }) => chain),
@@ -82,7 +82,7 @@ function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly s
 }
 
 /** A single open namespace is not reported, because it has no other namespace to be open to. */
-function openWords(namespaces: readonly string[]): string {
+function formatOpenNamespaces(namespaces: readonly string[]): string {
   return namespaces.length < 2
     ? ""
     : `open to each other: the namespaces ${namespaces.join(", ")}; muster namespace close NAME closes one\n`;
@@ -92,7 +92,7 @@ function openWords(namespaces: readonly string[]): string {
  * Returns the reasons why traffic is unencrypted. A machine that cannot encrypt is reported once, not once
  * per peer.
  */
-function plainWords(nodes: readonly NodeNetworkView[]): readonly string[] {
+function formatUnencrypted(nodes: readonly NodeNetworkView[]): readonly string[] {
   const reasons = nodes.flatMap(({ nodeName, block, plain = [] }) =>
     block === undefined ? [] : plain.map((one) => ({ nodeName, ...one })),
   );
@@ -111,7 +111,7 @@ export function formatRoundTrip(milliseconds: number): string {
   return `${milliseconds.toFixed(milliseconds < 10 ? 2 : 0)} ms`;
 }
 
-function repairWords({ repairs }: NodeNetworkView): string {
+function formatRepairs({ repairs }: NodeNetworkView): string {
   const last = repairs.at(-1);
   return last === undefined
     ? ""

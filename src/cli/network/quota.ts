@@ -4,7 +4,7 @@ import { formatSpan } from "../../format/duration.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { amountWords, resourceWords } from "../../format/quota-words.ts";
+import { formatAmount, resourceNames } from "../../format/quota-words.ts";
 import {
   limitedResources,
   quotaResources,
@@ -59,7 +59,7 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
         (await client.namespaces()).find((view) => view.name === name) ?? { name };
       if (none !== true && !isGiven) {
         const view = await current();
-        await show(context, flags, view, () => `${name}: ${quotaWords(view)}\n${formatUsageTable(view)}`);
+        await show(context, flags, view, () => `${name}: ${formatQuota(view)}\n${formatUsageTable(view)}`);
         return printNotes(context, flags, usageNotes(view));
       }
       const change = await client.setQuota(
@@ -70,7 +70,7 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
         context,
         flags,
         change,
-        () => `${name}: ${quotaWords(change)}${change.changed ? "" : ", unchanged"}\n`,
+        () => `${name}: ${formatQuota(change)}${change.changed ? "" : ", unchanged"}\n`,
       );
       await printNotes(context, flags, [...usageNotes(change), ...unreachableNotes(change)]);
     });
@@ -116,21 +116,21 @@ function merged(
  * Formats usage against the quota, such as `1500m of 4`. A `+` means that real usage may be higher. Returns
  * undefined if the resource has no limit.
  */
-export function shareWords({ quota, use }: Bounded, resource: QuotaResource): string | undefined {
+export function formatUsageOfQuota({ quota, use }: Bounded, resource: QuotaResource): string | undefined {
   const limit = quota?.[resource];
   if (limit === undefined || use === undefined) return undefined;
   const isMore = use.unreachable !== undefined || use.deployments.some((one) => isUnlimited(one, resource));
-  return `${amountWords(resource, use[resource])}${isMore ? "+" : ""} of ${amountWords(resource, limit)}`;
+  return `${formatAmount(resource, use[resource])}${isMore ? "+" : ""} of ${formatAmount(resource, limit)}`;
 }
 
 function isUnlimited({ unlimited = [] }: DeploymentUse, resource: QuotaResource): boolean {
   return unlimited.some((one) => one === resource);
 }
 
-function quotaWords(view: Bounded): string {
+function formatQuota(view: Bounded): string {
   const shares = quotaResources.flatMap((resource) => {
-    const share = shareWords(view, resource);
-    return share === undefined ? [] : [`${resourceWords[resource]} ${share}`];
+    const share = formatUsageOfQuota(view, resource);
+    return share === undefined ? [] : [`${resourceNames[resource]} ${share}`];
   });
   const wildcards = view.quota?.wildcards?.map((host) => `wildcard host ${host}`) ?? [];
   return [...shares, ...wildcards].join(", ") || "no quota";
@@ -141,7 +141,7 @@ function formatUsageTable({ use }: Bounded): string {
   const cell = (one: DeploymentUse, resource: QuotaResource): string =>
     isUnlimited(one, resource) && one[resource] === 0
       ? "no limit"
-      : `${amountWords(resource, one[resource])}${isUnlimited(one, resource) ? "+" : ""}`;
+      : `${formatAmount(resource, one[resource])}${isUnlimited(one, resource) ? "+" : ""}`;
   return formatTable(
     ["DEPLOYMENT", "CPU", "MEMORY", "REPLICAS"],
     use.deployments.map((one) => [one.name, ...quotaResources.map((resource) => cell(one, resource))]),
@@ -156,7 +156,7 @@ function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   );
   return [
     above.length > 0 &&
-      `${name} is above its quota of ${above.map((one) => resourceWords[one]).join(" and ")}: everything keeps running, and only growth is refused`,
+      `${name} is above its quota of ${above.map((one) => resourceNames[one]).join(" and ")}: everything keeps running, and only growth is refused`,
     unlimited.length > 0 &&
       `containers without a limit may use more than is counted, and cannot be scaled up: ${unlimited.map((one) => one.name).join(", ")}`,
     use.unreachable !== undefined &&

@@ -23,7 +23,7 @@ function formatName(view: NameView): string {
     ["answer", view.records.map(({ value }) => value).join(", ") || "nothing"],
     ["refers to", [`${view.namespace}/${view.name}`, ...(view.others ?? [])].join(", ")],
     ["queried in", `the namespace ${view.from}`],
-    ...(view.callers === undefined ? [] : [["allows", callerWords(view, view.callers)] as const]),
+    ...(view.callers === undefined ? [] : [["allows", formatCallers(view, view.callers)] as const]),
     ["source", sourceOf(view)],
   ]);
   const table = formatTable(
@@ -33,7 +33,7 @@ function formatName(view: NameView): string {
   return `${facts}\n${table}`;
 }
 
-function callerWords({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
+function formatCallers({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
   if (callers.length > 0) return `only ${callers.join(", ")} from that namespace`;
   return `nobody from that namespace; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
 }

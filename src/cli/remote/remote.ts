@@ -4,7 +4,7 @@
  */
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { loginWords, type Host } from "../../client/ssh/host.ts";
+import { formatSshCommand, type Host } from "../../client/ssh/host.ts";
 import { SshConnector } from "../../client/ssh/ssh-ways.ts";
 import { openForwarding } from "../../client/ssh/forwarding.ts";
 import { runRemoteMuster } from "../../client/ssh/far-muster.ts";
@@ -67,7 +67,7 @@ export function remoteFor(
 }
 
 function localOnlyError(command: string, host: AnyHost, { source, hosts }: Destination): Error {
-  const ssh = hosts.length === 1 && !isHttps(host) ? loginWords(host) : "ssh MACHINE";
+  const ssh = hosts.length === 1 && !isHttps(host) ? formatSshCommand(host) : "ssh MACHINE";
   return usageFailure(
     `muster ${command} works on the computer that runs it, but ${source} selects another one; nothing was changed`,
     `run it there: ${ssh} sudo muster ${command}; or here, with --context ${localContext}`,

@@ -2,7 +2,7 @@
  * Parsers for flag values. An invalid value becomes a usage failure, to which Commander adds the flag's name.
  */
 import { InvalidArgumentError } from "commander";
-import { accessWords, type AccessWord } from "../../model/node-policy.ts";
+import { accessKinds, type AccessWord } from "../../model/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 
@@ -50,9 +50,9 @@ export function parseImagePattern(text: string): Outcome<string, string> {
 }
 
 export function parseAccessWord(text: string): Outcome<AccessWord, string> {
-  const word = accessWords.find((known) => known === text);
+  const word = accessKinds.find((known) => known === text);
   return word === undefined
-    ? { ok: false, error: `is not one of ${accessWords.join(", ")}` }
+    ? { ok: false, error: `is not one of ${accessKinds.join(", ")}` }
     : { ok: true, value: word };
 }
 

@@ -32,7 +32,7 @@ function fishQuoted(text: string): string {
 }
 
 /** Encodes a completion as `@path`, `@deployment`, `@free` or a list of choices. */
-function kindWords(value: Completable): string {
+function encodeCompletable(value: Completable): string {
   return value.kind === "words" ? value.words.join(" ") : `@${value.kind}`;
 }
 
@@ -59,10 +59,12 @@ function tables(tree: readonly CompletionCommand[], item: (name: string, about: 
     ),
     values: tree.flatMap(({ path, options }) =>
       options.flatMap(({ names, value }) =>
-        value === undefined ? [] : names.map((name) => [`${path} ${name}`, kindWords(value)] as const),
+        value === undefined
+          ? []
+          : names.map((name) => [`${path} ${name}`, encodeCompletable(value)] as const),
       ),
     ),
-    argument: tree.map(({ path, argument }) => [path, kindWords(argument)] as const),
+    argument: tree.map(({ path, argument }) => [path, encodeCompletable(argument)] as const),
   };
   return Object.entries(rows)
     .map(([name, table]) => shellTable(`_muster_${name}`, table))

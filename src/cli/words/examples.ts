@@ -197,7 +197,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   chaos: ["muster chaos web", "muster chaos web --kill majority --rounds 3"],
 };
 
-export function exampleWords(command: string): string {
+export function formatExamples(command: string): string {
   const lines = examples[command] ?? [];
   return lines.length === 0 ? "" : `\nExamples:\n${lines.map((line) => `  ${line}\n`).join("")}`;
 }

@@ -6,13 +6,13 @@ import type { Certificate, NameRow } from "./overview.ts";
 
 export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest"] as const;
 
-export function leadsToWords({ kind, deployment, port, redirectTo, takenBy }: NameRow): string {
+export function formatTarget({ kind, deployment, port, redirectTo, takenBy }: NameRow): string {
   if (takenBy !== undefined) return `nowhere (${deployment}): ${takenBy} has it`;
   if (kind === "closed") return `nowhere (${deployment}): invalid`;
   return redirectTo === undefined ? `${deployment}:${port}` : `${redirectTo} (${deployment})`;
 }
 
-export function readyWords({ replicas, takenBy, machines }: NameRow): string {
+export function formatReady({ replicas, takenBy, machines }: NameRow): string {
   if (replicas === undefined || takenBy !== undefined) return "";
   return withDown(
     `${replicas.ready}/${replicas.desired}`,
@@ -25,11 +25,11 @@ export function withDown(ready: string, down = 0): string {
 }
 
 /** Formats a UTC date, such as `2027-03-26`. */
-export function dayWords(atMs: number): string {
+export function formatDay(atMs: number): string {
   return new Date(atMs).toISOString().slice(0, "YYYY-MM-DD".length);
 }
 
-export function certificateWords(
+export function formatCertificate(
   { kind, certificate }: { readonly kind: NameRow["kind"]; readonly certificate?: Certificate },
   nowMs: number,
 ): string {
@@ -40,15 +40,15 @@ export function certificateWords(
   const { notAfterMs, isOwn } = served;
   const end =
     notAfterMs <= nowMs
-      ? `expired ${dayWords(notAfterMs)}`
-      : `until ${dayWords(notAfterMs)} (${formatAge(notAfterMs - nowMs)})`;
+      ? `expired ${formatDay(notAfterMs)}`
+      : `until ${formatDay(notAfterMs)} (${formatAge(notAfterMs - nowMs)})`;
   return [end, ...(isOwn ? ["your own"] : []), ...(missingOn ? [`not on ${joined(missingOn)}`] : [])].join(
     ", ",
   );
 }
 
 /** Returns one cell for each of `counterTitles`. Cells with unknown values are empty. */
-export function counterWords(counters: Counters | undefined): readonly string[] {
+export function formatCounters(counters: Counters | undefined): readonly string[] {
   if (counters === undefined) return counterTitles.map(() => "");
   const { requests, clientErrors, errors, meanMs, longestMs } = counters;
   const time = (ms: number): string =>
@@ -67,11 +67,11 @@ export function namesTable(names: readonly NameRow[], nowMs: number) {
       row,
       words: [
         row.name,
-        leadsToWords(row),
-        readyWords(row),
-        ...(hasCertificates ? [certificateWords(row, nowMs)] : []),
+        formatTarget(row),
+        formatReady(row),
+        ...(hasCertificates ? [formatCertificate(row, nowMs)] : []),
       ],
-      figures: hasCounters ? counterWords(row.counters) : [],
+      figures: hasCounters ? formatCounters(row.counters) : [],
     })),
   };
 }

@@ -2,13 +2,13 @@
  * Ingress problems that need user action, with suggested fixes. All text is stripped of control characters.
  */
 import { joined } from "../../format/counting.ts";
-import { faultWords } from "../../model/entrance/site.ts";
+import { formatSiteError } from "../../model/entrance/site.ts";
 import { ingressName } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { harmless } from "../../model/unseen.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
-import { dayWords } from "./cells.ts";
+import { formatDay } from "./cells.ts";
 import { responsesOf, type Declarer, type IngressReading, type NameRow } from "./overview.ts";
 
 export interface IngressProblem {
@@ -126,7 +126,7 @@ function invalidItems(
     const more = (told.get(deployment) ?? [])
       .map(({ fault }) => fault)
       .filter((fault) => !faults.some(({ message }) => fault.includes(message)));
-    return [...new Set([...faults.map(faultWords), ...more])].map((fault) => ({
+    return [...new Set([...faults.map(formatSiteError), ...more])].map((fault) => ({
       kind: "invalid" as const,
       deployment,
       what: `a host of ${deployment} is invalid: ${fault}`,
@@ -191,7 +191,7 @@ function ofCertificate({ host, deployment, certificate }: NameRow, nowMs: number
         ];
   const { notBeforeMs, notAfterMs, isOwn } = served;
   const leftMs = notAfterMs - nowMs;
-  const ends = `the certificate of ${host} ${leftMs > 0 ? `expires in ${formatAge(leftMs)}` : `expired on ${dayWords(notAfterMs)}`}`;
+  const ends = `the certificate of ${host} ${leftMs > 0 ? `expires in ${formatAge(leftMs)}` : `expired on ${formatDay(notAfterMs)}`}`;
   const unrenewed = `${ends}, and ${isOwn ? "is not renewed automatically because you uploaded it" : "has not been renewed"}`;
   // For an uploaded certificate, `obstacle` only reports its expiry.
   if (obstacle !== undefined && isOwn)

@@ -8,7 +8,7 @@ import { CommandFailure } from "../failures.ts";
 
 type Env = Readonly<Record<string, string | undefined>>;
 
-export const newTokenWords = "an operator can create one: muster access add NAME --role ROLE --token";
+export const newTokenHint = "an operator can create one: muster access add NAME --role ROLE --token";
 
 /**
  * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable, because it may hold
@@ -21,7 +21,7 @@ export function tokenIn(env: Env, url: string, note: (line: string) => void): st
     throw new CommandFailure({
       code: "usage",
       message: `${url} requires a token, and $MUSTER_TOKEN ${given === undefined ? "is not set" : faultOf(token)}`,
-      next: `set it to the token alone; ${newTokenWords}`,
+      next: `set it to the token alone; ${newTokenHint}`,
     });
   if (token !== given)
     note("note: ignoring whitespace around the token in $MUSTER_TOKEN; store the token without it");

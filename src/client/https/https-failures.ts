@@ -3,7 +3,7 @@
  * of an untrusted response.
  */
 import type { Problem } from "../../model/problem.ts";
-import { newTokenWords } from "./credentials.ts";
+import { newTokenHint } from "./credentials.ts";
 import type { HttpsHost } from "./https-host.ts";
 
 function problem(message: string, next: string): Problem {
@@ -85,6 +85,6 @@ export function tokenRefused({ url }: HttpsHost): Problem {
   return {
     code: "unauthorized",
     message: `${url} does not accept $MUSTER_TOKEN: it belongs to another fleet, has expired, or was replaced or revoked`,
-    next: `set it to a valid token; ${newTokenWords}`,
+    next: `set it to a valid token; ${newTokenHint}`,
   };
 }

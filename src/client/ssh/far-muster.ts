@@ -5,7 +5,7 @@
 import { basename, dirname } from "node:path";
 import * as v from "valibot";
 import { AgentUnreachable, CommandFailure } from "../failures.ts";
-import { loginWords, type Host } from "./host.ts";
+import { formatSshCommand, type Host } from "./host.ts";
 import type { Login, RunResult } from "./login.ts";
 
 export interface RemoteCommand<T> {
@@ -84,7 +84,7 @@ function failureOf(
   host: Host,
   { words: [name], bySudo }: RemoteCommand<unknown>,
 ): Error {
-  const ssh = loginWords(host);
+  const ssh = formatSshCommand(host);
   const what = `muster ${name} on ${host.url}`;
   const failed = (message: string, next: string): Error =>
     new CommandFailure({ code: "failed", message, next });

@@ -61,6 +61,6 @@ export function destinationOf({ name, user, port }: Host): readonly string[] {
 }
 
 /** Returns the ssh command that a user would type to log in. */
-export function loginWords({ name, user, port }: Host): string {
+export function formatSshCommand({ name, user, port }: Host): string {
   return `ssh ${port === undefined ? "" : `-p ${port} `}${user === undefined ? "" : `${user}@`}${name}`;
 }

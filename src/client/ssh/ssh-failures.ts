@@ -3,7 +3,7 @@
  * parsed.
  */
 import type { Problem } from "../../model/problem.ts";
-import { loginWords, type Host } from "./host.ts";
+import { formatSshCommand, type Host } from "./host.ts";
 
 function problem(message: string, next: string): Problem {
   return { code: "unreachable", message, next };
@@ -26,7 +26,7 @@ export function isFailure(line: string): boolean {
 
 /** `said` contains the lines that ssh printed before it exited. */
 export function notLoggedIn(host: Host, said: readonly string[]): Problem {
-  const ssh = loginWords(host);
+  const ssh = formatSshCommand(host);
   if (said.some((line) => hostKey.test(line)))
     return problem(
       `the host key of ${host.url} is not known, or has changed`,
@@ -99,7 +99,7 @@ function hostWithSocket({ url, socketPath = "" }: Host): string {
 export function notAnswering(host: Host): Problem {
   return problem(
     `the agent on ${host.url} accepts connections but does not answer`,
-    `check it on that machine: ${loginWords(host)}`,
+    `check it on that machine: ${formatSshCommand(host)}`,
   );
 }
 

@@ -37,7 +37,7 @@ interface Known {
  */
 const sameReturnMs = 1_000;
 
-const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
+const conditionMessages: Readonly<Record<MemberCondition | "open", string>> = {
   open: "accepts replicas again",
   cordoned: "is cordoned, and accepts no new replicas",
   draining: "is being drained",
@@ -131,7 +131,7 @@ function changes(
     news.push({ kind: "restarted", cause: `restarted its agent, version ${view.version}` });
   const kind = after.condition ?? "open";
   if (after.condition !== before.condition && !(kind === "open" && before.standing === "left"))
-    news.push({ kind, cause: conditionWords[kind] });
+    news.push({ kind, cause: conditionMessages[kind] });
   return news;
 }
 

@@ -2,13 +2,18 @@
 import type { WriteResponse } from "../../api/writes.ts";
 import { hasOwnNumber } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { imageWords } from "../../model/template.ts";
+import { formatImages } from "../../model/template.ts";
 import { problemsOf, type DeploymentProblem } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-fulfilment.ts";
 import { Settling } from "./settling.ts";
-import { briefWords, dismissalWords, statusWords, formatProblem } from "../../format/trouble-words.ts";
+import {
+  formatBriefProblems,
+  formatWaitFailure,
+  formatStatus,
+  formatProblem,
+} from "../../format/trouble-words.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /**
@@ -50,7 +55,7 @@ export class WriteProgress {
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
     );
     const { job } = view;
-    const state = job === undefined ? this.#describe(view, problems, nowMs) : statusWords(view, problems);
+    const state = job === undefined ? this.#describe(view, problems, nowMs) : formatStatus(view, problems);
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
     // While the update is held, problems of the previous version do not fail the wait either.
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
@@ -95,7 +100,7 @@ export class WriteProgress {
     const surplus = heldBy(view).length - view.desired;
     const restarts = Math.max(0, ...waiting.map((replica) => this.#settling.restartsOf(replica)));
     const reasons = [
-      ...briefWords(view, problems.filter(saysMore)).slice(0, 3),
+      ...formatBriefProblems(view, problems.filter(saysMore)).slice(0, 3),
       ...(surplus > 0 && !isUpdate ? [`${surplus} more still to stop`] : []),
       ...(restarts === 0 ? [] : [`restarted ${restarts === 1 ? "once" : `${restarts} times`}`]),
     ];
@@ -113,7 +118,7 @@ function saysMore(problem: DeploymentProblem): boolean {
 
 export function waitFailure(view: DeploymentView, problem: DeploymentProblem): CommandFailure {
   const { next } = formatProblem(view, problem);
-  return new CommandFailure({ code: "failed", message: dismissalWords(view, problem), next });
+  return new CommandFailure({ code: "failed", message: formatWaitFailure(view, problem), next });
 }
 
 /**
@@ -152,7 +157,7 @@ function refuseOthers(view: DeploymentView, write: WriteResponse): void {
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;
   const change = isSameTemplate
     ? `it now requests ${replicas}, not ${write.desired}`
-    : `it now has another spec, ${replicas} of ${imageWords(spec.template)}`;
+    : `it now has another spec, ${replicas} of ${formatImages(spec.template)}`;
   throw new CommandFailure({
     code: "conflict",
     message:

@@ -6,7 +6,7 @@ import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
-import { resultWords } from "../../format/run-words.ts";
+import { formatRunResult } from "../../format/run-words.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -31,7 +31,7 @@ export function runFailure(key: Key, run: Run): CommandFailure {
   const again = `${commandOf({ kind: "begin-run", deployment })} runs it again`;
   return new CommandFailure({
     code: "failed",
-    message: `${deployment}: run ${run.number} ${resultWords(run)}`,
+    message: `${deployment}: run ${run.number} ${formatRunResult(run)}`,
     next: run.tries === 0 ? again : `${logs} shows its output; ${again}`,
   });
 }

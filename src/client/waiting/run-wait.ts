@@ -5,7 +5,7 @@ import type { RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { resultWords } from "../../format/run-words.ts";
+import { formatRunResult } from "../../format/run-words.ts";
 import { poll, type WaitOptions } from "./wait.ts";
 
 /** Resolves with the finished run, whatever its result. */
@@ -32,7 +32,7 @@ export function waitUntilOver(
       const isOver = run !== undefined && run.result !== "waiting" && run.result !== "working";
       return {
         done: isOver ? run : undefined,
-        state: run === undefined ? "not known yet" : resultWords(run),
+        state: run === undefined ? "not known yet" : formatRunResult(run),
       };
     },
   );

@@ -9,7 +9,7 @@ import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";
 import { waitFailure, WriteProgress } from "./fulfilment.ts";
 import { formatAge } from "../../format/duration.ts";
-import { symptomWords } from "../../format/trouble-words.ts";
+import { formatSymptom } from "../../format/trouble-words.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -113,7 +113,7 @@ export function waitUntilRestarted(
     const isAnew = one !== undefined && one.restarts > before;
     if (isAnew && problem?.needs === "person") throw waitFailure(view, problem);
     const state =
-      problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(problem);
+      problem === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : formatSymptom(problem);
     return { done: isAnew && isThere && problem?.kind !== "failed" ? true : undefined, state };
   });
 }

@@ -4,7 +4,7 @@
  */
 import type { HistoryKind } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { limitHitsOverMs, limitWords, type LimitHits } from "../../model/limit-hits.ts";
+import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../model/limit-hits.ts";
 import type { InstancePhase, InstanceReport } from "../../model/promise.ts";
 import { unreachable } from "../../model/assert.ts";
 import { keepsData } from "../../model/template.ts";
@@ -132,7 +132,7 @@ function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: Instan
   for (const [at, { name, limitHits }] of containers.entries()) {
     if (limitHits === undefined || !shouldRecordLimitHit(limitHits, promise.containers[at]?.limitHits))
       continue;
-    const cause = `${containers.length === 1 ? "" : `${name}: `}${limitWords(limitHits)}`;
+    const cause = `${containers.length === 1 ? "" : `${name}: `}${formatLimitHits(limitHits)}`;
     note(draft, { kind: "limited", cause }, promise);
   }
 }

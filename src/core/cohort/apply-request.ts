@@ -19,7 +19,7 @@ import { applyRunChange } from "./jobs/apply-job.ts";
 import { applyHeld, applyMet } from "./lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
 import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "./state.ts";
-import { imageWords } from "../../model/template.ts";
+import { formatImages } from "../../model/template.ts";
 import { addPins, pinnedVersion } from "./versions/pins.ts";
 import { beginAfter, isWaiting, versionsAmong } from "./order.ts";
 import {
@@ -29,7 +29,7 @@ import {
   waitingUpdate,
   type HeldUpdate,
 } from "./versions/held-update.ts";
-import { followsLoad, followsLoadWords, keepingNumber } from "../../model/scale.ts";
+import { followsLoad, formatAutoscaled, keepingNumber } from "../../model/scale.ts";
 import { applyMove } from "./places/moved-homes.ts";
 import { storeKeyOf } from "../../model/store.ts";
 import { changeStore } from "./store/change.ts";
@@ -101,7 +101,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     if (followsLoad(draft.spec) && change.replicas > 0)
       return refused({
         code: "invalid-request",
-        message: followsLoadWords(name, draft.spec.scale),
+        message: formatAutoscaled(name, draft.spec.scale),
         ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
       });
     if (isEverywhere(draft.spec.place) && change.replicas > 0 && draft.spec.replicas > 0)
@@ -320,7 +320,7 @@ function applySpec(
     draft,
     isSameTemplate
       ? { kind: isSameRun ? "declared" : "scaled", cause: `${replicas}${beside}` }
-      : { kind: "declared", cause: `${how}${replicas} of ${imageWords(spec.template)}${beside}` },
+      : { kind: "declared", cause: `${how}${replicas} of ${formatImages(spec.template)}${beside}` },
   );
   return receipt(draft, true);
 }

@@ -3,7 +3,7 @@ import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
 import { byField } from "../../model/event.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import { prerequisiteWords } from "../../model/order.ts";
+import { formatPrerequisites } from "../../model/order.ts";
 import { ok } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -16,7 +16,7 @@ import { termsOf } from "./errands.ts";
 import type { Homes } from "./places/homes.ts";
 import { versionsAmong, waitingFor } from "./order.ts";
 import type { CohortState } from "./state.ts";
-import { imageWords } from "../../model/template.ts";
+import { formatImages } from "../../model/template.ts";
 import type { AwaitedVersions } from "../../model/version-order.ts";
 import type { StoreState } from "./store/state.ts";
 
@@ -91,7 +91,7 @@ function declaredState(params: BootstrapParams): CohortState {
   const { spec, templateHash, voters, lead, pins = [] } = params;
   const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
   assert(voters.length > 0, "a new cohort has at least one voter");
-  const order = spec.after === undefined ? "" : `, after ${prerequisiteWords(spec.after)}`;
+  const order = spec.after === undefined ? "" : `, after ${formatPrerequisites(spec.after)}`;
   const stamp = {
     deployment: deploymentName(spec),
     index: bootstrapIndex,
@@ -149,7 +149,7 @@ function declaredState(params: BootstrapParams): CohortState {
         kind: "declared",
         actor: "user",
         ...byField(params.by),
-        cause: `founded with ${spec.replicas} of ${imageWords(spec.template)}${order}`,
+        cause: `founded with ${spec.replicas} of ${formatImages(spec.template)}${order}`,
       },
       ...(lead === undefined
         ? []

@@ -7,8 +7,8 @@ import {
   areSamePrerequisites,
   hindranceOf,
   isReached,
-  reachedWords,
-  waitingWords,
+  formatReached,
+  formatWaiting,
   type Prerequisites,
   type Standing,
 } from "../../model/order.ts";
@@ -44,7 +44,7 @@ export function waitingFor(
   const known = statuses.map((standing) => (hindranceOf(standing) === undefined ? "" : standing));
   return {
     key: `after:${known.join()}`,
-    reasons: entries.map(([name, milestone], at) => waitingWords(name, milestone, statuses[at])),
+    reasons: entries.map(([name, milestone], at) => formatWaiting(name, milestone, statuses[at])),
   };
 }
 
@@ -92,7 +92,7 @@ export function applyReached(draft: Draft, seen: Prerequisites, versions: Awaite
   );
   if (reached.length === 0) return;
   waitFor(draft, Object.fromEntries(awaited.filter((one) => !reached.includes(one))));
-  const causes = [...reached.map((one) => reachedWords(...one)), ...draft.unplaced.reasons];
+  const causes = [...reached.map((one) => formatReached(...one)), ...draft.unplaced.reasons];
   note(draft, { kind: isWaiting(draft) ? "unplaceable" : "placeable", cause: causes.join("; ") });
 }
 

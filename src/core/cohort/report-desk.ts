@@ -165,7 +165,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
     report.ready === promise.ready &&
     (report.phase !== "running" || readinessKey(report) === readinessKey(promise));
   const isExplained = !report.ready && report.message !== undefined && promise.message === undefined;
-  const isMoved = networkWords(report) !== networkWords(promise);
+  const isMoved = networkKey(report) !== networkKey(promise);
   const isPinned = pinCount(report) > pinCount(promise);
   const isLimited = report.containers.some(
     ({ limitHits }, at) => !areSameCounts(limitHits, promise.containers[at]?.limitHits),
@@ -173,7 +173,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   return !isSame || isExplained || isLimited || isMoved || isPinned || report.restarts !== promise.restarts;
 }
 
-function networkWords({ network }: Pick<InstanceReport, "network">): string {
+function networkKey({ network }: Pick<InstanceReport, "network">): string {
   return network === undefined ? "" : [network.ipv4, ...(network.families ?? [])].join(" ");
 }
 

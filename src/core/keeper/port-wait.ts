@@ -29,7 +29,7 @@ function probeAfter(failures: number, ports: readonly number[], periodMs: number
   return { action, initialDelayMs: 0, periodMs, timeoutMs, successThreshold: 1, failureThreshold: 1 };
 }
 
-function portWords(ports: readonly number[]): string {
+function formatPorts(ports: readonly number[]): string {
   return `port ${ports.slice(0, namedMax).join(" or ")}${ports.length > namedMax ? " or another" : ""}`;
 }
 
@@ -67,8 +67,8 @@ function updateStatus(instance: Instance, part: Part, ports: readonly number[]):
   const { portWaitMs = 0 } = instance.entry.terms;
   const ready = entryOf(instance, part).isPortSilent === true;
   const message = ready
-    ? `nothing is listening on ${portWords(ports)}; treated as ready anyway`
-    : `waiting up to ${portWaitMs / 1_000} s for ${portWords(ports)} to open`;
+    ? `nothing is listening on ${formatPorts(ports)}; treated as ready anyway`
+    : `waiting up to ${portWaitMs / 1_000} s for ${formatPorts(ports)} to open`;
   updateContainerEntry(instance, part, { ready });
   setPartMessage(instance, part, message);
 }

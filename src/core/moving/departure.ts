@@ -1,5 +1,5 @@
 /** The state and transitions of one data move on its source node. */
-import { passWords } from "../../format/duration.ts";
+import { formatPassTime } from "../../format/duration.ts";
 import type { Move, MoveStage } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { haveSameVolumes, type DepartureStep } from "./ledger.ts";
@@ -93,7 +93,7 @@ function afterPass(departure: Departure, tookMs: number, now: Instant): Departur
   const passed = { ...departure, passes, dueAt: now };
   if (isWorthAnother) return passed;
   if (tookMs <= withinMs) return { ...passed, step: "check" };
-  const reason = `the last pass took ${passWords(tookMs)}, over the limit of ${passWords(withinMs)}`;
+  const reason = `the last pass took ${formatPassTime(tookMs)}, over the limit of ${formatPassTime(withinMs)}`;
   return aborted(passed, reason, now);
 }
 

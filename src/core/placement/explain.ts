@@ -64,13 +64,13 @@ function detailOf(group: readonly Refusal[], request: PlacementRequest): string 
   const bound = group.length > 1 ? "at most " : "";
   const { cpuMillis, memoryBytes } = request.resources;
   if (reason === "memory")
-    return `not enough memory (needs ${formatMemory(memoryBytes)}, ${bound}${formatMemory(most(group, "memoryBytes"))} free)${roomWords(group)}`;
+    return `not enough memory (needs ${formatMemory(memoryBytes)}, ${bound}${formatMemory(most(group, "memoryBytes"))} free)${formatPreemption(group)}`;
   if (reason === "cpu")
-    return `not enough CPU (needs ${formatCpu(cpuMillis)}, ${bound}${formatCpu(most(group, "cpuMillis"))} free)${roomWords(group)}`;
+    return `not enough CPU (needs ${formatCpu(cpuMillis)}, ${bound}${formatCpu(most(group, "cpuMillis"))} free)${formatPreemption(group)}`;
   return named(group.map((refusal) => refusal.detail));
 }
 
-function roomWords(group: readonly Refusal[]): string {
+function formatPreemption(group: readonly Refusal[]): string {
   const names = group.flatMap(({ madeRoomFor }) => madeRoomFor ?? []);
   const isFirst = group.some(({ displaces }) => displaces !== undefined);
   // The API's redaction finds other namespaces' names by the text "made room for", so it must not change.

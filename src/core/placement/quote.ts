@@ -23,7 +23,7 @@ import {
   type Refusal,
 } from "../../model/placement.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { areOne, placeOf, placeWords } from "../../model/network/port-place.ts";
+import { areOne, placeOf, formatHostPort } from "../../model/network/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/spec.ts";
 import { displacedBy } from "./displacement.ts";
@@ -208,7 +208,7 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
         node: table.node,
         reason: "port-taken",
         // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
-        detail: `port ${placeWords(taken)} is taken by ${taken.holder}`,
+        detail: `port ${formatHostPort(taken)} is taken by ${taken.holder}`,
       };
   }
   // A second replica would bind the same host ports, including undeclared ones.

@@ -48,7 +48,7 @@ export function newsIn(event: HistoryEvent): string {
 }
 
 /** Joins a subject and an exit cause into a sentence, such as `replica 0 exited with 1`. */
-export function endWords(who: string, cause: string): string {
+export function formatExit(who: string, cause: string): string {
   const shown = formatReason(cause);
   return `${who}${/^(exited|ended|was) /.test(shown) ? "" : " failed:"} ${shown}`;
 }

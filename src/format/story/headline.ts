@@ -5,10 +5,10 @@
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import { endBefore, endWords, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
+import { endBefore, formatExit, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
 import type { Incident, Lane, NodeNames } from "./episode.ts";
 import type { Scene } from "./scenes.ts";
-import { stepWords } from "./steps.ts";
+import { formatStep } from "./steps.ts";
 import { formatCause } from "../event-cause.ts";
 
 export interface Headline extends Pick<Incident, "kind" | "isBad"> {
@@ -39,7 +39,7 @@ export function headlineOf(
     event: HistoryEvent | undefined,
     kind: Incident["kind"],
     isBad: boolean,
-  ): Headline | undefined => event && { kind, isBad, words: stepWords(event, names) };
+  ): Headline | undefined => event && { kind, isBad, words: formatStep(event, names) };
   return (
     ofDeaths(all) ??
     told(lastOf(events, "failed", "conflict"), "failure", true) ??
@@ -118,7 +118,7 @@ function ofExits({ events }: Material): Headline | undefined {
   const plain = ({ cause }: HistoryEvent): string => cause.replace(/^ended with/, "exited with");
   const alike = exits.filter((one) => plain(one) === plain(last));
   const who = replicasOf(alike);
-  const words = endWords(who, plain(last));
+  const words = formatExit(who, plain(last));
   return {
     kind: "exit",
     isBad: true,
@@ -136,11 +136,11 @@ function ofChange({ events, names, stuck }: Material): Headline | undefined {
       ? change
       : { ...done, ...(change?.by === undefined ? {} : { by: change.by }) };
   if (told === undefined) return undefined;
-  const words = stepWords(told, names);
+  const words = formatStep(told, names);
   return {
     kind: "change",
     isBad: stuck !== undefined,
-    words: stuck === undefined ? words : `${words}; ${stepWords(stuck, names)}`,
+    words: stuck === undefined ? words : `${words}; ${formatStep(stuck, names)}`,
   };
 }
 
@@ -199,5 +199,5 @@ function ofRest(
     lastOf(events, "broken") ??
     (lastOf(events, "awarded", "promised") === undefined ? last : undefined) ??
     first;
-  return { isBad: told.kind === "unready" || told.kind === "limited", words: stepWords(told, names) };
+  return { isBad: told.kind === "unready" || told.kind === "limited", words: formatStep(told, names) };
 }

@@ -1,7 +1,7 @@
 /** Formats each event of an incident as a sentence. */
 import type { HistoryEvent } from "../../model/event.ts";
 import { harmless } from "../../model/unseen.ts";
-import { endBefore, endWords, isDeath, newsIn } from "./causes.ts";
+import { endBefore, formatExit, isDeath, newsIn } from "./causes.ts";
 import type { NodeNames, Step } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
 import { moveCause } from "../../model/promise.ts";
@@ -18,7 +18,7 @@ export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly 
     const heardMs = heardAfterMs(moment);
     if (node !== undefined && heardMs !== undefined && !heard.has(node))
       heard.set(node, { afterMs: heardMs, kind: "heard", words: harmless(`${names(node)} was last heard`) });
-    const words = harmless(stepWords(moment, names));
+    const words = harmless(formatStep(moment, names));
     const times = (told.get(words)?.times ?? 0) + 1;
     told.delete(words);
     told.set(words, { afterMs, kind, times });
@@ -31,7 +31,7 @@ export function withTimes(words: string, times: number): string {
   return times === 1 ? words : `${words}, ${times} times`;
 }
 
-export function stepWords(event: HistoryEvent, names: NodeNames): string {
+export function formatStep(event: HistoryEvent, names: NodeNames): string {
   const node = event.node === undefined ? "a machine" : names(event.node);
   const replica = event.replica === undefined ? "a replica" : `replica ${event.replica}`;
   const news = newsIn(event);
@@ -58,7 +58,7 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
       if (event.cause === moveCause) return `${replica} on ${node} is ${moveCause}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
       const end = endBefore(event);
-      return end === undefined ? `${does}${why}` : `${does} again after ${endWords("it", end)}`;
+      return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
     }
     case "ready":
       return `${replica} is ready on ${node}`;
@@ -69,7 +69,7 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
     case "backoff":
       return event.cause === moveCause
         ? `${replica} on ${node} is ${moveCause}`
-        : endWords(`${replica} on ${node}`, event.cause);
+        : formatExit(`${replica} on ${node}`, event.cause);
     case "completed":
       return `${replica} on ${node} has finished${why}`;
     case "replacing":

@@ -8,7 +8,7 @@ import { describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { ok, refused } from "../../model/outcome.ts";
-import { differences, secretWords } from "../differences.ts";
+import { differences, secretPlaceholder } from "../differences.ts";
 import { deploymentsIn } from "../../model/declaration.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import { formatPlace } from "../manifest.ts";
@@ -68,7 +68,9 @@ function wordsOf({ specs, notes, missing }: Composed): string {
   const again = parseManifests([{ text: written }], "elsewhere");
   expect(again).toMatchObject({ ok: true, value: specs.map(() => ({})) });
   for (const [at, spec] of deploymentsIn(again.ok ? again.value : []).entries())
-    expect(differences(spec, specs[at] ?? spec).filter(({ after }) => after !== secretWords)).toEqual([]);
+    expect(differences(spec, specs[at] ?? spec).filter(({ after }) => after !== secretPlaceholder)).toEqual(
+      [],
+    );
   return [
     written,
     ...notes.map((note) => `note: ${lineOf(note)}`),

@@ -13,9 +13,9 @@ import { closedObject } from "../check.ts";
 import type { Conflict } from "../conflicts.ts";
 import { asWritten, programsBody, typed } from "./programs-schema.ts";
 import type { Form } from "../tables/field.ts";
-import { field, listOf, shortOrLong, textOf, type FieldWords, type Written } from "./text-schemas.ts";
+import { field, listOf, shortOrLong, textOf, type FieldDocs, type Written } from "./text-schemas.ts";
 
-const siteDocs: Readonly<Record<SiteField, FieldWords>> = {
+const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
   host: {
     type: "host name",
     meaning: "Host name that clients request. In `*.example.org`, the wildcard matches exactly one label.",

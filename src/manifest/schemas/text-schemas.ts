@@ -11,7 +11,7 @@ export type Written = string | readonly Written[] | { readonly [key: string]: Wr
  * The documentation of a field in `muster explain` and the reference. The default value comes from the
  * schema.
  */
-export interface FieldWords {
+export interface FieldDocs {
   /** The type as shown to users, such as `duration` or `list of ports`. */
   readonly type: string;
   /** The description, in one or more sentences. */
@@ -23,7 +23,7 @@ export interface FieldWords {
 }
 
 /** Attaches documentation to a schema. */
-export function field<const Schema extends v.GenericSchema>(schema: Schema, words: FieldWords) {
+export function field<const Schema extends v.GenericSchema>(schema: Schema, words: FieldDocs) {
   return v.pipe(schema, v.metadata({ words }));
 }
 

@@ -1,6 +1,6 @@
 /** Schema of a container's environment variables: literal strings and references to configs or secrets. */
 import * as v from "valibot";
-import { configNamePattern, configNameWords } from "../../model/config.ts";
+import { configNamePattern, configNameRule } from "../../model/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { ContainerTemplate } from "../../model/spec.ts";
 import { sortedByKey } from "../canonical.ts";
@@ -8,7 +8,7 @@ import type { Form } from "../tables/field.ts";
 import { namedValues, parsedText, variableNames } from "./text-schemas.ts";
 
 export function parseConfigName(text: string): Outcome<string, string> {
-  return configNamePattern.test(text) ? ok(text) : refused(`expected ${configNameWords}`);
+  return configNamePattern.test(text) ? ok(text) : refused(`expected ${configNameRule}`);
 }
 
 export const configName = parsedText("the name of a config or secret", parseConfigName);

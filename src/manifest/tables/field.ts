@@ -5,7 +5,7 @@
  */
 import type * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
-import { field, type FieldWords, type Written } from "../schemas/text-schemas.ts";
+import { field, type FieldDocs, type Written } from "../schemas/text-schemas.ts";
 
 /** Parses and formats manifest values of one type. Common forms are in forms.ts. */
 export interface Form<Value> {
@@ -60,7 +60,7 @@ export interface ComposeKey {
   readonly as: "flag" | "text" | "texts" | "named";
 }
 
-export interface Field<Value> extends FieldWords {
+export interface Field<Value> extends FieldDocs {
   /** The name in a manifest, if it differs from the key in the spec. */
   readonly name?: string;
   readonly form: Form<Value>;

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import fc from "fast-check";
 import type { Json } from "../programs.ts";
 import { siteValues } from "./site-values.ts";
-import { faultWords, placeOfSite, readSites } from "./site.ts";
+import { formatSiteError, placeOfSite, readSites } from "./site.ts";
 
 const read = (...items: readonly Json[]) => readSites(items, [{ container: 80, protocol: "tcp" }]);
 const places = (...items: readonly Json[]) =>
@@ -78,7 +78,7 @@ test.each<[Json, string]>([
   [{ host: "a.org", protocol: "tls", users: [`ann:${hash}`] }, "sees no requests"],
   [{ host: "a.org", listen: 993 }, "only for protocol: tls"],
 ])("%j is refused", (item, words) => {
-  expect(read(item).faults.map(faultWords).join()).toContain(words);
+  expect(read(item).faults.map(formatSiteError).join()).toContain(words);
 });
 
 test("a port is required unless the deployment has exactly one", () => {

@@ -149,7 +149,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
     if (!isMap(item) || item["protocol"] === "tls") continue;
     const [host, path] = [siteValues.host(item["host"] ?? null), siteValues.path(item["path"] ?? "/")];
     if (!host.ok) continue;
-    const closed = { kind: "closed", host: host.value, why: faultWords(fault) } as const;
+    const closed = { kind: "closed", host: host.value, why: formatSiteError(fault) } as const;
     // If the path is invalid, it is unknown what the item should protect, so block the whole host.
     if (path.ok) sites.set(placeOfSite({ ...closed, ...path.value }), { ...closed, ...path.value });
     else closedHosts.set(host.value, { ...closed, ...root });
@@ -159,7 +159,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
 }
 
 /** Formats an error as `item 2, port: ...`, or as `port: ...` within one item. */
-export function faultWords({ at, message }: SiteFault): string {
+export function formatSiteError({ at, message }: SiteFault): string {
   const place = at.map((key) => (typeof key === "number" ? `item ${key + 1}` : key)).join(", ");
   return place === "" ? message : `${place}: ${message}`;
 }

@@ -2,12 +2,12 @@
 import { advise } from "../advice-words.ts";
 import type { Advised } from "../advice.ts";
 
-export function lacksImageWords(reference: string): string {
+export function formatMissingImage(reference: string): string {
   return `there is no image ${reference}`;
 }
 
 /** Returns a phrase whose subject is the registry. */
-export function refusesImageWords(reference: string): string {
+export function formatDeniedImage(reference: string): string {
   return `denies access to ${reference}`;
 }
 

@@ -81,7 +81,7 @@ export function replicasAtOnce({
  * Formats a job's settings. Equal text implies equal settings. The text is stored in histories, so it must
  * not change.
  */
-export function jobWords(job: JobSpec | undefined): string {
+export function formatJob(job: JobSpec | undefined): string {
   if (job === undefined) return "no job";
   const { schedule, timeZone, tries, timeLimitMs, overlap, startWithinMs, completions, parallel } = job;
   const settings = [

@@ -44,15 +44,15 @@ export function absentPlaces<Place extends PortPlace>(
 }
 
 /** Formats a port as `5432/tcp`, or as `192.0.2.7:5432/tcp` if it has a specific address. */
-export function placeWords({
+export function formatHostPort({
   port,
   protocol,
   address,
 }: Omit<PortPlace, "protocol"> & { readonly protocol: string }): string {
-  return `${address === undefined ? "" : `${hostWords(address)}:`}${port}/${protocol}`;
+  return `${address === undefined ? "" : `${formatHostAddress(address)}:`}${port}/${protocol}`;
 }
 
 /** Puts an IPv6 address in brackets, for use before a port. */
-export function hostWords(address: string): string {
+export function formatHostAddress(address: string): string {
   return address.includes(":") ? `[${address}]` : address;
 }

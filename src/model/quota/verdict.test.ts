@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
 import type { ContainerResources } from "../spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../template.ts";
-import { amountWords, overQuotaProblem } from "../../format/quota-words.ts";
+import { formatAmount, overQuotaProblem } from "../../format/quota-words.ts";
 import { limitsOf, quotaResources, sumOf, useOf, type DeploymentUse, type Quota } from "./quota.ts";
 import { breachesOf, orderOf } from "./verdict.ts";
 
@@ -92,7 +92,7 @@ test("the refusal names each limit, the requested amount, and the largest consum
     helps: [{ kind: "show-quota", namespace: "shop" }],
   });
   const amounts = [8e9, 2 ** 33, 2 ** 29, 1e9 + 2 ** 29, 100];
-  expect(amounts.map((bytes) => amountWords("memoryBytes", bytes))).toEqual([
+  expect(amounts.map((bytes) => formatAmount("memoryBytes", bytes))).toEqual([
     "8G",
     "8Gi",
     "512Mi",

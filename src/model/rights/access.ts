@@ -76,13 +76,13 @@ export function covers(now: Caller, before: Caller): boolean {
 }
 
 /** Such as "viewer of blog, shop". */
-export function rightWords({ role, namespaces }: Omit<Caller, "name">): string {
+export function formatPermission({ role, namespaces }: Omit<Caller, "name">): string {
   if (role === "operator") return "operator of the whole fleet";
   return `${role} of ${namespaces?.join(", ") ?? "all namespaces"}`;
 }
 
 /** Such as `ann is viewer of shop`, or `shop/web/0 has api: self`. */
-export function callerWords(caller: Caller): string {
+export function formatCaller(caller: Caller): string {
   if (caller.program !== undefined) return `${caller.name} has api: ${caller.program.api}`;
-  return `${caller.name} is ${rightWords(caller)}`;
+  return `${caller.name} is ${formatPermission(caller)}`;
 }

@@ -9,7 +9,7 @@ import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
 import { accessRules } from "../node-policy.ts";
 import { priorities, rankOf } from "../place.ts";
-import { placeOf, placeWords, type PortPlace } from "../network/port-place.ts";
+import { placeOf, formatHostPort, type PortPlace } from "../network/port-place.ts";
 import type { Problem } from "../problem.ts";
 import { anyPort, deploymentName, type DeploymentSpec } from "../spec.ts";
 import { portsOf } from "../template.ts";
@@ -111,7 +111,7 @@ function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   );
   return [
     ...ranks.map((priority) => `the priority ${priority}`),
-    ...ports.map((port) => `the machines' port ${placeWords(placeOf(port))}`),
+    ...ports.map((port) => `the machines' port ${formatHostPort(placeOf(port))}`),
     ...limits.map(([name, value]) => `the ulimit ${name}=${value}`),
   ];
 }

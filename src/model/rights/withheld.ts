@@ -69,8 +69,8 @@ function ofContainer(container: ContainerTemplate, change: Change): ContainerTem
   const { entrypoint, command, env, files, probes, preStop } = container;
   return {
     ...container,
-    ...(entrypoint === undefined ? {} : { entrypoint: ofWords(entrypoint, change) }),
-    ...(command === undefined ? {} : { command: ofWords(command, change) }),
+    ...(entrypoint === undefined ? {} : { entrypoint: ofArguments(entrypoint, change) }),
+    ...(command === undefined ? {} : { command: ofArguments(command, change) }),
     env: Object.fromEntries(
       Object.entries(env).map(([name, value]) => [name, typeof value === "string" ? change(value) : value]),
     ),
@@ -96,12 +96,12 @@ function ofProbes(probes: Probes, change: Change): Probes {
 }
 
 function ofHook(hook: StopHook, change: Change): StopHook {
-  if (hook.kind === "exec") return { ...hook, command: ofWords(hook.command, change) };
+  if (hook.kind === "exec") return { ...hook, command: ofArguments(hook.command, change) };
   return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: ofValues(hook.headers, change) };
 }
 
 /** Equal arguments are merged, so that a redacted command does not reveal its length. */
-function ofWords(words: readonly string[], change: Change): readonly string[] {
+function ofArguments(words: readonly string[], change: Change): readonly string[] {
   return [...new Set(words.map(change))];
 }
 

@@ -14,7 +14,7 @@ import { requestView } from "./ask-for-view.ts";
 import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import type { Peers } from "../peers/peers.ts";
-import { cohortWords, storeWords } from "../../model/store.ts";
+import { formatCohortName, storeLabelPrefix } from "../../model/store.ts";
 
 export interface HandoverPorts {
   readonly clock: Clock;
@@ -58,7 +58,7 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     logger.warn("handover timed out: no other node took over the deployment's log", {
       deployment: deploymentName(charter),
     });
-  return left.filter((group) => needed.has(group)).map(({ charter }) => cohortWords(charter));
+  return left.filter((group) => needed.has(group)).map(({ charter }) => formatCohortName(charter));
 }
 
 /** Returns the error for a node that cannot leave because deployments need its vote. */
@@ -68,7 +68,7 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
   return {
     code: "no-quorum",
     message: `${node} has not left: too few other voters are up, so ${which} would lose quorum and could not be changed or deleted`,
-    ...advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeWords) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`,
+    ...advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeLabelPrefix) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`,
   };
 }
 

@@ -24,7 +24,7 @@ export function unknownDeployment(charter: Charter, self: NodeId, view: FleetVie
       source: "charter",
       node: self,
       index: 0,
-      note: `no member responds (voters: ${voterWords(charter, view)}); only its directory record is known`,
+      note: `no member responds (voters: ${formatVoters(charter, view)}); only its directory record is known`,
     },
   };
 }
@@ -55,7 +55,7 @@ export function noSteward(
     code,
     message:
       code === "no-quorum"
-        ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${voterWords(charter, view)})`
+        ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${formatVoters(charter, view)})`
         : `no leader of ${charter.namespace}/${charter.name} responded in time${reasons === "" ? "" : ` (${reasons})`}`,
     ...(code === "no-quorum"
       ? advise`bring a voter back, or recover from the remaining members: ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
@@ -63,7 +63,7 @@ export function noSteward(
   };
 }
 
-function voterWords(charter: Charter, view: FleetView): string {
+function formatVoters(charter: Charter, view: FleetView): string {
   return charter.voters
     .map((id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? `unknown (${shortId(id)})`}`)
     .join(", ");

@@ -32,7 +32,7 @@ import type {
 import { configNamesOf } from "../../model/config.ts";
 import { deploymentName, type ReplicaTemplate } from "../../model/spec.ts";
 import { heldFor, waitingUpdate } from "../../core/cohort/versions/held-update.ts";
-import { imageWords, keepsData, portsOf, requestOf, versionContents } from "../../model/template.ts";
+import { formatImages, keepsData, portsOf, requestOf, versionContents } from "../../model/template.ts";
 
 /** What the node knows about the fleet, for names and statuses. */
 export interface FleetView {
@@ -216,7 +216,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
   if (update === undefined) return {};
   const { templateHash, declaredMs, reasons, spec } = update;
   const about = {
-    images: imageWords(spec.template),
+    images: formatImages(spec.template),
     desired: keepingNumber(state.spec, spec).replicas,
     ...((spec.scale ?? spec.job) === undefined ? {} : { peak: demandOf({ ...spec, replicas: 1 }).replicas }),
     limits: limitsOf(spec.template),
@@ -277,7 +277,7 @@ function rolloutView(state: CohortState): RolloutView {
     status: isPaused === true ? "paused" : isUnderWay ? "under-way" : "done",
     former: former.map(({ template, ...one }) => ({
       ...one,
-      images: imageWords(template),
+      images: formatImages(template),
       ...(template.configs === undefined ? {} : { contents: versionContents(template) }),
       ...usesOf(template),
       ...publishedField(template),

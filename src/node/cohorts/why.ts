@@ -5,8 +5,8 @@ import { isOccupying, type CohortState } from "../../core/cohort/state.ts";
 import { unreachable } from "../../model/assert.ts";
 import {
   awayDataAdvice,
-  fitNodeWords,
-  waitingForDataWords,
+  storedFitNodeText,
+  formatWaitingForData,
   type Obstacle,
   type Why,
 } from "../../model/obstacle.ts";
@@ -27,7 +27,7 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
         return [{ replicas: 0, ...at, detail: obstacle.detail }];
       case "data-away": {
         const { next } = awayDataAdvice(deploymentName(state.spec), nodeName);
-        return [{ replicas: obstacle.replicas.length, ...at, detail: waitingForDataWords(obstacle), next }];
+        return [{ replicas: obstacle.replicas.length, ...at, detail: formatWaitingForData(obstacle), next }];
       }
       case "data-refused":
         return [
@@ -35,7 +35,7 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
             replicas: obstacle.replicas.length,
             ...at,
             detail: obstacle.detail,
-            next: fitNodeWords(nodeName),
+            next: storedFitNodeText(nodeName),
           },
         ];
       default:

@@ -10,7 +10,7 @@ import {
   grantNamespacesMax,
   isSameRight,
   usersMax,
-  rightWords,
+  formatPermission,
   type AccessChange,
   type AccessView,
   type Grant,
@@ -131,7 +131,7 @@ export class Access implements AccessApi {
       return ok({ ...change, changed: !isSame, ...(made === undefined ? {} : { token: made }) });
     return refused({
       code: "conflict",
-      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${rightWords(change.grant)}`}`,
+      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${formatPermission(change.grant)}`}`,
       next: "run the command again to override that change",
     });
   }

@@ -8,7 +8,7 @@
 import type { FullState, Message } from "../../core/membership/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { isOutdated, outdatedWords } from "../../model/protocol.ts";
+import { isOutdated, formatOutdated } from "../../model/protocol.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Transport, TransportHandlers } from "../../ports/transport.ts";
 import { encode } from "../../wire/codec.ts";
@@ -50,7 +50,7 @@ export class Outdated {
     if (!this.#is(member) || status !== "alive") this.#logged.delete(id);
     else if (!this.#logged.has(id)) {
       this.#logged.add(id);
-      this.#ports.logger.warn(outdatedWords(name), { member: id });
+      this.#ports.logger.warn(formatOutdated(name), { member: id });
     }
   }
 
@@ -70,7 +70,7 @@ export class Outdated {
     const own = state.members.find(({ record }) => record.id === state.from.id);
     if (own === undefined || !this.#is(own.record)) return state;
     // An outdated agent does not log refusals, but it logs an unreadable message verbatim.
-    this.#ports.transport.post(own.record, directoryChannel, encode(outdatedWords("this machine")));
+    this.#ports.transport.post(own.record, directoryChannel, encode(formatOutdated("this machine")));
     return { ...state, members: [own] };
   }
 
@@ -83,7 +83,7 @@ export class Outdated {
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => (this.has(from) ? undefined : handlers.post(from, channel, payload)),
       call: async (from, method, payload) => {
-        if (method !== except && this.has(from)) throw new Error(outdatedWords("the calling machine"));
+        if (method !== except && this.has(from)) throw new Error(formatOutdated("the calling machine"));
         return handlers.call(from, method, payload);
       },
       open: (from, method, header, stream) =>

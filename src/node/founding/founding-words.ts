@@ -8,7 +8,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { placementRequestFor, type OfferResults } from "./volunteers.ts";
-import { cohortWords, isStore } from "../../model/store.ts";
+import { formatCohortName, isStore } from "../../model/store.ts";
 
 export interface RequestedDeployment {
   readonly deployment: DeploymentId;
@@ -46,7 +46,7 @@ export function noResponseProblem(spec: DeploymentSpec, failure: string | undefi
   const because = failure === undefined ? "" : ` (${failure})`;
   return {
     code: "unreachable",
-    message: `${cohortWords(spec)} was not created: no node responded to the request for offers${because}`,
+    message: `${formatCohortName(spec)} was not created: no node responded to the request for offers${because}`,
     ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
   };
 }
@@ -59,7 +59,7 @@ export function unwitnessedProblem(
   const names = silent.map((id) => members.find((one) => one.id === id)?.name ?? id).toSorted();
   return {
     code: "no-quorum",
-    message: `${cohortWords(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
+    message: `${formatCohortName(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
     ...advise`run the command again when these machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
@@ -72,7 +72,7 @@ export function bootstrapProblem(
     { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }
   >,
 ): Problem {
-  const name = cohortWords(spec);
+  const name = formatCohortName(spec);
   const again = "run the command again: it will apply to the existing one";
   switch (obstacle.kind) {
     case "no-fleet":

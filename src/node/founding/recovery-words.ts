@@ -10,10 +10,10 @@ import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { imageWords } from "../../model/template.ts";
+import { formatImages } from "../../model/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import { cohortWords, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/store.ts";
+import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/store.ts";
 
 export interface NamingPorts {
   readonly view: FleetView;
@@ -24,7 +24,7 @@ export function refusalProblem(
   ports: NamingPorts,
   { charter, refusal }: { readonly charter: Charter; readonly refusal: RecoveryRefusal },
 ): Problem {
-  const name = cohortWords(charter);
+  const name = formatCohortName(charter);
   switch (refusal.kind) {
     case "led":
       return {
@@ -130,7 +130,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
         "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
         {
           deployment: deploymentName(event.spec),
-          ...{ replicas: event.spec.replicas, images: imageWords(event.spec.template) },
+          ...{ replicas: event.spec.replicas, images: formatImages(event.spec.template) },
           next: "apply the deployment again if you still need it",
         },
       );

@@ -4,7 +4,7 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
-import { outdatedWords } from "../../model/protocol.ts";
+import { formatOutdated } from "../../model/protocol.ts";
 import { commandName } from "../../model/advice-words.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
@@ -294,7 +294,7 @@ export class JoinService {
   /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
     const { token, publicKey, proof, knowsKeyChanges } = parseRequest(request);
-    if (knowsKeyChanges !== true) throw new IdentityError("refused", outdatedWords("the joining machine"));
+    if (knowsKeyChanges !== true) throw new IdentityError("refused", formatOutdated("the joining machine"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
     const { rootPem, issuingKeyPem, datagramKey, fingerprint } = issuerOf(this.#identity, chain);

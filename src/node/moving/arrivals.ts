@@ -3,7 +3,7 @@ import { volumeKey, type ArrivalStep } from "../../core/moving/ledger.ts";
 import type { StepResult } from "../../core/moving/messages.ts";
 import { formatMemory } from "../../format/bytes.ts";
 import { removeVolumeCommand } from "../../model/advice-words.ts";
-import { isOver, volumeWords, type Move } from "../../model/move.ts";
+import { isOver, formatVolumeName, type Move } from "../../model/move.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
@@ -73,7 +73,7 @@ export class Arrivals {
     if (user !== undefined)
       return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (duplicate !== undefined)
-      return `already has a volume ${volumeWords(duplicate)}; run ${removeVolumeCommand(duplicate.owner, duplicate.volume)} on that node to remove it`;
+      return `already has a volume ${formatVolumeName(duplicate)}; run ${removeVolumeCommand(duplicate.owner, duplicate.volume)} on that node to remove it`;
     const [room, needed] = [await copier.freeBytes(), Math.ceil(bytes * headroomFactor)];
     return room >= needed
       ? undefined

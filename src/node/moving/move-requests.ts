@@ -8,7 +8,7 @@ import { byField } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import {
-  volumeWords,
+  formatVolumeName,
   type MoveSet,
   type Move,
   type MoveRequest,
@@ -242,7 +242,7 @@ export class MoveRequests implements MovesApi {
     }
     throw new ProblemError({
       code: "unplaceable",
-      message: `${joined(begun.cargo.volumes.map(volumeWords))} cannot move: ${reasons.slice(0, 5).join("; ") || "no other node accepts replicas"}`,
+      message: `${joined(begun.cargo.volumes.map(formatVolumeName))} cannot move: ${reasons.slice(0, 5).join("; ") || "no other node accepts replicas"}`,
       next: "choose another node, or change the node or the spec so that the replicas fit",
     });
   }

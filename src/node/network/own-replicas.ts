@@ -5,7 +5,7 @@ import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
-import { placeWords, type PortPlace } from "../../model/network/port-place.ts";
+import { formatHostPort, type PortPlace } from "../../model/network/port-place.ts";
 import { isEverywhere } from "../../model/place.ts";
 import { portsOf, resolversOf } from "../../model/template.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
@@ -99,7 +99,7 @@ export class OwnReplicas {
       if (report.phase === "stopped") continue;
       this.#seenAt.set(deployment, now);
       for (const place of claimedPlaces(portsOf(terms.template)))
-        this.#seenPorts.set(`${deployment} ${placeWords(place)} ${place.local}`, {
+        this.#seenPorts.set(`${deployment} ${formatHostPort(place)} ${place.local}`, {
           deployment,
           place,
           seenAt: now,

@@ -14,7 +14,7 @@ import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode, jsonAs } from "../../wire/codec.ts";
 import {
   keptWordsSchema,
-  type KeptWords,
+  type StoredCrashOutput,
   type CrashOutputResponse,
   type CrashOutputRequest,
 } from "../../wire/last-words.ts";
@@ -47,12 +47,12 @@ const readTimeoutMs = 2_000;
  */
 const sweepIntervalMs = 3_600_000;
 
-type Origin = Omit<KeptWords, "atMs" | "sealed">;
+type Origin = Omit<StoredCrashOutput, "atMs" | "sealed">;
 
 export class CrashOutput {
   readonly #ports: CrashOutputPorts;
   /** Oldest first. */
-  readonly #kept = new Map<string, KeptWords>();
+  readonly #kept = new Map<string, StoredCrashOutput>();
   readonly #readings = new Map<PromiseId, Promise<void>>();
   #cancelSweep: (() => void) | undefined;
   #isClosed = false;
@@ -117,7 +117,7 @@ export class CrashOutput {
     for (const deployment of new Set([...this.#kept.values()].map((one) => one.deployment))) {
       if (only !== undefined && deployment !== only) continue;
       const charter = await this.#ports.charterOf(deployment).catch(() => undefined);
-      const isOver = ({ epoch, atMs }: KeptWords): boolean =>
+      const isOver = ({ epoch, atMs }: StoredCrashOutput): boolean =>
         this.#wallMs() - atMs > keptMs ||
         (charter !== undefined && (charter.epoch > epoch || (charter.epoch === epoch && charter.deleted)));
       const over = [...this.#kept.values()].filter((one) => one.deployment === deployment && isOver(one));
@@ -173,12 +173,12 @@ export class CrashOutput {
     return lines.slice(lines.findLastIndex(({ text }) => (length += text.length) > lengthMax) + 1);
   }
 
-  #decrypt(words: KeptWords | undefined): LogLine[] {
+  #decrypt(words: StoredCrashOutput | undefined): LogLine[] {
     const json = words === undefined ? undefined : this.#ports.seal.open(words.sealed);
     return json === undefined ? [] : jsonAs(logLinesSchema, json);
   }
 
-  #drop(all: readonly KeptWords[]): readonly StoreWrite[] {
+  #drop(all: readonly StoredCrashOutput[]): readonly StoreWrite[] {
     const keys = all.map(keyOf);
     for (const key of keys) this.#kept.delete(key);
     return keys.map((key) => ({ kind: "delete", table: "last-words", key }));

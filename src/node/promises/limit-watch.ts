@@ -5,7 +5,7 @@
  */
 import type { PromiseEntryView, SupervisorInput } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
-import { areSameCounts, limitWords } from "../../model/limit-hits.ts";
+import { areSameCounts, formatLimitHits } from "../../model/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -64,7 +64,7 @@ export class LimitWatch {
         logger.warn("a container hit a resource limit", {
           promise,
           container: name,
-          cause: limitWords(counts),
+          cause: formatLimitHits(counts),
         });
         feed({ kind: "limits-counted", promise, containerId: id, counts });
       }

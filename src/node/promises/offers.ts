@@ -9,7 +9,7 @@ import type { Pin } from "../../model/images/pin.ts";
 import type { Place } from "../../model/place.ts";
 import type { CallAnswer, PlacementRequest, Refusal } from "../../model/placement.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { areOne, placeOf, placeWords } from "../../model/network/port-place.ts";
+import { areOne, placeOf, formatHostPort } from "../../model/network/port-place.ts";
 import type { PortSpec, ReplicaTemplate } from "../../model/spec.ts";
 import { boundPathsOf, needsOf, type SharedVolume } from "../../model/template.ts";
 import type { Fabric } from "../../ports/fabric.ts";
@@ -120,7 +120,7 @@ export async function takenPorts(
   const taken = new Map<string, TakenPort>();
   for (const port of ports) {
     const place = placeOf(port);
-    const key = placeWords(place);
+    const key = formatHostPort(place);
     if (!isFixed(port.published) || own.some((one) => areOne(one, place)) || taken.has(key)) continue;
     const holder = await fabric.portHolder(place, except);
     if (holder !== undefined) taken.set(key, { ...place, holder });

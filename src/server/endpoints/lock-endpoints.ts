@@ -1,6 +1,6 @@
 /** Endpoints for the locks of a store. */
 import * as v from "valibot";
-import { lockHolderPattern, lockNamePattern, lockNameWords } from "../../model/lock.ts";
+import { lockHolderPattern, lockNamePattern, lockNameRule } from "../../model/lock.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { expected } from "../../manifest/schemas/text-schemas.ts";
@@ -61,6 +61,6 @@ function lockOf({ lock = "" }: Readonly<Record<string, string>>): string {
   throw new ProblemError({
     code: "invalid-request",
     message: `${JSON.stringify(lock.slice(0, 200))} is not a valid lock name`,
-    next: `a name has ${lockNameWords}`,
+    next: `a name has ${lockNameRule}`,
   });
 }

@@ -6,7 +6,7 @@ import {
   valueBytesMax,
   valueKeyLengthMax,
   valueKeyPattern,
-  valueKeyWords,
+  valueKeyRule,
   valueTooLarge,
   type ReadValue,
   type ValueConditions,
@@ -29,7 +29,7 @@ import { idempotent, writeOptions } from "../idempotent.ts";
 import { bytesOfBody, queryOf, valueOf } from "../requests.ts";
 
 const bytesType = "application/octet-stream";
-const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyWords)));
+const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyRule)));
 const prefixSchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax, expected("a key prefix")));
 const stale = v.exactOptional(queryFlag);
 const putQuery = closedObject({ secret: v.exactOptional(queryFlag) });

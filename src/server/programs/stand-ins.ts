@@ -8,7 +8,7 @@ import { timingSafeEqual } from "node:crypto";
 import type { AccessApi } from "../../api/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { accountPattern, callerWords, covers, type Grant } from "../../model/rights/access.ts";
+import { accountPattern, formatCaller, covers, type Grant } from "../../model/rights/access.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/rights/token.ts";
 import { sha256Hex } from "../../wire/digest.ts";
@@ -92,7 +92,7 @@ export class Impersonation {
       throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
     const grant = this.#access.current().find((one) => one.name === name);
     if (grant !== undefined && grant.token === undefined) return grant;
-    const asks = `${callerWords(this.#program)} and acts for ${name}`;
+    const asks = `${formatCaller(this.#program)} and acts for ${name}`;
     throw new ProblemError(
       grant === undefined
         ? {

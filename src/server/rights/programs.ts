@@ -3,7 +3,7 @@
  * deployment and store, and with `api: self` it has no others.
  */
 import { ProblemError } from "../../model/problem.ts";
-import { callerWords } from "../../model/rights/access.ts";
+import { formatCaller } from "../../model/rights/access.ts";
 import { hasRole, type Caller } from "../../model/rights/caller.ts";
 import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
 import type { WatchLine } from "../../model/watch.ts";
@@ -53,7 +53,7 @@ function isForOwner({ method, path, needs }: ObservedRoute): boolean {
 export function refuseScaleWithoutQuota(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
-    message: `${callerWords(caller)}, and a program can scale itself only in a namespace with a quota`,
+    message: `${formatCaller(caller)}, and a program can scale itself only in a namespace with a quota`,
     next: `an operator can run: muster namespace quota ${namespace} --replicas 10`,
   });
 }

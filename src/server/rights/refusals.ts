@@ -2,7 +2,7 @@
  * Builds `forbidden` errors, which state the rule and who can help. They look nothing up in other namespaces,
  * so they reveal nothing about them.
  */
-import { callerWords } from "../../model/rights/access.ts";
+import { formatCaller } from "../../model/rights/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Advice } from "../../model/advice.ts";
 import {
@@ -42,7 +42,7 @@ export function requirePermission(caller: Caller, need: Need, namespace?: string
     );
   const role = hasRequiredRole ? caller.role : least;
   const grant = suggestedGrant(caller, role, lacking);
-  const message = `${callerWords(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
+  const message = `${formatCaller(caller)}, and ${hasRequiredRole ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
   // An editor of this namespace can reach every add-on, so never suggest that grant.
   if (role === "editor" && lacking.includes(systemNamespace))
     throw new ProblemError({
@@ -76,7 +76,7 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
     need === "look" ? scopeForViewing : need !== "operate" && isOwnNamespace ? "namespace" : "fleet";
   return {
     code: "forbidden",
-    message: `${callerWords(caller)}, and such a program only ${scopeRules[api]}`,
+    message: `${formatCaller(caller)}, and such a program only ${scopeRules[api]}`,
     next: `an operator can redeploy ${deployment} with api: ${wider}`,
   };
 }
@@ -87,7 +87,7 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
  */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;
-  const message = `${callerWords(caller)}; ${problem.message}`;
+  const message = `${formatCaller(caller)}; ${problem.message}`;
   if (caller.program !== undefined) return { next: "an operator can do it", ...problem, message };
   return {
     ...problem,

@@ -1,6 +1,6 @@
 /** Converts a registry's error responses to errors, quoting the registry's own message if there is one. */
 import * as v from "valibot";
-import { lacksImageWords, refusesImageWords } from "../../../model/images/missing-image.ts";
+import { formatMissingImage, formatDeniedImage } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { type Exchange, TransientFailure } from "./registry-http.ts";
@@ -23,12 +23,12 @@ export async function requireSuccess(exchange: Exchange, reference: string): Pro
   await throwIfTransient(exchange);
   const errorText = await errorTextOf(exchange);
   if (status === 404)
-    throw new ImageError(`${lacksImageWords(reference)}${quotedSuffix(errorText)}`, {
+    throw new ImageError(`${formatMissingImage(reference)}${quotedSuffix(errorText)}`, {
       code: "not-found",
       reference,
     });
   if (status === 401 || status === 403)
-    throw new ImageError(`the registry ${refusesImageWords(reference)}${quotedSuffix(errorText)}`, {
+    throw new ImageError(`the registry ${formatDeniedImage(reference)}${quotedSuffix(errorText)}`, {
       code: "unauthorized",
       reference,
     });

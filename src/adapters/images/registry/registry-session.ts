@@ -2,7 +2,7 @@
  * Sends registry requests with the authentication that the registry demands: none, Basic, or a Bearer token.
  */
 import * as v from "valibot";
-import { refusesImageWords } from "../../../model/images/missing-image.ts";
+import { formatDeniedImage } from "../../../model/images/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { chooseChallenge } from "./challenge.ts";
@@ -219,7 +219,7 @@ function unauthorized(
       ? `log in with "docker login ${registry}"`
       : "the stored login was refused, or lacks access to it");
   return new ImageError(
-    `the registry ${registry} ${refusesImageWords(written)}${quotedSuffix(words)}; it may be private or not exist (${hint})`,
+    `the registry ${registry} ${formatDeniedImage(written)}${quotedSuffix(words)}; it may be private or not exist (${hint})`,
     { code: "unauthorized", reference: written },
   );
 }

@@ -3,18 +3,18 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 
 /** Matches runc, crun and runsc errors about a missing or unusable executable or working directory. */
-const badCommandWords =
+const badCommandPattern =
   /exec: "|executable file|chdir to cwd|exec format error|open executable|failed to load |mkdir .* not a directory/i;
 
 /** Matches runc and crun errors about an unknown sysctl or an invalid value for one. */
-const badSettingWords = /\/proc\/sys\/|sysctl/;
+const badSysctlPattern = /\/proc\/sys\/|sysctl/;
 
 /** `attempt` is the failed operation, such as "create". `detail` is the runtime's error output. */
 export function describeFailure(id: string, attempt: string, detail: string): RuntimeError {
-  const reason = plainWords(detail);
-  const code = badCommandWords.test(reason)
+  const reason = extractMessage(detail);
+  const code = badCommandPattern.test(reason)
     ? "bad-command"
-    : badSettingWords.test(reason)
+    : badSysctlPattern.test(reason)
       ? "bad-spec"
       : "failed";
   return new RuntimeError(`${attempt} ${id}: ${reason}`, {
@@ -34,7 +34,7 @@ export function unavailable(program: string, cause: unknown): RuntimeError {
  * Extracts the message from the last line, which is the most specific. runc logs `time="..." level=error
  * msg="..."`.
  */
-function plainWords(detail: string): string {
+function extractMessage(detail: string): string {
   const line = detail.split("\n").findLast((text) => text.trim() !== "") ?? "";
   const message = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
   const reason = message === undefined ? line : message.replaceAll('\\"', '"');

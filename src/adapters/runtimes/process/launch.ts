@@ -80,11 +80,11 @@ function launch(request: LaunchRequest): never {
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
   libc.pthread_sigmask(setMask, ptr(new Uint8Array(128)), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
-  const [path = cString(""), ...argumentWords] = strings;
+  const [path = cString(""), ...argv] = strings;
   check(
     // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
     `exec: "${request.args[0] ?? request.path}"`,
-    libc.execve(ptr(path), ptr(pointers(argumentWords)), ptr(pointers(lines))),
+    libc.execve(ptr(path), ptr(pointers(argv)), ptr(pointers(lines))),
   );
   throw new Error("execve returned without an error");
 }

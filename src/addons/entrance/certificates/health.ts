@@ -11,7 +11,7 @@ import {
   namesCovering,
   certificateCommand,
   expiryWarningMs,
-  timeWords,
+  formatUtcTime,
   type Pair,
   type Served,
 } from "./served.ts";
@@ -78,7 +78,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
       }
     );
   const { name, notAfterMs } = pair;
-  const expiry = `${notAfterMs <= nowMs ? "expired" : "expires"} on ${timeWords(notAfterMs)}`;
+  const expiry = `${notAfterMs <= nowMs ? "expired" : "expires"} on ${formatUtcTime(notAfterMs)}`;
   if (note !== undefined)
     return {
       id: `certificate:${host}`,

@@ -3,7 +3,7 @@
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
 import { harmless } from "../../../model/unseen.ts";
-import { namesCovering, timeWords } from "./served.ts";
+import { namesCovering, formatUtcTime } from "./served.ts";
 
 export interface ReadPair {
   /** The key in PKCS#8, followed by the host's certificate and then each issuer. */
@@ -63,10 +63,10 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
     return { fault: weakness, next: "use RSA with 2048 bits or more, or EC with P-256 or P-384" };
   const [notBeforeMs, notAfterMs] = [Date.parse(leaf.validFrom), Date.parse(leaf.validTo)];
   if (nowMs !== undefined && notAfterMs <= nowMs)
-    return { fault: `the certificate expired on ${timeWords(notAfterMs)}` };
+    return { fault: `the certificate expired on ${formatUtcTime(notAfterMs)}` };
   // Allow five minutes of clock skew on the machine that issued the certificate.
   if (nowMs !== undefined && notBeforeMs > nowMs + 300_000)
-    return { fault: `the certificate is not valid before ${timeWords(notBeforeMs)}` };
+    return { fault: `the certificate is not valid before ${formatUtcTime(notBeforeMs)}` };
   const chain = new Set([leaf]);
   for (const last of chain) {
     const issuer =

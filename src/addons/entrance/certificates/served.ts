@@ -97,7 +97,7 @@ function expiryWarning({ pairs }: Served, host: string, { notAfterMs }: Pair, no
   if (notAfterMs - nowMs > expiryWarningMs) return undefined;
   const command = certificateCommand(namesCovering(host).find((name) => pairs.has(name)) ?? host);
   return {
-    message: `the uploaded certificate ${notAfterMs <= nowMs ? "expired" : "expires"} on ${timeWords(notAfterMs)}, and is not renewed automatically`,
+    message: `the uploaded certificate ${notAfterMs <= nowMs ? "expired" : "expires"} on ${formatUtcTime(notAfterMs)}, and is not renewed automatically`,
     next: `upload a new one with ${command} < FILE, or switch to ACME with ${command} --remove`,
   };
 }
@@ -107,6 +107,6 @@ export function certificateCommand(host: string): string {
 }
 
 /** Formats a time as `2027-01-31 14:05 UTC`. */
-export function timeWords(ms: number): string {
+export function formatUtcTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }

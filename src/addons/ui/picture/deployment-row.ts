@@ -5,7 +5,7 @@
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import type { IngressProblem } from "../../../client/entrance/troubles.ts";
-import { details, plainSymptomWords, statusWords, formatProblem } from "../../../format/trouble-words.ts";
+import { details, formatPlainSymptom, formatStatus, formatProblem } from "../../../format/trouble-words.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import {
@@ -20,7 +20,7 @@ import { harmless } from "../../../model/unseen.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
-import { publishedWords } from "../../../format/published-words.ts";
+import { formatPublishedPorts } from "../../../format/published-words.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { DashboardState } from "./picture.ts";
 import { formatReason } from "../../../format/event-cause.ts";
@@ -64,9 +64,9 @@ export interface DeploymentRow extends ResourceUsage {
   readonly leader: string | undefined;
   readonly voters: readonly string[];
   /** A description of the cohort, such as `leader n1, voters n1 n2 n3; tolerates the loss of one of them`. */
-  readonly leadWords: string;
+  readonly cohortText: string;
   /** A description of the nodes that hold the deployment's data. Undefined if it has no data. */
-  readonly dataWords: string | undefined;
+  readonly dataText: string | undefined;
   readonly replicas: readonly ReplicaRow[];
   /** One cell for each entry of the view model's `machines`, in the same order. */
   readonly cells: readonly Cell[];
@@ -162,9 +162,9 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     runs: formatRuns(is),
     job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
     status: harmless(
-      statusWords(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, plainSymptomWords),
+      formatStatus(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, formatPlainSymptom),
     ),
-    troubles: details(problems, plainSymptomWords).map(({ trouble: problem, what }) => ({
+    troubles: details(problems, formatPlainSymptom).map(({ trouble: problem, what }) => ({
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
       kind: problem.kind,
       needs: problem.needs,
@@ -173,7 +173,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
       helps: problem.helps,
     })),
     images: (is?.images ?? []).map(harmless),
-    ports: is === undefined ? [] : publishedWords(is.ports, is.replicas).map(harmless),
+    ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(harmless),
     names: [],
     labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(harmless).join("=")),
     on: [...new Set(replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName)))].toSorted(
@@ -181,13 +181,13 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     ),
     leader,
     voters,
-    leadWords: leadWords(
+    cohortText: formatCohort(
       leader,
       voters,
       is?.tolerates,
       deadVoters.map(({ id }) => nameOf(id)),
     ),
-    dataWords: is === undefined ? undefined : formatData(is),
+    dataText: is === undefined ? undefined : formatData(is),
     replicas,
     cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
     ...usageOf(context.rates, state),
@@ -205,7 +205,7 @@ export function byName(a: string, b: string): number {
   return Number(first > second) - Number(first < second);
 }
 
-function leadWords(
+function formatCohort(
   leader: string | undefined,
   voters: readonly string[],
   tolerates: number | undefined,
@@ -262,7 +262,7 @@ function replicaRow(
     node,
     nodeName: harmless(nodeName),
     mark: isLost || hasFailed ? "fails" : ready ? "runs" : isEnding ? "ends" : "starts",
-    phase: isLost ? "lost" : phaseWords(view, hasFailed),
+    phase: isLost ? "lost" : formatPhase(view, hasFailed),
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
     age: formatAge(nowMs - view.sinceMs),
     restarts,
@@ -275,7 +275,7 @@ function replicaRow(
   };
 }
 
-function phaseWords({ phase, ready }: ReplicaView, hasFailed: boolean): string {
+function formatPhase({ phase, ready }: ReplicaView, hasFailed: boolean): string {
   if (phase === "completed" && hasFailed) return "failed";
   if (phase === "backoff") return "restarting";
   return phase === "running" && !ready ? "not ready" : harmless(phase);

@@ -1,6 +1,6 @@
 /** The view model of a job, shared by both dashboards. All texts are sanitized. */
 import { formatAge } from "../../../format/duration.ts";
-import { resultWords } from "../../../format/run-words.ts";
+import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
 import { harmless } from "../../../model/unseen.ts";
@@ -49,7 +49,7 @@ function runRow(run: RunView, nowMs: number): RunRow {
   return {
     number: run.number,
     due: `${formatAge(nowMs - run.dueMs)} ago`,
-    result: harmless(resultWords(run)),
+    result: harmless(formatRunResult(run)),
     isBad: hasFailed(run) || run.result === "missed",
   };
 }

@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import { bytesWords } from "../../../format/bytes.ts";
-import { cpuWords } from "../../../format/cpu.ts";
+import { formatByteSize } from "../../../format/bytes.ts";
+import { formatCpuPercent } from "../../../format/cpu.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { statusWords } from "../../../format/trouble-words.ts";
+import { formatStatus } from "../../../format/trouble-words.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, DashboardState } from "./picture.ts";
@@ -23,14 +23,14 @@ test("the fleet is not called healthy before the initial sync, and a deployment 
 });
 
 test("memory and CPU usage are formatted, and unknown values are empty", () => {
-  expect([undefined, 0, 839_680, 1_363_149, 2 ** 30].map(bytesWords)).toEqual([
+  expect([undefined, 0, 839_680, 1_363_149, 2 ** 30].map(formatByteSize)).toEqual([
     "",
     "0 B",
     "820 KiB",
     "1.3 MiB",
     "1 GiB",
   ]);
-  expect([undefined, 4, 1300].map(cpuWords)).toEqual(["", "0.4 %", "130 %"]);
+  expect([undefined, 4, 1300].map(formatCpuPercent)).toEqual(["", "0.4 %", "130 %"]);
 });
 
 test("after a node is lost, the view model agrees with ps and contains no secrets", async () => {
@@ -58,8 +58,8 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       ({ headline, promises }) => headline === "All is well." && promises.length === 6,
     );
     expect(well).toMatchObject({ answering: "n1", runWords: "6 replicas run on 3 nodes", awayWords: "" });
-    expect(well.rows[1]?.leadWords).toBe("leader n1, voters n1 n2 n3; tolerates the loss of one of them");
-    expect(well.rows.map(({ dataWords }) => dataWords)).toEqual([
+    expect(well.rows[1]?.cohortText).toBe("leader n1, voters n1 n2 n3; tolerates the loss of one of them");
+    expect(well.rows.map(({ dataText }) => dataText)).toEqual([
       "its replicas keep their data on n1, n2 and n3, so each replica is down while its node is down",
       undefined,
     ]);
@@ -78,14 +78,14 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     });
     const [db, web] = hurt.rows;
     const view = await client.inspect({ namespace: "shop", name: "db" });
-    expect(db?.status).toBe(statusWords(view, problemsOf(view, { nowMs: hurt.nowMs })));
+    expect(db?.status).toBe(formatStatus(view, problemsOf(view, { nowMs: hurt.nowMs })));
     expect(db?.status).toContain("(volume data); start n3 again");
     expect(db?.cells.map(({ words }) => words.replace(/replica \d /, ""))).toEqual([
       "running, leader",
       "running, voter",
       "lost, has the data, voter",
     ]);
-    expect(web?.leadWords).toBe("leader n1, voters n1 n2 n3; n3 is dead, and one more loss pauses changes");
+    expect(web?.cohortText).toBe("leader n1, voters n1 n2 n3; n3 is dead, and one more loss pauses changes");
     expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
     await seen(
       "its story",

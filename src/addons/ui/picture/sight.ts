@@ -27,9 +27,9 @@ export interface FleetViewModel {
   /** A summary such as `Three of seven deployments need attention.` */
   readonly headline: string;
   /** A summary such as `11 replicas run on 2 nodes`. */
-  readonly runWords: string;
+  readonly runningText: string;
   /** A summary such as `n3 is not responding`. Empty while all nodes respond. */
-  readonly awayWords: string;
+  readonly unresponsiveText: string;
   /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
@@ -101,18 +101,18 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const running = promises.filter(({ mark }) => mark === "runs");
   const hosts = new Set(running.map(({ node }) => node)).size;
   const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
-  const awayWords =
+  const unresponsiveText =
     away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
   return {
     isSynced,
     connectedNode: connectedNode === undefined ? undefined : harmless(connectedNode),
     nowMs,
-    headline: isSynced ? headlineOf(rows, awayWords) : "Connecting to the fleet…",
-    runWords:
+    headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
+    runningText:
       running.length === 0
         ? `No replicas run on ${counted(machines.length, "node")}`
         : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}`,
-    awayWords,
+    unresponsiveText,
     rows,
     attentionCount: rows.filter(({ needsAttention }) => needsAttention).length,
     machines,
@@ -123,7 +123,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
 
 const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
 
-function headlineOf(rows: readonly DeploymentRow[], awayWords: string): string {
+function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): string {
   const needing = rows.filter(({ needsAttention }) => needsAttention).length;
   const busy = rows.filter(({ needs }) => needs === "time").length;
   if (needing > 0) {
@@ -134,10 +134,10 @@ function headlineOf(rows: readonly DeploymentRow[], awayWords: string): string {
     return `${who.charAt(0).toUpperCase()}${who.slice(1)} ${needing === 1 ? "needs" : "need"} attention.`;
   }
   const changing = `${counted(busy, "deployment")} ${busy === 1 ? "is" : "are"} changing`;
-  if (awayWords !== "")
+  if (unresponsiveText !== "")
     return rows.length === 0
-      ? `${awayWords}.`
-      : `${awayWords}; ${busy > 0 ? changing : "all deployments are running"}.`;
+      ? `${unresponsiveText}.`
+      : `${unresponsiveText}; ${busy > 0 ? changing : "all deployments are running"}.`;
   if (rows.length === 0) return "Nothing is deployed yet.";
   return busy > 0 ? `All is well; ${changing}.` : "All is well.";
 }

@@ -2,7 +2,7 @@ import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import { ProblemError } from "../../../model/problem.ts";
 
 /** Formats an agent or connection error as one line. Any other error is a bug, and is rethrown. */
-export function failureWords(error: unknown): string {
+export function formatFailure(error: unknown): string {
   if (!(
     error instanceof ProblemError ||
     error instanceof AgentUnreachable ||

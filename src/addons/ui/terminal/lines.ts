@@ -2,15 +2,15 @@
  * The line-oriented dashboard, which prints one line per change. It is for screen readers and for output that
  * is not a terminal.
  */
-import { dayWords, leadsToWords } from "../../../client/entrance/cells.ts";
+import { formatDay, formatTarget } from "../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import { formatElapsed } from "../../../format/duration.ts";
-import { resultWords } from "../../../format/run-words.ts";
+import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
-import { clockWords } from "./clock-words.ts";
+import { formatTimeOfDay } from "./clock-words.ts";
 import type { Fleet } from "./state.ts";
 import { FleetWatcher, type WatchOptions } from "./watching.ts";
 
@@ -32,7 +32,7 @@ export async function showLines(options: LinesOptions): Promise<void> {
     const lines = isWriting ? [] : reporter.changes(watching.fleet());
     if (lines.length === 0) return;
     isWriting = true;
-    const time = clockWords(Date.now());
+    const time = formatTimeOfDay(Date.now());
     options
       .write(lines.map((line) => `${time} ${line}\n`).join(""))
       .then(() => (isWriting = false), failed.reject);
@@ -121,15 +121,15 @@ function nameFact(row: NameRow): Fact {
   const { name, deployment, certificate } = row;
   const endMs = certificate?.served?.notAfterMs;
   const secured =
-    endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${dayWords(endMs)}`;
-  const where = leadsToWords(row);
+    endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${formatDay(endMs)}`;
+  const where = formatTarget(row);
   const words = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
   return { key: words, words, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
-  const { label, is, job, on, needsAttention, troubles: problems, dataWords } = row;
-  const leadWords = dataWords === undefined ? row.leadWords : `${dataWords}; ${row.leadWords}`;
+  const { label, is, job, on, needsAttention, troubles: problems, dataText } = row;
+  const leadWords = dataText === undefined ? row.cohortText : `${dataText}; ${row.cohortText}`;
   const removalText = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
@@ -166,5 +166,5 @@ function jobFacts({ working, last, isStopped }: JobView, where: string): readonl
   if (working !== undefined) return [`run ${working.number} is in progress${where}`];
   if (isStopped === true) return ["a stopped job"];
   if (last === undefined) return ["a job that has not run yet"];
-  return hasFailed(last) ? [] : [`run ${last.number} ${harmless(resultWords(last))}`];
+  return hasFailed(last) ? [] : [`run ${last.number} ${harmless(formatRunResult(last))}`];
 }

@@ -3,7 +3,7 @@ import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { Interrupted } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { counted } from "../../../format/counting.ts";
-import { failureWords } from "./failure-words.ts";
+import { formatFailure } from "./failure-words.ts";
 import { followLog } from "./logs/follow.ts";
 import { withBatch } from "./logs/log-keys.ts";
 import { frameOf } from "./screens/frame.ts";
@@ -156,7 +156,7 @@ class View {
           return showNotice(withTarget(await change(client, effect)));
       }
     } catch (error) {
-      showNotice(withTarget(failureWords(error)), true);
+      showNotice(withTarget(formatFailure(error)), true);
     }
   }
 }

@@ -19,7 +19,7 @@ import {
   type State,
 } from "./state.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
-import { followsLoadWords } from "../../../model/scale.ts";
+import { formatAutoscaled } from "../../../model/scale.ts";
 
 export interface Stepped {
   readonly state: State;
@@ -187,7 +187,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   }
   if (key === "r") return { state: { ...state, prompt: { kind: "restart", key: row.key, label } } };
   if (is.scale !== undefined && is.desired > 0)
-    return refusal(`${formatRefusalMessage(followsLoadWords(label, is.scale))}.`);
+    return refusal(`${formatRefusalMessage(formatAutoscaled(label, is.scale))}.`);
   if (key === "-" && is.desired === 0) return refusal(`${label} has no replicas; + starts one.`);
   return handleConfirmation(
     state,

@@ -11,8 +11,8 @@ import { SignIn } from "./kept-out.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
 import { fleetHref, hrefOf, routeOf, type Route } from "./route.ts";
-import { problemWords } from "./sentences.ts";
-import { CommandPrefixContext, clockWords } from "./words.tsx";
+import { formatProblemSentences } from "./sentences.ts";
+import { CommandPrefixContext, formatTimeOfDay } from "./words.tsx";
 
 export function App() {
   const { live, loss } = useLive();
@@ -40,7 +40,7 @@ export function App() {
           <ConnectionStatus live={live} loss={loss} />
         </span>
         <Keys />
-        {loss !== undefined && <p class="lost">{problemWords(loss.problem)} Retrying.</p>}
+        {loss !== undefined && <p class="lost">{formatProblemSentences(loss.problem)} Retrying.</p>}
         <span class="unseen" aria-live="polite" aria-atomic="true">
           {live === undefined ? "" : announcement}
         </span>
@@ -71,8 +71,8 @@ export function App() {
  * Returns the summary for screen readers. It omits counts and ages, which would interrupt them constantly.
  */
 function fleetAnnouncement(live: Live | undefined): string {
-  const { headline = "", awayWords = "" } = live?.viewModel ?? {};
-  return headline.includes(awayWords) ? headline : `${headline} ${awayWords}.`;
+  const { headline = "", unresponsiveText = "" } = live?.viewModel ?? {};
+  return headline.includes(unresponsiveText) ? headline : `${headline} ${unresponsiveText}.`;
 }
 
 function ConnectionStatus({
@@ -82,7 +82,7 @@ function ConnectionStatus({
   readonly live: Live | undefined;
   readonly loss: Loss | undefined;
 }) {
-  if (loss !== undefined) return <b class="bad">no response since {clockWords(loss.sinceMs)}</b>;
+  if (loss !== undefined) return <b class="bad">no response since {formatTimeOfDay(loss.sinceMs)}</b>;
   if (live === undefined) return null;
   const { node, namespaces, mayChange } = live.onlooker;
   const only = namespaces === undefined ? "" : ` for ${namespaces.join(", ")}`;

@@ -5,12 +5,12 @@ import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
-import { followsLoadWords, keepingNumber } from "../../../model/scale.ts";
+import { formatAutoscaled, keepingNumber } from "../../../model/scale.ts";
 import { harmless } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
 import { callServer, problemOf } from "./connection.ts";
 import { Dialog } from "./dialog.tsx";
-import { problemWords } from "./sentences.ts";
+import { formatProblemSentences } from "./sentences.ts";
 
 export type Change =
   | { readonly kind: "scale"; readonly deployment: DeploymentName; readonly replicas: number }
@@ -119,7 +119,7 @@ function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
             </p>
             {scale !== undefined && (
               <p class="muted">
-                {formatRefusalMessage(followsLoadWords(row.label, scale))}.{" "}
+                {formatRefusalMessage(formatAutoscaled(row.label, scale))}.{" "}
                 {desired > 0
                   ? "Only 0 is accepted here."
                   : "It starts with the nearest number in that range."}
@@ -135,7 +135,7 @@ function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
         )}
         {problem !== undefined && (
           <p class="bad" role="alert">
-            {problemWords(problem)}
+            {formatProblemSentences(problem)}
           </p>
         )}
         <p class="buttons">

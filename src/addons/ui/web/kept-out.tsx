@@ -2,7 +2,7 @@
 import { useRef, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import { hasToken, isAtIngress, submitToken } from "./connection.ts";
-import { problemWords } from "./sentences.ts";
+import { formatProblemSentences } from "./sentences.ts";
 import { Command } from "./words.tsx";
 
 export function SignIn({ problem }: { readonly problem: Problem }) {
@@ -17,7 +17,7 @@ export function SignIn({ problem }: { readonly problem: Problem }) {
       ) : (
         <main>
           <h1>{isRefused ? "This page needs a new link." : "The server does not respond."}</h1>
-          <p role="alert">{problemWords(problem)}</p>
+          <p role="alert">{formatProblemSentences(problem)}</p>
           <p class="muted">
             {isAtIngress ? (
               "Reload the page to try again."
@@ -45,7 +45,7 @@ function TokenForm({ first }: { readonly first: Problem | undefined }) {
   return (
     <main>
       <h1>{first === undefined ? "This page needs a token." : "This page needs another token."}</h1>
-      <p role="alert">{problem === undefined ? "" : problemWords(problem)}</p>
+      <p role="alert">{problem === undefined ? "" : formatProblemSentences(problem)}</p>
       <form class="token" onSubmit={submit}>
         <label for="token">Token</label>
         <input id="token" ref={field} type="password" autocomplete="current-password" required autofocus />

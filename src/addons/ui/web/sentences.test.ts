@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
-import { problemWords } from "./sentences.ts";
+import { formatProblemSentences } from "./sentences.ts";
 
 test("a message that begins with a name is not capitalized", () => {
-  const told = (message: string) => problemWords({ code: "forbidden", message, next: "ask root" });
+  const told = (message: string) => formatProblemSentences({ code: "forbidden", message, next: "ask root" });
   expect(told("ann has no access")).toBe("ann has no access. Ask root.");
   expect(told("web: no replica runs")).toBe("web: no replica runs. Ask root.");
   expect(told("the-shop is gone")).toBe("the-shop is gone. Ask root.");

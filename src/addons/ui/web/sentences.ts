@@ -21,7 +21,7 @@ function withFullStop(words: string): string {
  */
 const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 
-export function problemWords({ message, next }: Problem): string {
+export function formatProblemSentences({ message, next }: Problem): string {
   const what = surelyNoName.test(message) ? sentence(message) : withFullStop(harmless(message));
   return next === undefined ? what : `${what} ${sentence(next)}`;
 }

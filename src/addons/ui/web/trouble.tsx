@@ -3,7 +3,7 @@
  * copy.
  */
 import type { ComponentChildren } from "preact";
-import { helpWords } from "../../../format/trouble-words.ts";
+import { formatHelp } from "../../../format/trouble-words.ts";
 import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";
@@ -75,7 +75,10 @@ function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help:
       </button>
     );
   return (
-    <HintText words={aimed(harmless(helpWords(row.key, help)))} commands={commandsOf(row, help).map(aimed)} />
+    <HintText
+      words={aimed(harmless(formatHelp(row.key, help)))}
+      commands={commandsOf(row, help).map(aimed)}
+    />
   );
 }
 

@@ -7,7 +7,7 @@ const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
 /** Formats a time as `23:28:35`, in the local time zone. */
-export function clockWords(atMs: number): string {
+export function formatTimeOfDay(atMs: number): string {
   return clock.format(atMs);
 }
 
@@ -17,7 +17,7 @@ export function Moment({ atMs, nowMs }: { readonly atMs: number; readonly nowMs:
   return (
     <time dateTime={new Date(atMs).toISOString()}>
       {date === day.format(nowMs) ? "" : `${date} `}
-      {clockWords(atMs)}
+      {formatTimeOfDay(atMs)}
     </time>
   );
 }

@@ -5,7 +5,7 @@ import { deploymentName } from "../../../model/spec.ts";
 import { problemsOf, type DeploymentProblem } from "../../../model/trouble.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { symptomWords } from "../../../format/trouble-words.ts";
+import { formatSymptom } from "../../../format/trouble-words.ts";
 
 /** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
 const fatalProblems: ReadonlySet<DeploymentProblem["kind"]> = new Set([
@@ -45,9 +45,9 @@ export async function progressOf(
   if (fatalProblem !== undefined)
     throw new ProblemError({
       code: "unplaceable",
-      message: `${name} could not be started: ${symptomWords(fatalProblem)}`,
+      message: `${name} could not be started: ${formatSymptom(fatalProblem)}`,
     });
-  return { replica, state: problems.map(symptomWords).join("; ") };
+  return { replica, state: problems.map(formatSymptom).join("; ") };
 }
 
 /**

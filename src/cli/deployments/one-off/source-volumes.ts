@@ -6,7 +6,7 @@ import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { keepsData } from "../../../model/template.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { symptomWords } from "../../../format/trouble-words.ts";
+import { formatSymptom } from "../../../format/trouble-words.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
 
 /** Resolves once the source's replica has started a container, or is not about to start one. */
@@ -28,6 +28,6 @@ export async function waitForSourceVolumes(
       slot < view.desired &&
       containers.every(({ phase }) => phase === "waiting" || phase === "starting") &&
       problems.some(({ kind }) => kind === "changing" || kind === "starting");
-    return { done: isStarting ? undefined : true, state: problems.map(symptomWords).join("; ") };
+    return { done: isStarting ? undefined : true, state: problems.map(formatSymptom).join("; ") };
   });
 }

@@ -9,7 +9,7 @@ import type { InstanceReport } from "../../../model/promise.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { changesBeside } from "../../../model/spec-changes.ts";
 import { isSameVersion } from "../../../model/spec-version.ts";
-import { imageWords, keepsData } from "../../../model/template.ts";
+import { formatImages, keepsData } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
 import { note, slotsWithout, type Draft } from "../draft.ts";
 import { mergeJob } from "../jobs/succession.ts";
@@ -20,7 +20,7 @@ import { addPins, settlePins } from "../versions/pins.ts";
 import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
 import { commonVersion, hasMet, type HeldInstance } from "../../../model/ancestry.ts";
 import { dropUpdate } from "../versions/held-update.ts";
-import { followsLoad, scaleWords } from "../../../model/scale.ts";
+import { followsLoad, formatScale } from "../../../model/scale.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -104,7 +104,7 @@ function adoptDeclaration(
   if (draft.status !== "active" || (isSame && settings.length === 0 && !isDeleted)) return;
   const words = isDeleted
     ? "deleted"
-    : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${[imageWords(spec.template), ...settings].join(", ")}`;
+    : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${[formatImages(spec.template), ...settings].join(", ")}`;
   // The same version replaces no replica, and a running replica cannot change its guarantee.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
   if (!isOnlyThere || isOtherGuarantee) {
@@ -153,7 +153,7 @@ function restoreCommands(
     draft.rollout = { ...rollout, former: boundedVersions([...former, other]) };
     commands.push({ kind: "undo", deployment, version });
   }
-  if (hasOtherSettings || scaleWords(spec.scale) !== scaleWords(draft.spec.scale))
+  if (hasOtherSettings || formatScale(spec.scale) !== formatScale(draft.spec.scale))
     return [{ kind: "apply", deployment }];
   if (spec.replicas !== draft.spec.replicas && !(followsLoad(spec) && followsLoad(draft.spec)))
     commands.push({ kind: "scale", deployment, replicas: spec.replicas });

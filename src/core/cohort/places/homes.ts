@@ -6,7 +6,7 @@
 import { helpsField } from "../../../model/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { awayDataAdvice, waitingForDataWords } from "../../../model/obstacle.ts";
+import { awayDataAdvice, formatWaitingForData } from "../../../model/obstacle.ts";
 import type { InstancePhase } from "../../../model/promise.ts";
 import type { Refusal } from "../../../model/placement.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
@@ -114,7 +114,7 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
         replicas: slots.map(({ replica }) => replica),
       } as const;
       const { next, helps } = awayDataAdvice(name, where);
-      const line = `${waitingForDataWords(obstacle)}; ${next}`;
+      const line = `${formatWaitingForData(obstacle)}; ${next}`;
       return {
         key: `data:${node}:${slots.length}`,
         lines: [line],

@@ -9,7 +9,7 @@
  * the spec.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { waitingUpdateWords } from "../../../model/obstacle.ts";
+import { storedWaitingUpdateText } from "../../../model/obstacle.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/placement.ts";
 import { isEverywhere, misfit, preference } from "../../../model/place.ts";
@@ -122,7 +122,7 @@ function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: Prepa
   if (fault !== undefined) {
     const { kind: _kind, ...what } = fault;
     const obstacle = { kind: "no-image", nodeName: nodeName(fleet, node), ...what } as const;
-    const line = waitingUpdateWords([`${obstacle.nodeName}: ${fault.detail}`]);
+    const line = storedWaitingUpdateText([`${obstacle.nodeName}: ${fault.detail}`]);
     return { key: "update:image", lines: [line], obstacles: [obstacle] };
   }
   if (refusedBy.size === 0) return noReasons;
@@ -131,7 +131,7 @@ function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: Prepa
   if (refusal !== undefined && refusal.reason !== "policy")
     return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
   const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);
-  return noPlace(step, { key: `update:${details.length}`, lines: [waitingUpdateWords(details)] });
+  return noPlace(step, { key: `update:${details.length}`, lines: [storedWaitingUpdateText(details)] });
 }
 
 function first(step: StewardStep, outdated: PromiseRecord): NodeId {

@@ -3,8 +3,8 @@ import { advise } from "../../../model/advice-words.ts";
 import { helpsField, type Advice } from "../../../model/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
-  fitNodeWords,
-  refusedDataWords,
+  storedFitNodeText,
+  storedRefusedDataText,
   refusersMax,
   removeDataAdvice,
   type CommonRefusal,
@@ -54,10 +54,10 @@ export function refusedData(
     ...({ kind: "data-refused", nodeName: name, replicas } as const),
     ...{ detail: unfit ?? refusal.detail, isLasting: unfit !== undefined },
   };
-  const { next, helps } = advise`${fitNodeWords(name)}, or ${removeDataAdvice(name)}`;
+  const { next, helps } = advise`${storedFitNodeText(name)}, or ${removeDataAdvice(name)}`;
   return {
     key: `refused:${node}:${unfit ?? refusal.reason}:${replicas.length}`,
-    lines: [`${refusedDataWords(obstacle)}; ${next}`],
+    lines: [`${storedRefusedDataText(obstacle)}; ${next}`],
     ...helpsField(helps),
     obstacles: [obstacle],
   };

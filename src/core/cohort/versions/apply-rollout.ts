@@ -24,7 +24,7 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   if (draft.status !== "active" || templateHash !== draft.templateHash) return;
   if (rollout === undefined || back === undefined || !mayFail(rollout)) return;
   const failure = { version: rollout.version, templateHash, cause };
-  const failed = versionWords({ ...rollout, template: spec.template });
+  const failed = formatVersion({ ...rollout, template: spec.template });
   if (spec.update?.onFailure === "pause") {
     draft.rollout = { ...rollout, isPaused: true, failure };
     note(draft, { kind: "failed", cause: `${failed} has failed and is paused: ${cause}` });
@@ -32,7 +32,7 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   }
   const template = templateToReturnTo(draft, back, `has failed: ${cause}`);
   changeSpec(draft, { ...spec, template }, back.templateHash, { failure });
-  note(draft, { kind: "failed", cause: `${failed} has failed, ${versionWords(back)} comes back: ${cause}` });
+  note(draft, { kind: "failed", cause: `${failed} has failed, ${formatVersion(back)} comes back: ${cause}` });
 }
 
 /** Completes the rollout: the desired version has run for a while in all scheduled replicas. */
@@ -42,7 +42,7 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
   // Republish the directory record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
   draft.rollout = { ...rollout, isUnderWay: false };
-  note(draft, { kind: "updated", cause: `${versionWords({ ...rollout, template: spec.template })} runs` });
+  note(draft, { kind: "updated", cause: `${formatVersion({ ...rollout, template: spec.template })} runs` });
 }
 
 /**
@@ -128,7 +128,7 @@ export function formerVersion(draft: Draft, to: number | undefined): Outcome<For
   });
 }
 
-export function versionWords({
+export function formatVersion({
   version,
   template,
 }: {

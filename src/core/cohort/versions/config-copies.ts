@@ -5,7 +5,7 @@
  */
 import {
   copyOf,
-  copyWords,
+  formatCopy,
   isNews,
   isReloaded,
   isSameContent,
@@ -45,7 +45,7 @@ export function takeCopies(
   const news = newsFor(template, offered);
   if (news.length === 0) return false;
   const spec = { ...draft.spec, template: withCopies(template, news) };
-  const words = news.map(copyWords).join(", ");
+  const words = news.map(formatCopy).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
   // A version with the running content, such as the undo of a failed change, needs no new replicas.
   const isSame = news.every((copy) => isSameContent(copyOf(template.configs, copy.name), copy));

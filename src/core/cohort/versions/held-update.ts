@@ -4,15 +4,15 @@
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { reachedWords, waitingWords, type Prerequisites } from "../../../model/order.ts";
+import { formatReached, formatWaiting, type Prerequisites } from "../../../model/order.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
-import { imageWords } from "../../../model/template.ts";
+import { formatImages } from "../../../model/template.ts";
 import { isSameAwaited, type AwaitedVersions } from "../../../model/version-order.ts";
 import type { StewardChange } from "../commands.ts";
 import { note, type Draft } from "../draft.ts";
 import { firstRollout } from "../spec-change.ts";
 import type { CohortState } from "../state.ts";
-import { versionWords } from "./apply-rollout.ts";
+import { formatVersion } from "./apply-rollout.ts";
 import { addPins } from "./pins.ts";
 import { boundedVersions, type FormerVersion } from "./versions.ts";
 
@@ -47,9 +47,9 @@ export function heldFor(state: Holding): Prerequisites {
 
 export function holdUpdate(draft: Draft, update: Omit<HeldUpdate, "declaredMs" | "reasons">): void {
   draft.heldUpdate = { ...update, declaredMs: draft.atMs, reasons: [] };
-  const reasons = Object.entries(heldFor(draft)).map((one) => waitingWords(...one));
+  const reasons = Object.entries(heldFor(draft)).map((one) => formatWaiting(...one));
   draft.heldUpdate = { ...draft.heldUpdate, reasons };
-  note(draft, { kind: "held", cause: `${updateWords(draft.heldUpdate)} ${reasons.join("; ")}` });
+  note(draft, { kind: "held", cause: `${formatUpdate(draft.heldUpdate)} ${reasons.join("; ")}` });
 }
 
 /**
@@ -61,7 +61,7 @@ export function dropUpdate(draft: Draft, why?: string): boolean {
   if (draft.heldUpdate !== undefined) draft.awaitedVersions = {};
   draft.heldUpdate = undefined;
   if (waiting === undefined) return false;
-  if (why !== undefined) note(draft, { kind: "held", cause: `${updateWords(waiting)} is dropped: ${why}` });
+  if (why !== undefined) note(draft, { kind: "held", cause: `${formatUpdate(waiting)} is dropped: ${why}` });
   return true;
 }
 
@@ -83,8 +83,8 @@ export function applyAwaited(
   draft.awaitedVersions = withoutNames(draft.awaitedVersions, reached);
   const isFree = Object.keys(draft.awaitedVersions).length === 0;
   draft.heldUpdate = isFree ? undefined : { ...update, reasons };
-  const news = [...seen.map((one) => reachedWords(...one)), ...reasons].join("; ");
-  note(draft, { kind: "held", cause: `${updateWords(update)} ${isFree ? "goes on" : "is held"}: ${news}` });
+  const news = [...seen.map((one) => formatReached(...one)), ...reasons].join("; ");
+  note(draft, { kind: "held", cause: `${formatUpdate(update)} ${isFree ? "goes on" : "is held"}: ${news}` });
   return isFree ? update : undefined;
 }
 
@@ -112,9 +112,9 @@ export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: string): v
   }
   draft.heldUpdate = { ...update, reasons: [], failure: { version, cause } };
   draft.awaitedVersions = {};
-  note(draft, { kind: "failed", cause: `${versionWords(failed)} is taken back before it began: ${cause}` });
+  note(draft, { kind: "failed", cause: `${formatVersion(failed)} is taken back before it began: ${cause}` });
 }
 
-function updateWords({ spec }: HeldUpdate): string {
-  return `the update to ${imageWords(spec.template)}`;
+function formatUpdate({ spec }: HeldUpdate): string {
+  return `the update to ${formatImages(spec.template)}`;
 }

@@ -2,7 +2,7 @@
  * The leader's controller for a held update. It evaluates the dependency versions received during its term.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
-import { waitingWords } from "../../../model/order.ts";
+import { formatWaiting } from "../../../model/order.ts";
 import { verdictOn, type HeardVersion, type Verdict } from "../../../model/version-order.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs } from "../order.ts";
@@ -52,7 +52,7 @@ export class HeldUpdateController {
       if (verdict.kind === "failed")
         failure ??= `${name} ${verdict.words}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
       else if (verdict.kind !== "waiting") reached.push(name);
-      else reasons.push([waitingWords(name, milestone), verdict.hindrance ?? []].flat().join(": "));
+      else reasons.push([formatWaiting(name, milestone), verdict.hindrance ?? []].flat().join(": "));
     }
     const isNews = failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
     if (isNews && !step.isInFlight("awaited"))

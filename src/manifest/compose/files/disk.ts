@@ -21,7 +21,7 @@ export function isBelow(path: string, folder: string): boolean {
   }
 }
 
-export const outsideWords = "is outside the directory that is being applied";
+export const outsideMessage = "is outside the directory that is being applied";
 
 /** Returns the file system view. With `within`, everything outside that directory is hidden. */
 export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: string): ComposeHost {
@@ -31,7 +31,7 @@ export function surroundingsOf(env: ComposeHost["env"], folder = ".", within?: s
     folder: resolve(folder),
     architecture: process.arch === "x64" ? "amd64" : process.arch,
     read(path) {
-      if (isHidden(path)) return refused({ isMissing: false, message: outsideWords });
+      if (isHidden(path)) return refused({ isMissing: false, message: outsideMessage });
       try {
         const stat = statSync(path);
         // Reading a device or a pipe might never end.

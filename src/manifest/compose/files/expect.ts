@@ -5,13 +5,13 @@ import { extensionMeantBy } from "./extension-keys.ts";
 import { keysOf, namedValues } from "./merge.ts";
 import { meantBy } from "../services/other-words.ts";
 import type { Report } from "./report.ts";
-import { isExtension, kindWords, writtenText, type MapTree, type TextTree, type Tree } from "./tree.ts";
+import { isExtension, formatKind, writtenText, type MapTree, type TextTree, type Tree } from "./tree.ts";
 
 /** Returns a string value. An empty value gives undefined without an error. */
 export function expectText(tree: Tree | undefined, what: string, report: Report): TextTree | undefined {
   if (tree?.kind === "text") return tree;
   if (tree !== undefined && tree.kind !== "nothing")
-    report.refuse(tree.at, `expected ${what}, found ${kindWords(tree)}`);
+    report.refuse(tree.at, `expected ${what}, found ${formatKind(tree)}`);
   return undefined;
 }
 
@@ -34,7 +34,7 @@ export function expectList(
   if (tree === undefined || tree.kind === "nothing") return [];
   if (tree.kind === "list") return tree.items;
   if (tree.kind === "text" && orText) return [tree];
-  report.refuse(tree.at, `expected a list of ${what}, found ${kindWords(tree)}`);
+  report.refuse(tree.at, `expected a list of ${what}, found ${formatKind(tree)}`);
   return [];
 }
 
@@ -57,7 +57,7 @@ export function expectMap(
 ): MapTree | undefined {
   if (tree === undefined || tree.kind === "nothing") return undefined;
   if (tree.kind === "map") return withKnownKeys(tree, known, report);
-  report.refuse(tree.at, `expected a map, found ${kindWords(tree)}`);
+  report.refuse(tree.at, `expected a map, found ${formatKind(tree)}`);
   return undefined;
 }
 

@@ -8,7 +8,7 @@ import type { Report } from "./report.ts";
 import { shownPath } from "./shown-path.ts";
 import type { ComposeHost } from "./surroundings.ts";
 import {
-  kindWords,
+  formatKind,
   mapOf,
   memberOf,
   textOf,
@@ -61,7 +61,7 @@ export class Loader {
     for (const document of documents) {
       const filled = interpolateTree(document, this.#report);
       if (filled.kind !== "map") {
-        this.#report.refuse(filled.at, `expected a map with services, found ${kindWords(filled)}`);
+        this.#report.refuse(filled.at, `expected a map with services, found ${formatKind(filled)}`);
         continue;
       }
       const own = this.#withIncluded(this.#withBases(filled), chain);
@@ -101,7 +101,7 @@ export class Loader {
     const include = memberOf(file, "include");
     if (include === undefined || include.kind === "nothing") return file;
     if (include.kind !== "list") {
-      this.#report.refuse(include.at, `include must be a list of files, found ${kindWords(include)}`);
+      this.#report.refuse(include.at, `include must be a list of files, found ${formatKind(include)}`);
       return file;
     }
     let whole = withMember(file, "include", undefined);

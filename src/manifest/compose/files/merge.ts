@@ -1,7 +1,7 @@
 /** Compose's merge rules, for override files and `extends`. */
 import type { Report } from "./report.ts";
 import {
-  kindWords,
+  formatKind,
   mapOf,
   type Entry,
   type ListTree,
@@ -84,7 +84,7 @@ export function merged(earlier: Tree, later: Tree, path: readonly string[], repo
   const { line, file } = earlier.at.source.placeAt(earlier.at.offset);
   report.refuse(
     later.at,
-    `${kindWords(later)} cannot be merged with ${kindWords(earlier)} at ${file ?? "-"}:${line}; use !override to replace it`,
+    `${formatKind(later)} cannot be merged with ${formatKind(earlier)} at ${file ?? "-"}:${line}; use !override to replace it`,
   );
   return earlier;
 }

@@ -7,7 +7,7 @@ import { noteIgnoredExtensions, withShortKeys } from "./extension-keys.ts";
 import { Loader } from "./load.ts";
 import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
-import { unsetWords, type Report } from "./report.ts";
+import { formatUnset, type Report } from "./report.ts";
 import { checkKeys } from "./section-keys.ts";
 import type { ComposeHost } from "./surroundings.ts";
 import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } from "./tree.ts";
@@ -134,7 +134,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
   if (name === "" && filled.ok)
     report.refuse(
       { file: documents[0]?.at.source.name ?? "-" },
-      `cannot derive a project name from ${describe(written ?? folder)}: write name: NAME at the top level${unset === undefined ? "" : `; ${unsetWords(unset)}`}`,
+      `cannot derive a project name from ${describe(written ?? folder)}: write name: NAME at the top level${unset === undefined ? "" : `; ${formatUnset(unset)}`}`,
     );
   return name === "" ? "project" : name;
 }

@@ -56,8 +56,8 @@ export class Report {
    */
   unset(at: Origin | FilePlace, variable: string, effect?: string): void {
     const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or use a secret`;
-    if (this.#refusesUnset) this.refuse(at, `${unsetWords(variable)}: ${advice}`);
-    else if (effect !== undefined) this.note(at, `${unsetWords(variable)}: ${effect}`);
+    if (this.#refusesUnset) this.refuse(at, `${formatUnset(variable)}: ${advice}`);
+    else if (effect !== undefined) this.note(at, `${formatUnset(variable)}: ${effect}`);
   }
 
   /**
@@ -113,11 +113,11 @@ function withoutValues(message: string, { value, filled }: TextTree, lengthMin: 
 
 function withUnset(message: string, { filled }: TextTree): string {
   const [unset] = filled?.unset ?? [];
-  return unset === undefined || message.includes(unsetWords(unset))
+  return unset === undefined || message.includes(formatUnset(unset))
     ? message
-    : `${message}; ${unsetWords(unset)}`;
+    : `${message}; ${formatUnset(unset)}`;
 }
 
-export function unsetWords(variable: string): string {
+export function formatUnset(variable: string): string {
   return `the variable ${variable} is not set`;
 }

@@ -108,7 +108,7 @@ export function withMember(map: MapTree, key: string, entry: Entry | undefined):
 }
 
 /** Describes the type of a value for an error message. */
-export function kindWords(tree: Tree): string {
+export function formatKind(tree: Tree): string {
   return { text: "a string", nothing: "nothing", list: "a list", map: "a map" }[tree.kind];
 }
 

@@ -11,8 +11,8 @@ import { memberOf, textOf, type TextTree, type Tree } from "../files/tree.ts";
 const addressKeys = ["ipv4_address", "ipv6_address"];
 const addressPattern =
   /(?:(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d.])|[0-9a-f]*:[0-9a-f:]*:[0-9a-f]*)(?:\/\d{1,3})?/gi;
-const addressWords = "is unreachable, because Muster assigns replica addresses: use the service name";
-const rangeWords = "will contain no replicas: muster net shows the ranges that each node uses";
+const addressMessage = "is unreachable, because Muster assigns replica addresses: use the service name";
+const rangeMessage = "will contain no replicas: muster net shows the ranges that each node uses";
 
 export function checkAddresses({ tree, services }: Pick<Project, "tree" | "services">, report: Report): void {
   const fixed = new BlockList();
@@ -34,7 +34,7 @@ export function checkAddresses({ tree, services }: Pick<Project, "tree" | "servi
     for (const text of textsOf(value)) {
       const asked = placesIn(text.value).find(({ address }) => fixed.check(address, familyOf(address)));
       if (asked !== undefined)
-        report.refuse(text.at, `${asked.written} ${asked.isRange ? rangeWords : addressWords}`);
+        report.refuse(text.at, `${asked.written} ${asked.isRange ? rangeMessage : addressMessage}`);
     }
   report.note(
     first.at,

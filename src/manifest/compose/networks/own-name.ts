@@ -2,7 +2,7 @@
 import { describe } from "../../check.ts";
 import { parseHostname } from "../../container-values.ts";
 import type { Draft } from "../services/draft.ts";
-import { templateWords } from "../services/swarm-templates.ts";
+import { templateMessage } from "../services/swarm-templates.ts";
 import { expectText } from "../files/expect.ts";
 import { isInMachineNetwork } from "./network-mode.ts";
 import type { Report } from "../files/report.ts";
@@ -31,7 +31,7 @@ export function setHostname(name: string, service: MapTree, draft: Draft, report
 /** Appends `domainname` to the host name, to match `hostname -f` in Docker. */
 function withDomain(name: string, service: MapTree, report: Report): TextTree | undefined {
   const written = expectText(memberOf(service, "hostname"), "a string", report);
-  const template = templateWords(written?.value ?? "");
+  const template = templateMessage(written?.value ?? "");
   if (written !== undefined && template !== undefined) report.refuse(written.at, template);
   const hostname = template === undefined ? written : undefined;
   const domain = expectText(memberOf(service, "domainname"), "a string", report);

@@ -9,7 +9,7 @@ import { memberOf, writtenText, type TextTree, type Tree } from "../files/tree.t
 
 const portKeys = ["name", "mode", "host_ip", "target", "published", "protocol", "app_protocol"];
 
-interface PortWords {
+interface PortParts {
   readonly host: string;
   /** Empty means any free port. */
   readonly published: string;
@@ -31,7 +31,7 @@ export function portsOf(tree: Tree | undefined, report: Report): readonly DraftV
   return [...ports.values()];
 }
 
-function shortPort(item: Tree, report: Report): PortWords | undefined {
+function shortPort(item: Tree, report: Report): PortParts | undefined {
   const text = expectText(item, "a port such as 8080:80", report);
   if (text === undefined) return undefined;
   const [numbers = "", protocol = "tcp", ...more] = text.value.trim().split("/");
@@ -48,7 +48,7 @@ function shortPort(item: Tree, report: Report): PortWords | undefined {
   return { host: parts.join(":"), published, target, protocol };
 }
 
-function longPort(item: Tree, report: Report): PortWords | undefined {
+function longPort(item: Tree, report: Report): PortParts | undefined {
   const map = expectMap(item, portKeys, report);
   const word = (key: string): TextTree | undefined => expectText(memberOf(map, key), "a string", report);
   const target = word("target");
@@ -68,7 +68,7 @@ function longPort(item: Tree, report: Report): PortWords | undefined {
 
 /** Expands a port range into one entry per port. */
 function writtenPorts(
-  words: PortWords,
+  words: PortParts,
   item: Tree,
   report: Report,
 ): readonly { readonly [key: string]: Written }[] {

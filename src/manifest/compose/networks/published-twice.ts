@@ -2,7 +2,7 @@
  * Rejects a port that two services publish. A published port is open on every node, so the second service
  * could never be scheduled.
  */
-import { areOne, placeOf, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
+import { areOne, placeOf, formatHostPort, type PortPlace } from "../../../model/network/port-place.ts";
 import { anyPort, type DeploymentSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";
 import type { Project } from "../files/project.ts";
@@ -25,7 +25,7 @@ export function checkPublished(
       if (other !== undefined && ports !== undefined)
         report.refuse(
           ports.at,
-          `port ${placeWords(place)} is published by ${other.service} already: publish another one`,
+          `port ${formatHostPort(place)} is published by ${other.service} already: publish another one`,
         );
     }
     taken.push(...own.map((place) => ({ service, place })));

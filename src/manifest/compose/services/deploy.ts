@@ -17,7 +17,7 @@ const deployKeys = [
 
 /** The kernel's maximum number of processes. */
 const pidsUnlimited = "4194304";
-export const pidsWords = `without pids_limit a container is limited to ${pidsDefault} processes and threads, unlike in Docker: set pids_limit: -1 for no limit`;
+export const pidsLimitNote = `without pids_limit a container is limited to ${pidsDefault} processes and threads, unlike in Docker: set pids_limit: -1 for no limit`;
 /** In Docker a limit reserves nothing, and limits may add up to more than the machine has. */
 const reservesNothing = "0";
 
@@ -186,7 +186,7 @@ function noteNoSwap(service: MapTree, memory: TextTree | undefined, report: Repo
 /** Warns if `nproc` exceeds the default pids limit, which Docker does not have. */
 function notePidsLimit(nproc: Tree | undefined, report: Report): void {
   const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
-  if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsWords);
+  if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsLimitNote);
 }
 
 function sizeOf(text: TextTree, report: Report): string | undefined {

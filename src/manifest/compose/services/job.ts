@@ -2,7 +2,7 @@
 import { triesMax } from "../../../model/jobs/job.ts";
 import { expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
-import { kindWords, memberOf, type MapTree } from "../files/tree.ts";
+import { formatKind, memberOf, type MapTree } from "../files/tree.ts";
 import type { Restart } from "./deploy.ts";
 import type { Draft, DraftValue } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
@@ -15,7 +15,7 @@ export function isJob(service: MapTree): boolean {
 export function setJob(service: MapTree, restart: Restart, draft: Draft, report: Report): void {
   const job = memberOf(service, "x-muster-job");
   if (job?.kind === "text" || job?.kind === "list")
-    report.refuse(job.at, `expected a map such as {schedule: "30 2 * * *"}, found ${kindWords(job)}`);
+    report.refuse(job.at, `expected a map such as {schedule: "30 2 * * *"}, found ${formatKind(job)}`);
   const fields = new Map<string, DraftValue>();
   if (restart.policy === "never") fields.set("tries", { value: "1", from: restart.from });
   else if (restart.limit !== undefined) {

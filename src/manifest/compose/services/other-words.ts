@@ -2,7 +2,7 @@
  * Common wrong names for Compose keys, from Dockerfiles, `docker run` and Swarm. Used only for suggestions in
  * errors.
  */
-const otherWords: Readonly<Record<string, readonly string[]>> = {
+const keySuggestions: Readonly<Record<string, readonly string[]>> = {
   args: ["command"],
   cmd: ["command", "test"],
   command: ["test"],
@@ -23,6 +23,6 @@ const otherWords: Readonly<Record<string, readonly string[]>> = {
 
 /** Returns the key in `known` that `word` probably means. */
 export function meantBy(word: string, known: readonly string[]): string | undefined {
-  const meant = Object.hasOwn(otherWords, word) ? otherWords[word] : undefined;
+  const meant = Object.hasOwn(keySuggestions, word) ? keySuggestions[word] : undefined;
   return meant?.find((key) => known.includes(key));
 }

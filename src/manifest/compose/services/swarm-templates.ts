@@ -19,7 +19,7 @@ const instead: Readonly<Record<string, string>> = {
  * Returns a message if the text has a Swarm template. The message omits the rest of the text, which may be a
  * password.
  */
-export function templateWords(text: string): string | undefined {
+export function templateMessage(text: string): string | undefined {
   const [, field] = template.exec(text) ?? [];
   if (field === undefined) return undefined;
   return `the Swarm template {{${field}}} is not expanded: ${instead[field.split(".")[1] ?? ""] ?? ""}`;
@@ -27,6 +27,6 @@ export function templateWords(text: string): string | undefined {
 
 /** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */
 export function noteTemplate(text: string, at: Origin, report: Report): void {
-  const words = templateWords(text);
+  const words = templateMessage(text);
   if (words !== undefined) report.note(at, words);
 }

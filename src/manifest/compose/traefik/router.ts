@@ -2,7 +2,7 @@
  * Converts one Traefik router to `hosts` items. A router is skipped if it has an unconvertible option that
  * may restrict access.
  */
-import { somePort, faultWords, httpsPort, readSites } from "../../../model/entrance/site.ts";
+import { somePort, formatSiteError, httpsPort, readSites } from "../../../model/entrance/site.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { passwordHint } from "../../schemas/hosts-schema.ts";
 import type { EntryPoint, Traefik } from "./entry-points.ts";
@@ -51,7 +51,7 @@ const vitalOptions = /^(?:rule|entrypoints|middlewares|service|priority|tls\.opt
 const harmlessStray =
   /^traefik\.(?:port$|protocol$|weight$|domain$|backend(?:$|\.)|frontend\.(?:rule$|priority$|passhostheader$))/i;
 
-const silenceWords = {
+const timeoutNotes = {
   http: "Traefik has no response timeout, but the ingress returns 504 after 60 s without data, and closes an idle WebSocket after 1 h: set a timeout in x-hosts to raise both",
   tcp: "Traefik has no idle timeout for TCP, but the ingress closes an idle connection after 1 h: set a timeout in x-hosts to raise it",
 };
@@ -145,12 +145,12 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
         : { redirectTo, users, addresses, headers, rateLimit };
       differences.push(...converted.value.differences);
       if (leads)
-        differences.push(...target.value.differences, { from: part.from, message: silenceWords[layer] });
+        differences.push(...target.value.differences, { from: part.from, message: timeoutNotes[layer] });
       found.push(...ways.map((way) => ({ host: match.host, path: pathOf(match), ...way, ...rest })));
     }
     const [fault] = found.flatMap((item) => readSites([JSON.parse(JSON.stringify(item))], somePort).faults);
     if (fault === undefined) return ok(found);
-    const words = faultWords({ ...fault, at: fault.at.slice(1) });
+    const words = formatSiteError({ ...fault, at: fault.at.slice(1) });
     return refused(
       fault.at[1] === "users" ? at("middlewares", `${words}; ${passwordHint}`) : at("rule", words),
     );

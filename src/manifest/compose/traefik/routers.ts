@@ -3,7 +3,7 @@
  * highest priority, and a skipped router's requests fall through to a broader one. Either could bypass
  * authentication, so the routers involved are skipped too.
  */
-import { somePort, faultWords, readSites, sitesMax } from "../../../model/entrance/site.ts";
+import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/entrance/site.ts";
 import { refused } from "../../../model/outcome.ts";
 import { programsBytesMax } from "../../../model/programs.ts";
 import type { Report } from "../files/report.ts";
@@ -67,7 +67,7 @@ export function hostsOfLabels(
   const rivalsOf = rivalIndex(read);
   const hosts = new Map<string, readonly DraftValue[]>();
   for (const [service, all] of Map.groupBy(read, (router) => router.service)) {
-    const own = withoutExposing(all.map((router) => skipped(router, rivalWords(router, rivalsOf(router)))));
+    const own = withoutExposing(all.map((router) => skipped(router, rivalReason(router, rivalsOf(router)))));
     const items = joined(own);
     const json = JSON.stringify(items.map(({ value }) => value));
     const [fault] = readSites(JSON.parse(json), somePort).faults;
@@ -75,7 +75,7 @@ export function hostsOfLabels(
     const why =
       json.length > programsBytesMax - 64
         ? "its hosts are too large together"
-        : fault && faultWords({ ...fault, at: [] });
+        : fault && formatSiteError({ ...fault, at: [] });
     if (why === undefined) hosts.set(service, items);
     for (const router of own) reportRouter(skipped(router, why), report);
   }
@@ -133,7 +133,7 @@ const itemsOf = ({ items }: Router): readonly Fields[] => (items.ok ? items.valu
  * Returns the reason to skip `router` if Traefik would choose another router for a request that the ingress
  * would send to this one.
  */
-function rivalWords(router: Router, all: readonly Router[]): string | undefined {
+function rivalReason(router: Router, all: readonly Router[]): string | undefined {
   for (const other of all) {
     if (!meet(router, other, (own, theirs) => common(own, theirs) !== undefined)) continue;
     const differs = (item: Fields): boolean =>

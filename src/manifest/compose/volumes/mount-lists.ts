@@ -32,7 +32,7 @@ const mountKeys = [
 /** The part of the host's /sys that a container's own /sys lacks, apart from the network. */
 const controlGroups = "/sys/fs/cgroup";
 
-interface MountWords {
+interface MountParts {
   readonly type: string;
   readonly source: string;
   readonly target: string;
@@ -54,8 +54,8 @@ export function mountsOf(
   context: ServiceContext,
 ): { readonly mounts: readonly DraftValue[]; readonly files: readonly DraftValue[] } {
   const { report } = context;
-  const all = new Map<string, { readonly words: MountWords; readonly from: Tree }>();
-  const add = (words: MountWords | undefined, from: Tree): void => {
+  const all = new Map<string, { readonly words: MountParts; readonly from: Tree }>();
+  const add = (words: MountParts | undefined, from: Tree): void => {
     if (words === undefined) return;
     const target = posix.resolve("/", words.target);
     if (words.source === "/sys" && target === "/sys") {
@@ -101,7 +101,7 @@ export function mountsOf(
 
 /** Returns the files to embed, or undefined if the source must be bind-mounted. */
 function textsOf(
-  { type, source, target, isReadOnly, brought }: MountWords,
+  { type, source, target, isReadOnly, brought }: MountParts,
   from: Tree,
   bytesMax: number,
   { surroundings }: ServiceContext,
@@ -118,7 +118,7 @@ const knownOptions =
 const noCopy = "nocopy is not supported: an empty volume is always initialized from the image";
 
 /** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
-function shortMount(item: Tree, report: Report): MountWords | undefined {
+function shortMount(item: Tree, report: Report): MountParts | undefined {
   const text = expectText(item, "a volume such as data:/var/lib/data", report);
   if (text === undefined) return undefined;
   const [first = "", second, options = "", ...more] = text.value.split(":");
@@ -144,7 +144,7 @@ function shortMount(item: Tree, report: Report): MountWords | undefined {
   return { type: isPath(first) ? "bind" : "volume", source: first, target: second, isReadOnly, propagation };
 }
 
-function longMount(item: Tree, report: Report): MountWords | undefined {
+function longMount(item: Tree, report: Report): MountParts | undefined {
   const map = expectMap(item, mountKeys, report);
   const type = expectText(memberOf(map, "type"), "a type", report);
   const target = expectText(memberOf(map, "target"), "a path", report);
@@ -205,9 +205,9 @@ function propagationOf(word: string | undefined): string | undefined {
 const tmpfsModeNote = "mode and owner are ignored: a tmpfs is writable by all users in the container";
 
 /** Parses `TARGET[:size=64m,mode=1777]`. */
-function memoryMount(text: TextTree, report: Report): MountWords {
+function memoryMount(text: TextTree, report: Report): MountParts {
   const [target = "", options = ""] = text.value.split(":");
-  const words: MountWords = { type: "tmpfs", source: "", target, isReadOnly: false };
+  const words: MountParts = { type: "tmpfs", source: "", target, isReadOnly: false };
   let size: string | undefined;
   for (const option of options.split(",")) {
     const [name = "", value = ""] = option.split("=");
@@ -229,7 +229,7 @@ function sizeOf(text: TextTree | undefined, report: Report): string | undefined 
 }
 
 function writtenMount(
-  words: MountWords,
+  words: MountParts,
   from: Tree,
   context: ServiceContext,
 ): { readonly [key: string]: Written } | undefined {
@@ -274,7 +274,7 @@ function writtenMount(
 
 function boundPath(
   source: string,
-  { mustExist, brought }: Pick<MountWords, "mustExist" | "brought">,
+  { mustExist, brought }: Pick<MountParts, "mustExist" | "brought">,
   from: Tree,
   { surroundings, report, missing }: ServiceContext,
 ): string {
@@ -317,7 +317,7 @@ function boundPath(
 }
 
 function checkFromOutside(
-  { source, brought }: Pick<MountWords, "source" | "brought">,
+  { source, brought }: Pick<MountParts, "source" | "brought">,
   from: Tree,
   report: Report,
 ): void {

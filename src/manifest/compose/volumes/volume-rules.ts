@@ -6,7 +6,7 @@ import { boundFolderOf } from "./bound-volumes.ts";
 import { expectFlag, expectMap, expectText } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";
 import type { Project } from "../files/project.ts";
-import { templateWords } from "../services/swarm-templates.ts";
+import { templateMessage } from "../services/swarm-templates.ts";
 import type { Report } from "../files/report.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
@@ -56,7 +56,7 @@ function noteIgnoredNames(
     const same = byName.get(dockers(key)) ?? [];
     report.note(
       name.at,
-      templateWords(dockers(key)) ??
+      templateMessage(dockers(key)) ??
         (same.length > 1
           ? `${same.join(" and ")} are one volume in Docker but separate volumes in Muster: use one of them in all mounts`
           : `name is ignored: the volume is ${volumeNameOf(key)} in the namespace ${namespace}; to share it between projects, use the same key and the same -n`),
@@ -74,7 +74,7 @@ const candidatesMax = 50;
 function checkUndeclared(volume: string, unused: readonly string[], from: Tree, report: Report): void {
   const shown = describe(volume);
   const meant = nearest(volume, unused);
-  const template = templateWords(volume);
+  const template = templateMessage(volume);
   if (template !== undefined) report.refuse(from.at, template);
   else if (!/^[\w.-]+$/.test(volume))
     report.refuse(

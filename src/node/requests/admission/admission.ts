@@ -6,7 +6,7 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../../model/network/port-claims.ts";
-import { areOne, placeWords } from "../../../model/network/port-place.ts";
+import { areOne, formatHostPort } from "../../../model/network/port-place.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { demandOf } from "../../../model/quota/quota.ts";
@@ -148,7 +148,7 @@ export class Admission {
     if (widened !== undefined && claimedPlaces(had).some((one) => areOne(one, widened)))
       return {
         code: "forbidden",
-        message: `${deploymentName(key)} would publish host port ${placeWords(widened)} on more addresses, which only an operator may do`,
+        message: `${deploymentName(key)} would publish host port ${formatHostPort(widened)} on more addresses, which only an operator may do`,
       };
     const started = held?.spec.replicas === 0 && replicas > 0 ? ports.filter((port) => !isAdded(port)) : [];
     // A renamed service is declared without replicas while its predecessor still has the port.

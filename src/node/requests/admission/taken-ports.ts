@@ -1,7 +1,7 @@
 /** Checks that a change claims no published port that another deployment or a host process already uses. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { areOne, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
+import { areOne, formatHostPort, type PortPlace } from "../../../model/network/port-place.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
 import { isBehind, portHoldersSince } from "../../../model/protocol.ts";
 import { deploymentName, type PortSpec } from "../../../model/spec.ts";
@@ -81,7 +81,7 @@ export class TakenPorts {
         finding.kind === "unknown" ||
         (finding.kind === "declared" &&
           claimedPlaces(portsOf(finding.spec.template)).some((one) => areOne(one, place)));
-      return isHeld ? [{ port: placeWords(place), holder: deploymentName({ namespace, name }) }] : [];
+      return isHeld ? [{ port: formatHostPort(place), holder: deploymentName({ namespace, name }) }] : [];
     };
     return (await Promise.all(rivals.map(confirm))).flat();
   }
@@ -113,6 +113,6 @@ export class TakenPorts {
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
     const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));
     const taken = await takenPorts(fabric, { ...summary, lines }, here);
-    return taken.map((one) => ({ port: placeWords(one), holder: one.holder }));
+    return taken.map((one) => ({ port: formatHostPort(one), holder: one.holder }));
   }
 }

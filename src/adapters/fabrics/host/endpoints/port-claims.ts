@@ -2,7 +2,7 @@
  * Conflict checks for this node's published ports and addresses. The holder may be another endpoint, a host
  * process or another fleet's agent.
  */
-import { areOne, placeOf, placeWords, type PortPlace } from "../../../../model/network/port-place.ts";
+import { areOne, placeOf, formatHostPort, type PortPlace } from "../../../../model/network/port-place.ts";
 import { anyPort, type PortSpec } from "../../../../model/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
@@ -57,7 +57,7 @@ export class PortClaims {
       const { published, protocol } = port;
       if (published === undefined || published === anyPort) continue;
       const place = placeOf(port);
-      const key = placeWords(place);
+      const key = formatHostPort(place);
       const holder = seen.has(key) ? `${spec.owner} itself` : this.holder(place, competitors);
       seen.add(key);
       if (holder !== undefined)

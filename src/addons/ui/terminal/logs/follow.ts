@@ -1,7 +1,7 @@
 /** Streams a deployment's log while the log page is open. */
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import { sleep } from "../../../../client/sleep.ts";
-import { failureWords } from "../failure-words.ts";
+import { formatFailure } from "../failure-words.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
 
@@ -58,7 +58,7 @@ export async function followLog(
       flush();
       if (isEnded) return;
     } catch (error) {
-      if (!signal.aborted) flush(failureWords(error));
+      if (!signal.aborted) flush(formatFailure(error));
     } finally {
       clearTimeout(timer);
     }

@@ -5,7 +5,7 @@
 import { counted } from "../../../../format/counting.ts";
 import { dim, hardWrap, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
-import { clockWords } from "../clock-words.ts";
+import { formatTimeOfDay } from "../clock-words.ts";
 import { patternOf, type LogEntry } from "./log.ts";
 
 export interface PagerState {
@@ -118,7 +118,7 @@ export class Pager {
   #rowsOf(index: number): readonly Line[] {
     const entry = this.#entries[index];
     if (entry === undefined) return [];
-    const time = this.#size.columns < 60 ? "" : `${clockWords(entry.atMs)} `;
+    const time = this.#size.columns < 60 ? "" : `${formatTimeOfDay(entry.atMs)} `;
     const lead = `${time}${`${entry.replica}`.padStart(this.#numberWidth)}${entry.id === this.#state.found ? ">" : " "} `;
     const parts = this.#pattern === undefined ? [entry.text] : entry.text.split(this.#pattern);
     const line = parts.map((text, at) => span(text, at % 2 === 1 ? "chosen" : undefined));

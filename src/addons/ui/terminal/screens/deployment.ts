@@ -1,13 +1,13 @@
 /** Renders one deployment: its problems and hints, leader, replicas and timeline. */
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted, joined } from "../../../../format/counting.ts";
-import { cpuWords } from "../../../../format/cpu.ts";
+import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/story/episode.ts";
 import type { Help } from "../../../../model/trouble.ts";
 import type { DeploymentRow, ProblemRow } from "../../picture/deployment-row.ts";
 import type { JobRow } from "../../picture/job-row.ts";
-import { momentWords } from "../clock-words.ts";
+import { formatTimeOrDate } from "../clock-words.ts";
 import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { selectedReplica, enterable, type State } from "../state.ts";
@@ -68,13 +68,13 @@ function titleOf({ label, images, ports, names }: DeploymentRow): Line {
 function aboutLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {
   const problems = row.troubles.flatMap((problem) => {
     if (problem.needs === "time") return paragraph([], [span(problem.what)], columns);
-    const next = nextWords(problem, state);
+    const next = formatHint(problem, state);
     return [
       ...paragraph([bad("! ")], [bad(problem.what)], columns),
       ...(next === "" ? [] : paragraph([span("→ ")], [span(next)], columns)),
     ];
   });
-  const facts = [row.dataWords, row.leadWords].filter((words) => words !== undefined);
+  const facts = [row.dataText, row.cohortText].filter((words) => words !== undefined);
   return [
     ...problems,
     ...(row.job === undefined ? [] : jobLines(row.job, columns)),
@@ -104,7 +104,7 @@ const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
 /**
  * Returns the hint for a problem. It names keys instead of a command if keys cover every suggested action.
  */
-function nextWords({ helps, next }: ProblemRow, { fleet, page }: State): string {
+function formatHint({ helps, next }: ProblemRow, { fleet, page }: State): string {
   const keys = helps.flatMap(({ kind }) => helpKeys[kind] ?? []);
   if (keys.length === 0 || keys.length < helps.length) return fleet.aimed(next);
   const useful = keys.filter((words) => page !== "deployment" || words !== helpKeys["read-events"]);
@@ -133,8 +133,8 @@ function replicaLines(state: State, row: DeploymentRow, availableRows: number): 
         [span(one.nodeName)],
         [span(one.phase, one.mark === "fails" ? "bad" : undefined)],
         [span(one.age.padStart(4))],
-        [dim(cpuWords(one.cpuMillis))],
-        [dim(bytesWords(one.memoryBytes))],
+        [dim(formatCpuPercent(one.cpuMillis))],
+        [dim(formatByteSize(one.memoryBytes))],
         [span(one.restarts === 0 ? "" : counted(one.restarts, "restart"))],
         [dim(one.message)],
       ]),
@@ -155,7 +155,7 @@ function timelineLines({ fleet }: State, row: DeploymentRow, { columns, rows }: 
     const isWrongNow = at === 0 && incident.isBad && row.needsAttention;
     lines.push(
       ...layOut(
-        [span(`${momentWords(incident.atMs, fleet.viewModel.nowMs)}  `)],
+        [span(`${formatTimeOrDate(incident.atMs, fleet.viewModel.nowMs)}  `)],
         headlineOf(incident, isWrongNow),
       ),
     );

@@ -2,8 +2,8 @@
  * Renders the table of deployments and the matrix next to it, which shows the replicas, voters and leader on
  * each node.
  */
-import { bytesWords } from "../../../../format/bytes.ts";
-import { cpuWords } from "../../../../format/cpu.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
+import { formatCpuPercent } from "../../../../format/cpu.ts";
 import type { Cell, DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
 import type { NodeRow } from "../../picture/sight.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
@@ -66,8 +66,8 @@ function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Lay
     { title: "RUNS", width: most(({ runs }) => runs.length, 4), of: (row: DeploymentRow) => row.runs },
     ...(hasFigures
       ? [
-          { title: "CPU", width: 6, of: (row: DeploymentRow) => cpuWords(row.cpuMillis) },
-          { title: "MEMORY", width: 8, of: (row: DeploymentRow) => bytesWords(row.memoryBytes) },
+          { title: "CPU", width: 6, of: (row: DeploymentRow) => formatCpuPercent(row.cpuMillis) },
+          { title: "MEMORY", width: 8, of: (row: DeploymentRow) => formatByteSize(row.memoryBytes) },
         ]
       : []),
   ];

@@ -52,19 +52,19 @@ function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, col
       [dim("retrying")],
       columns,
     );
-  const { headline, awayWords, runWords, attentionCount } = viewModel;
+  const { headline, unresponsiveText, runningText, attentionCount } = viewModel;
   const who = [
     ...(namespace === undefined ? [] : [`-n ${namespace}`]),
     ...(self.role === "operator" ? [] : [self.role]),
     `via ${viewModel.connectedNode ?? self.node}`,
   ];
   const right = [dim(who.join(", "))];
-  const isAwayShown = awayWords === "" || headline.includes(awayWords);
+  const isAwayShown = unresponsiveText === "" || headline.includes(unresponsiveText);
   const left = [
-    attentionCount > 0 || awayWords !== "" ? bad(headline) : bold(headline),
-    ...(isAwayShown ? [] : [bad(` ${awayWords}.`)]),
+    attentionCount > 0 || unresponsiveText !== "" ? bad(headline) : bold(headline),
+    ...(isAwayShown ? [] : [bad(` ${unresponsiveText}.`)]),
   ];
-  const more = [...left, dim(`  ${runWords}`)];
+  const more = [...left, dim(`  ${runningText}`)];
   const fits = (line: Line): boolean => widthOf(line) + widthOf(right) + 2 <= columns;
   if (viewModel.rows.length > 0 && viewModel.isSynced && fits(more)) return justify(more, right, columns);
   return fits(left) || columns >= 60 ? justify(left, right, columns) : left;

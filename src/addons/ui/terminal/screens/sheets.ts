@@ -1,7 +1,7 @@
 /** Renders the read-only pages: nodes, promises, ingress and key help. */
 import { namesTable } from "../../../../client/entrance/cells.ts";
 import { addingHelp } from "../../../../client/entrance/troubles.ts";
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import type { Share } from "../../picture/sight.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
 import { listedRows, type State } from "../state.ts";
@@ -53,7 +53,11 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
       ...[one.replicas, one.votes, one.leads].map((count) => [span(`${count}`)]),
       ...(isWide
         ? [
-            [span(`${bytesWords(one.promised.memoryBytes)} of ${bytesWords(one.capacity.memoryBytes)}`)],
+            [
+              span(
+                `${formatByteSize(one.promised.memoryBytes)} of ${formatByteSize(one.capacity.memoryBytes)}`,
+              ),
+            ],
             [span(one.version)],
           ]
         : []),

@@ -1,8 +1,8 @@
 /** Charts of a deployment's CPU and memory usage over the last hour. */
 import { useEffect, useState } from "preact/hooks";
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import { joined } from "../../../../format/counting.ts";
-import { cpuWords } from "../../../../format/cpu.ts";
+import { formatCpuPercent } from "../../../../format/cpu.ts";
 import {
   pastSeries,
   pastStepMs,
@@ -14,8 +14,8 @@ import type { Problem } from "../../../../model/problem.ts";
 import { harmless } from "../../../../model/unseen.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { callServer, problemOf } from "../connection.ts";
-import { problemWords } from "../sentences.ts";
-import { clockWords } from "../words.tsx";
+import { formatProblemSentences } from "../sentences.ts";
+import { formatTimeOfDay } from "../words.tsx";
 import { curveOf, xOf } from "./curve.ts";
 
 /**
@@ -65,7 +65,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
           isPartial={isPartial}
           untilMs={untilMs}
           now={row.cpuMillis}
-          words={cpuWords}
+          words={formatCpuPercent}
           topMin={20}
         />
         <Chart
@@ -74,12 +74,12 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
           isPartial={isPartial}
           untilMs={untilMs}
           now={row.memoryBytes}
-          words={bytesWords}
+          words={formatByteSize}
           topMin={2 ** 20}
         />
       </div>
       {problem !== undefined ? (
-        <small>{problemWords(problem)}</small>
+        <small>{formatProblemSentences(problem)}</small>
       ) : (
         without !== "" && <small>A dashed line may be too low, because it lacks data from {without}.</small>
       )}
@@ -115,7 +115,7 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
   const valueText =
     chosen === undefined
       ? words(now)
-      : `${words(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${clockWords(untilMs - (last - chosen) * pastStepMs)}`;
+      : `${words(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${formatTimeOfDay(untilMs - (last - chosen) * pastStepMs)}`;
   const point = (at: number): void => choose(last < 0 ? undefined : Math.max(0, Math.min(last, at)));
   return (
     <div class="chart">

@@ -1,8 +1,8 @@
 /** Shows a deployment's leader, voters and replicas. */
 import { useState } from "preact/hooks";
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
-import { cpuWords } from "../../../../format/cpu.ts";
+import { formatCpuPercent } from "../../../../format/cpu.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { NodeRow } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
@@ -32,8 +32,8 @@ export function Cohort({
           </span>
         ))}
       </p>
-      <p>{row.leadWords}.</p>
-      {row.dataWords !== undefined && <p>{sentence(row.dataWords)}</p>}
+      <p>{row.cohortText}.</p>
+      {row.dataText !== undefined && <p>{sentence(row.dataText)}</p>}
     </section>
   );
 }
@@ -80,8 +80,8 @@ export function Replicas({ row }: { readonly row: DeploymentRow }) {
                       .join(", ")}
                   </small>
                 </td>
-                <td class="figure">{cpuWords(one.cpuMillis)}</td>
-                <td class="figure">{bytesWords(one.memoryBytes)}</td>
+                <td class="figure">{formatCpuPercent(one.cpuMillis)}</td>
+                <td class="figure">{formatByteSize(one.memoryBytes)}</td>
               </tr>
             ))}
           </tbody>

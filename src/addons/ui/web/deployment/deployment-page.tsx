@@ -32,7 +32,7 @@ export function DeploymentPage({ live, row, route }: Props) {
   return (
     <>
       <h1 tabIndex={-1}>
-        {row.label} <span class={row.needsAttention ? "bad" : "muted"}>{runWords(row)}</span>
+        {row.label} <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
       </h1>
       <p class="muted">
         {images.join(", ")}
@@ -106,7 +106,7 @@ export function DeploymentPage({ live, row, route }: Props) {
   );
 }
 
-function runWords({ is, job, isUnsure, status }: DeploymentRow): string {
+function formatRunState({ is, job, isUnsure, status }: DeploymentRow): string {
   if (is === undefined) return "does not respond";
   if (job !== undefined) return job.state;
   const { running, desired } = is;

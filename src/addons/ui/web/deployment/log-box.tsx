@@ -3,7 +3,7 @@
  */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { clockWords } from "../words.tsx";
+import { formatTimeOfDay } from "../words.tsx";
 import type { BufferedLine } from "./kept-log.ts";
 
 /** Number of lines to render initially, and to add each time the user scrolls to the top. */
@@ -97,7 +97,7 @@ function Line({ line, pattern }: { readonly line: BufferedLine; readonly pattern
     return (
       <p>
         <span title={stream}>
-          {clockWords(atMs)} {`${replica}`.padStart(2)}
+          {formatTimeOfDay(atMs)} {`${replica}`.padStart(2)}
           {"  "}
         </span>
         {from > 0 && "…"}

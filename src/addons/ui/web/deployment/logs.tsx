@@ -8,7 +8,7 @@ import type { StreamEnd } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { followLogs } from "../connection.ts";
 import { hrefOf, type Choice } from "../route.ts";
-import { problemWords } from "../sentences.ts";
+import { formatProblemSentences } from "../sentences.ts";
 import { ReplicaPicker, requestOf } from "./choosing.tsx";
 import { emptyLog, logText, withLines, type BufferedLine, type LogBuffer } from "./kept-log.ts";
 import { LogBox } from "./log-box.tsx";
@@ -54,7 +54,7 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
       </div>
       <LogBox key={`${href} ${find}`} lines={found} pattern={pattern}>
         {ending !== undefined && "problem" in ending
-          ? problemWords(ending.problem)
+          ? formatProblemSentences(ending.problem)
           : found.length > 0
             ? undefined
             : log.lines.length > 0

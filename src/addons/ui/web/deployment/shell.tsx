@@ -4,7 +4,7 @@ import type { StreamEnd } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { problemOf } from "../connection.ts";
 import type { Choice } from "../route.ts";
-import { problemWords } from "../sentences.ts";
+import { formatProblemSentences } from "../sentences.ts";
 import { ReplicaPicker, requestOf } from "./choosing.tsx";
 
 export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; readonly choice: Choice }) {
@@ -50,7 +50,7 @@ export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; rea
               <kbd>Shift+Tab</kbd> leaves the shell
             </>
           ) : "problem" in ending ? (
-            <span class="bad">{problemWords(ending.problem)}</span>
+            <span class="bad">{formatProblemSentences(ending.problem)}</span>
           ) : (
             `The shell exited${ending.exitCode ? ` with code ${ending.exitCode}` : ""}.`
           )}

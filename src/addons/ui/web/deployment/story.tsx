@@ -7,7 +7,7 @@ import { incidentsOf } from "../../../../format/story/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { DashboardState } from "../../picture/picture.ts";
 import { callServer, problemOf } from "../connection.ts";
-import { problemWords } from "../sentences.ts";
+import { formatProblemSentences } from "../sentences.ts";
 import { Moment } from "../words.tsx";
 
 interface Props {
@@ -62,7 +62,7 @@ export function Timeline({ row, state, nowMs }: Props) {
       )}
       {isAll && problem !== undefined && (
         <p class="bad" role="alert">
-          {problemWords(problem)}
+          {formatProblemSentences(problem)}
         </p>
       )}
     </section>

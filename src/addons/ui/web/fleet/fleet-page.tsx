@@ -17,17 +17,17 @@ interface Props {
 }
 
 export function FleetPage({ viewModel, find, onFind }: Props) {
-  const { headline, runWords, awayWords, rows, machines } = viewModel;
+  const { headline, runningText, unresponsiveText, rows, machines } = viewModel;
   const layout = layoutOf(machines, useIsNarrow());
   const aimed = useWithTarget();
   return (
     <>
       <h1 tabIndex={-1}>{headline}</h1>
       <p class="muted">
-        {runWords}
-        {awayWords !== "" && (
+        {runningText}
+        {unresponsiveText !== "" && (
           <>
-            ; <span class="bad">{awayWords}</span>
+            ; <span class="bad">{unresponsiveText}</span>
           </>
         )}
         .

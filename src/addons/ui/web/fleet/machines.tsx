@@ -1,5 +1,5 @@
 /** Meters for each node's used and promised resources. */
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import type { NodeRow, Share } from "../../picture/sight.ts";
 
 /** The node list, shown below the matrix if its headers are too narrow for meters. */
@@ -34,7 +34,7 @@ export function Meters({ machine }: { readonly machine: NodeRow }) {
     <>
       {status !== "alive" && <small class="state">{status}</small>}
       <Meter name="CPU" share={machine.cpuShare} whole={`${capacity.cpuMillis / 1000} cores`} />
-      <Meter name="Memory" share={machine.memoryShare} whole={bytesWords(capacity.memoryBytes)} />
+      <Meter name="Memory" share={machine.memoryShare} whole={formatByteSize(capacity.memoryBytes)} />
     </>
   );
 }

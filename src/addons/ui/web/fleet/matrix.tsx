@@ -3,9 +3,9 @@
  * the leader.
  */
 import { useMemo, useState } from "preact/hooks";
-import { bytesWords } from "../../../../format/bytes.ts";
+import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
-import { cpuWords } from "../../../../format/cpu.ts";
+import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { byName, type DeploymentRow, type ReplicaRow } from "../../picture/deployment-row.ts";
 import { hrefOf } from "../route.ts";
 import { More } from "../words.tsx";
@@ -149,8 +149,8 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
         </div>
       </th>
       {cells}
-      <td class="figure">{cpuWords(row.cpuMillis)}</td>
-      <td class="figure">{bytesWords(row.memoryBytes)}</td>
+      <td class="figure">{formatCpuPercent(row.cpuMillis)}</td>
+      <td class="figure">{formatByteSize(row.memoryBytes)}</td>
     </tr>
   );
 }

@@ -1,6 +1,6 @@
 /** The ingress table on the start page, and the host links on a deployment's page. */
 import { useState } from "preact/hooks";
-import { leadsToWords, namesTable } from "../../../../client/entrance/cells.ts";
+import { formatTarget, namesTable } from "../../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../../client/entrance/overview.ts";
 import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
@@ -62,7 +62,7 @@ export function IngressTable({
                     <HostLink row={row} />
                   </th>
                   <td class="whole">
-                    <a href={hrefOf(row.deployment)}>{leadsToWords(row)}</a>
+                    <a href={hrefOf(row.deployment)}>{formatTarget(row)}</a>
                   </td>
                   {words.slice(2).map((cell, at) => (
                     <td key={titles[at + 2]} class="whole">
