@@ -11,7 +11,7 @@ import type { StoredState } from "../src/core/consensus/entry-log.ts";
 import { storedAfter } from "../src/core/consensus/testing/stored-state.ts";
 import { createRng } from "../src/core/rng.ts";
 
-const founders = ["ann", "bob", "cyd"];
+const initialMembers = ["ann", "bob", "cyd"];
 
 class Member {
   readonly words: string[] = [];
@@ -21,7 +21,7 @@ class Member {
 
   constructor(id: string, seed: number, world: World) {
     this.#world = world;
-    this.#stored = bootstrapState(founders, new Uint8Array(0));
+    this.#stored = bootstrapState(initialMembers, new Uint8Array(0));
     this.machine = new ConsensusMachine(
       { ...defaultConsensusOptions, id },
       this.#stored,
@@ -31,14 +31,14 @@ class Member {
   }
 
   step(input: ConsensusInput): void {
-    for (const effect of this.machine.step(input, this.#world.now)) this.#carryOut(effect);
+    for (const effect of this.machine.step(input, this.#world.now)) this.#execute(effect);
   }
 
   /**
    * Executes one effect. Effects run in order, and any effect after a `persist` must wait until the write is
    * durable. Here, writes complete immediately.
    */
-  #carryOut(effect: ConsensusEffect): void {
+  #execute(effect: ConsensusEffect): void {
     switch (effect.kind) {
       case "send":
         for (const message of effect.messages) {
@@ -71,7 +71,7 @@ class World {
   readonly #inbox: { to: string; input: ConsensusInput }[] = [];
 
   constructor() {
-    founders.forEach((id, seed) => this.#members.set(id, new Member(id, seed, this)));
+    initialMembers.forEach((id, seed) => this.#members.set(id, new Member(id, seed, this)));
   }
 
   get members(): Member[] {

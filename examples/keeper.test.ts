@@ -15,8 +15,8 @@ test("a replica runs again after a crash, survives an agent restart, and stops w
   }
   // On a busy machine the log may also show the `starting` phase, and reports that were resent before their
   // ack arrived.
-  const told = lines.filter((line, index) => line !== lines[index - 1] && !line.includes("is starting"));
-  expect(told).toEqual([
+  const reported = lines.filter((line, index) => line !== lines[index - 1] && !line.includes("is starting"));
+  expect(reported).toEqual([
     "g/1 is running, restarts 0",
     "the program crashes",
     "g/1 is running, restarts 1",

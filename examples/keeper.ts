@@ -73,14 +73,14 @@ export class ExampleAgent {
   feed(input: SupervisorInput): void {
     if (this.#isStopped) return;
     this.#effects.push(...this.#supervisor.step(input, clock.now()));
-    void this.#carryOut();
+    void this.#executeEffects();
     this.#cancelTimer();
     const deadline = this.#supervisor.deadline();
     if (deadline !== undefined) this.#cancelTimer = clock.at(deadline, () => this.feed({ kind: "timeout" }));
   }
 
   /** Executes the effects in order. An effect after a `persist` waits until the write is durable. */
-  async #carryOut(): Promise<void> {
+  async #executeEffects(): Promise<void> {
     if (this.#isBusy) return;
     this.#isBusy = true;
     for (let effect = this.#effects.shift(); effect !== undefined; effect = this.#effects.shift()) {
@@ -172,10 +172,10 @@ export function exampleHost(directory: string): ExampleHost {
 }
 
 /** Runs the scenario that the file header describes, and passes one line per event to the callback. */
-export async function runScenario(host: ExampleHost, tell: (line: string) => void): Promise<void> {
+export async function runScenario(host: ExampleHost, print: (line: string) => void): Promise<void> {
   let wake: (report: InstanceReport) => void = () => {};
   const listen = (report: InstanceReport): void => {
-    tell(`${report.promise} is ${report.phase}, restarts ${report.restarts}`);
+    print(`${report.promise} is ${report.phase}, restarts ${report.restarts}`);
     wake(report);
   };
   const until = (holds: (report: InstanceReport) => boolean): Promise<void> =>
@@ -186,10 +186,10 @@ export async function runScenario(host: ExampleHost, tell: (line: string) => voi
   await first.start();
   first.feed({ kind: "admit", terms: [exampleTerms], cohort: exampleCohort, wallMs: clock.wallMs() });
   await until(({ phase }) => phase === "running");
-  tell("the program crashes");
+  print("the program crashes");
   host.machine.end(host.machine.all()[0]?.spec.id ?? "", 1);
   await until(({ phase, restarts }) => phase === "running" && restarts === 1);
-  tell("the agent ends, and another starts");
+  print("the agent ends, and another starts");
   await first.stop();
   const second = new ExampleAgent(host, listen);
   await second.start();

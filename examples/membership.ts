@@ -78,14 +78,14 @@ export async function startNode(
 
   function feed(input: MembershipInput): void {
     if (isStopped) return;
-    for (const effect of machine.step(input, performance.now())) void carryOut(effect);
+    for (const effect of machine.step(input, performance.now())) void execute(effect);
     clearTimeout(timer);
     const deadline = machine.deadline();
     if (deadline === undefined) return;
     timer = setTimeout(() => feed({ kind: "timeout" }), Math.max(0, deadline - performance.now()));
   }
 
-  async function carryOut(effect: MembershipEffect): Promise<void> {
+  async function execute(effect: MembershipEffect): Promise<void> {
     switch (effect.kind) {
       case "send": {
         const [host = "", toPort = ""] = effect.to.split(":");
