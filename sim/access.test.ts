@@ -83,7 +83,7 @@ test("an offline node is reported, allows nothing until it has synced, and then 
   expect((await remove(world.node(1), "ann")).unreachable).toEqual(["n3"]);
   for (const attempt of ["its own disk", "an older one"]) {
     const seen = new Set<string>();
-    world.looked = () => void (away.agent && seen.add(wordsAt(away)));
+    world.afterEvent = () => void (away.agent && seen.add(wordsAt(away)));
     await world.startAgent(away);
     await world.run(2_000);
     expect([...seen], attempt).toEqual(["", "bob viewer of all namespaces"]);

@@ -9,7 +9,7 @@ import type { ContainerRuntime } from "../src/ports/container-runtime.ts";
 import type { Overlay, OverlayService } from "../src/ports/overlay.ts";
 import type { Store } from "../src/ports/store.ts";
 import { activity, changes, difference } from "./checkers/convergence.ts";
-import { Beginnings, type WatchedFleet } from "./checkers/beginnings.ts";
+import { CohortCreations, type WatchedFleet } from "./checkers/beginnings.ts";
 import { imageDifference } from "./checkers/images.ts";
 import { NetworkChecker, networkDifference } from "./checkers/network.ts";
 import { QuietChecker } from "./checkers/quiet.ts";
@@ -80,7 +80,7 @@ test("a healthy fleet has no violations", async () => {
     const quiet = new QuietChecker(world);
     await world.run(10_000);
     safety.check();
-    ledger.judge(["web"]);
+    ledger.checkFinal(["web"]);
     expect(changes(before, activity(world))).toBe("");
     expect([...safety.violations, ...ledger.violations, ...quiet.violations(), ...world.failures]).toEqual(
       [],
@@ -138,8 +138,8 @@ test("X1 detects disks that lose acknowledged log entries", async () => {
     await scaled(rig, "r2", 5);
     for (const node of world.nodes) world.powerOff(node);
     for (const node of world.nodes) await world.startAgent(node);
-    await world.until(() => ledger.living("web") !== undefined, 10_000);
-    ledger.judge(["web"]);
+    await world.until(() => ledger.activeCohort("web") !== undefined, 10_000);
+    ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X1");
   });
 });
@@ -151,7 +151,7 @@ test("X1 detects an acknowledged write that is in no log, or at another index", 
     ledger.acknowledged("r2", { index: 9, epoch: 1 });
     await scaled(rig, "r3", 4);
     ledger.acknowledged("r3", { index: 999, epoch: 1 });
-    ledger.judge(["web"]);
+    ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("r2 (scale 9)");
     expect(ledger.violations.join()).toContain("r3 (scale 4)");
   });
@@ -164,7 +164,7 @@ test("X2 detects writes that are logged in a different order than their users ob
     await world.run(100);
     ledger.sent("r1", "web", "declare 3 v0");
     ledger.acknowledged("r1", { index: 1, epoch: 1 });
-    ledger.judge(["web"]);
+    ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X2");
   });
 });
@@ -195,14 +195,14 @@ test("X4: a new cohort could have known of an existing one only if the fleet was
       live: ["a", "b"].map((id) => ({ id, life, disk: { isFull: false }, agent: agentOf(id) })),
       net: { link: { loss: 0 }, isConnected: () => isConnected },
     };
-    const beginnings = new Beginnings(fleet);
+    const beginnings = new CohortCreations(fleet);
     for (const group of ["d.1.00000001", "d.1.00000002"]) {
       now += 1_000;
       led.push({ charter: charterOf(group), isCurrentSteward: true });
       beginnings.observe();
     }
-    expect(beginnings.couldHear("d.1.00000002", "d.1.00000001")).toBe(couldHear);
-    expect(beginnings.couldHear("d.1.00000001", "d.1.00000002")).toBe(false);
+    expect(beginnings.couldHaveKnown("d.1.00000002", "d.1.00000001")).toBe(couldHear);
+    expect(beginnings.couldHaveKnown("d.1.00000001", "d.1.00000002")).toBe(false);
   }
 });
 
@@ -210,9 +210,9 @@ test("X5 detects a leader whose read misses an acknowledged write", async () => 
   await withFleet({}, async (rig) => {
     const { world, ledger } = rig;
     await scaled(rig, "r2", 4);
-    const group = ledger.living("web")?.group ?? "";
+    const group = ledger.activeCohort("web")?.group ?? "";
     ledger.read({ group, epoch: 1, index: 1, askedAt: world.clock.now() });
-    ledger.judge(["web"]);
+    ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("X5: r2");
   });
 });
@@ -231,7 +231,7 @@ test("X1 detects a deployment that disappears without a delete request", async (
   await withFleet({}, async ({ world, ledger }) => {
     await world.run(1_000);
     for (const node of world.nodes) world.powerOff(node);
-    ledger.judge(["web"]);
+    ledger.checkFinal(["web"]);
     expect(ledger.violations.join()).toContain("without a delete request");
   });
 });

@@ -35,7 +35,7 @@ test.each([
     await world.run(3_000);
     const original = world.node(1 + (seed % 3));
     if (isMoved) world.powerOff(original);
-    const copy = world.addCopyOf(original);
+    const copy = world.addCloneOf(original);
     await world.startAgent(copy);
     await world.run(10_000);
     if (isMoved) {
@@ -70,7 +70,7 @@ test("a clone never starts an exclusive replica", async () => {
   for (let seed = 1; seed <= rounds(7, 14); seed++) {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     let most = 0;
-    world.looked = () => (most = Math.max(most, world.running().length));
+    world.afterEvent = () => (most = Math.max(most, world.running().length));
     try {
       await world.boot();
       const founder = defined(world.node(1).agent, "the bootstrap node's agent");
@@ -80,7 +80,7 @@ test("a clone never starts an exclusive replica", async () => {
       expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
       await world.run((seed % 7) * 1_300);
       const original = defined(world.running()[0], "a replica").node;
-      const copy = world.addCopyOf(original);
+      const copy = world.addCloneOf(original);
       await world.startAgent(copy);
       await world.run(20_000);
       expect(copy.originalAt).toBe(original.address);

@@ -8,7 +8,7 @@ import { leaseMs, leaseWaitMs } from "../src/model/lease.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { seeds } from "../test/rounds.ts";
 import { ExclusiveChecker } from "./checkers/exclusive.ts";
-import { isolate, troubled } from "./workloads/exclusive.ts";
+import { isolate, exclusiveStorm } from "./workloads/exclusive.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type Running, type SimulatedNode } from "./world/world.ts";
 
@@ -165,7 +165,7 @@ test("W9 detects two instances when the lease guard is killed with its agent", a
 
 test("no slot has two instances under any fault, and all replicas run in the end", async () => {
   for (const seed of seeds(4, 20))
-    expect({ seed, problems: (await troubled(seed)).problems }).toEqual({ seed, problems: [] });
+    expect({ seed, problems: (await exclusiveStorm(seed)).problems }).toEqual({ seed, problems: [] });
 });
 
 test("if the fleet's first node leaves early, the remaining nodes act as witnesses for each other", async () => {

@@ -11,7 +11,7 @@ import type { DeploymentSpec } from "../src/model/spec.ts";
 import { problemsOf } from "../src/model/trouble.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { isLong, seeds } from "../test/rounds.ts";
-import { judgeDueTimes, type BegunTry, type Fate } from "./checkers/due-times.ts";
+import { checkDueTimes, type StartedTry, type DueTimeOutcome } from "./checkers/due-times.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -19,7 +19,7 @@ const minuteMs = 60_000;
 
 class Jobs {
   readonly world: World;
-  readonly begun: (BegunTry & { readonly job: string })[] = [];
+  readonly begun: (StartedTry & { readonly job: string })[] = [];
   #requests = 0;
 
   constructor(seed: number, nodes: number) {
@@ -183,7 +183,7 @@ const kinds = Object.fromEntries(
   ),
 );
 
-const fates: Fate[] = [];
+const fates: DueTimeOutcome[] = [];
 afterAll(() => {
   const counts = [...Map.groupBy(fates, (fate) => fate)].map(([fate, all]) => `${all.length} ${fate}`);
   if (isLong) console.log(`${fates.length} due times: ${counts.join(", ")}`);
@@ -251,7 +251,7 @@ test.each(seeds(2, 10))(
           .map((minute) => changeMs + minute * minuteMs);
         const runs = await jobs.runs(job);
         const begun = jobs.begun.filter((one) => one.job === job);
-        const judged = judgeDueTimes({ isExclusive, dueTimes, runs, begun });
+        const judged = checkDueTimes({ isExclusive, dueTimes, runs, begun });
         const faults = [...judged.faults];
         if (minutes === undefined && ms < minuteMs && judged.fates.at(-1) !== "once")
           faults.push("it does not go on after the storm");

@@ -9,7 +9,7 @@ import { methods } from "../src/wire/calls.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { seeds } from "../test/rounds.ts";
-import { Rows } from "./checkers/rows.ts";
+import { VolumeDataChecker } from "./checkers/rows.ts";
 import { copiesOfSharedVolumes } from "./checkers/shared-volumes.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 import type { Transport } from "../src/ports/transport.ts";
@@ -28,7 +28,7 @@ const sharers = [specOf("db", [own, shared]), specOf("web", [shared], { replicas
 
 class Fleet implements AsyncDisposable {
   readonly world: World;
-  readonly rows: Rows;
+  readonly rows: VolumeDataChecker;
   /** Called with each line of the trace. */
   onLine: (line: string) => void = () => undefined;
   /** Calls of this method are dropped. */
@@ -55,7 +55,7 @@ class Fleet implements AsyncDisposable {
       trace,
       doubles: { transport },
     });
-    this.rows = new Rows(this.world, specs);
+    this.rows = new VolumeDataChecker(this.world, specs);
     this.#specs = specs;
   }
 
@@ -155,7 +155,7 @@ class Fleet implements AsyncDisposable {
   /**
    * Checks that all replicas run on one complete copy of the data, and that only old copies remain elsewhere.
    */
-  async expectWhole(label = ""): Promise<void> {
+  async expectIntact(label = ""): Promise<void> {
     await this.untilRunning();
     await this.world.run(6_000);
     await this.untilRunning();
@@ -199,7 +199,7 @@ test("data moves to another node and back, the history records it, and a new dep
   await fleet.ask((agent, requestId) => agent.deployments.delete(db, { requestId }));
   await fleet.world.run(3_000);
   await fleet.declare(db);
-  await fleet.expectWhole();
+  await fleet.expectIntact();
   expect(fleet.on("db")).toEqual([last]);
 });
 
@@ -228,7 +228,7 @@ test("moving a shared volume moves all deployments that mount it, even stopped o
   fleet.world.killAgent(from);
   await fleet.world.startAgent(from);
   await fleet.scale("db", 1);
-  await fleet.expectWhole();
+  await fleet.expectIntact();
   expect([...fleet.on("db"), ...fleet.on("web"), ...fleet.on("once")]).toEqual([to, to, to]);
   const once = await fleet.ask((agent) => agent.deployments.inspect({ namespace, name: "once" }));
   expect(once).toMatchObject({ value: { homes: [{ node: to.id }], replicas: [{ phase: "completed" }] } });
@@ -266,7 +266,7 @@ test("replicas with per-replica volumes move one at a time, even to a node that 
   expect(await fleet.move({ replica: 0, to: `${second}` })).toMatchObject({ volumes: ["db/data.0"] });
   expect(await fleet.move({ replica: 1, to: `${first}` })).toMatchObject({ volumes: ["db/data.1"] });
   expect(fleet.on("db").map(({ name }) => name)).toEqual([`${second}`, `${first}`]);
-  await fleet.expectWhole();
+  await fleet.expectIntact();
 });
 
 test("an unsuitable target, a slow copy, a cancellation or a deletion aborts a move before any replica stops", async () => {
@@ -294,7 +294,7 @@ test("an unsuitable target, a slow copy, a cancellation or a deletion aborts a m
   expect(await fleet.ask((agent) => agent.moves.cancel(move, {}))).toMatchObject({
     value: { stage: "given-up" },
   });
-  await fleet.expectWhole();
+  await fleet.expectIntact();
   expect(promises()).toEqual(before);
   const last = await fleet.begun({});
   await fleet.ask((agent, requestId) => agent.deployments.delete(db, { requestId }));
@@ -313,7 +313,7 @@ test("a cohort that misses a move finds the data through the source's refusal, a
   await fleet.begun({ to: to.name });
   await fleet.untilStep("stop");
   fleet.lostMethod = "cohort.change";
-  await fleet.expectWhole();
+  await fleet.expectIntact();
   expect(fleet.on("db")).toEqual([to]);
   fleet.lostMethod = "";
   await fleet.declare({ ...db, place: { on: [`node=${from.name}`] } });
@@ -354,7 +354,7 @@ test("a replica whose own volume was left behind waits for it, and does not star
     value: { homes: [{ node: from.id }], unplaced: [expect.stringContaining(advice)] },
   });
   expect(await fleet.move({ to: to.name })).toMatchObject({ stage: "moved", volumes: ["db/data"] });
-  await fleet.expectWhole();
+  await fleet.expectIntact();
   expect(fleet.on("db")).toEqual([to]);
 });
 
@@ -393,7 +393,7 @@ test("no row is lost when any nodes lose power or their agents are killed, at an
       await world.startAgent(node);
     }
     const label = `seed ${seed}: ${struck.map(({ name }) => name).join()} at ${step}`;
-    await fleet.expectWhole(label);
+    await fleet.expectIntact(label);
     expect([label, (await fleet.move({})).stage]).toEqual([label, "moved"]);
     await fleet.untilRunning();
     expect([...fleet.rows.faults]).toEqual([]);
@@ -414,6 +414,6 @@ test("no row is lost when the fleet is partitioned during a move and cohorts rec
     await world.run(world.rng.next() < 0.3 ? 3_000 : 30_000);
     world.net.healAll();
     await world.run(15_000);
-    await fleet.expectWhole(`seed ${seed}: ${side.map(({ name }) => name).join()} at ${step}`);
+    await fleet.expectIntact(`seed ${seed}: ${side.map(({ name }) => name).join()} at ${step}`);
   }
 });

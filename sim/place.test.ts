@@ -26,7 +26,7 @@ function specOf(name: string, replicas: number, place: Place) {
 }
 
 /** Returns the name of each replica's node. */
-function whereabouts(world: World, name: string): readonly string[] {
+function nodesOf(world: World, name: string): readonly string[] {
   return world
     .running()
     .filter(({ deployment }) => deployment === `${namespace}/${name}`)
@@ -53,7 +53,7 @@ test.each(seeds(3, 8))(
         return world.running().length === 4;
       };
       expect(await world.until(isWhole, 60_000)).toBe(true);
-      const [web, db] = [new Set(whereabouts(world, "web")), whereabouts(world, "db")];
+      const [web, db] = [new Set(nodesOf(world, "web")), nodesOf(world, "db")];
       expect(db.filter((node) => web.has(node))).toEqual([]);
       expect(checker.violations).toEqual([]);
     }),
@@ -72,7 +72,7 @@ test.each(seeds(2, 4))(
       const spec = specOf("web", 4, { on: ["disk=ssd"] });
       await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
       expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
-      expect(whereabouts(world, "web")).toEqual([first, first, second, second].map(String));
+      expect(nodesOf(world, "web")).toEqual([first, first, second, second].map(String));
       // Wait until the leader's log has the running replicas.
       await world.run(1_000);
       await mark(defined(third, "a name"), "ssd");
@@ -80,11 +80,11 @@ test.each(seeds(2, 4))(
       let fewest = 4;
       const hasMoved = (): boolean => {
         fewest = Math.min(fewest, world.running().length);
-        return !whereabouts(world, "web").includes(String(second)) && world.running().length === 4;
+        return !nodesOf(world, "web").includes(String(second)) && world.running().length === 4;
       };
       expect(await world.until(hasMoved, 30_000)).toBe(true);
       expect(fewest).toBe(4);
-      expect(new Set(whereabouts(world, "web"))).toEqual(new Set([first, third].map(String)));
+      expect(new Set(nodesOf(world, "web"))).toEqual(new Set([first, third].map(String)));
     }),
 );
 
@@ -100,9 +100,9 @@ test.each(seeds(2, 6))(
       const isOn = async (...nodes: readonly string[]): Promise<void> => {
         const isSo = (): boolean => {
           checker.check();
-          return Bun.deepEquals(whereabouts(world, "log"), nodes);
+          return Bun.deepEquals(nodesOf(world, "log"), nodes);
         };
-        if (!(await world.until(isSo, 60_000))) expect(whereabouts(world, "log")).toEqual(nodes);
+        if (!(await world.until(isSo, 60_000))) expect(nodesOf(world, "log")).toEqual(nodes);
       };
       await isOn("n1", "n3", "n4");
       await world.settle(agent.fleet.marks.change("n2", { labels: {}, taints: { gpu: false } }), 5_000);
@@ -153,7 +153,7 @@ test.each(seeds(1, 3))("seed %d: replicas are spread over zones first, then over
     await world.settle(deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     const isOn = async (inB: number, all: number): Promise<void> => {
       const isSo = (): boolean => {
-        const nodes = whereabouts(world, "web");
+        const nodes = nodesOf(world, "web");
         return nodes.length === all && nodes.filter((name) => name === "n4").length === inB;
       };
       expect(await world.until(isSo, 20_000)).toBe(true);

@@ -61,7 +61,7 @@ class Fleet {
     );
   }
 
-  async comesTo(counts: Readonly<Record<string, number>>, limitMs = 60_000): Promise<void> {
+  async expectRunning(counts: Readonly<Record<string, number>>, limitMs = 60_000): Promise<void> {
     const isSo = (): boolean => {
       this.checker.check();
       return Bun.deepEquals(this.counts(), counts);
@@ -70,7 +70,7 @@ class Fleet {
   }
 
   /** Checks that the same promises keep running for `forMs`, and that no node was ever overcommitted. */
-  async staysSo(forMs: number): Promise<void> {
+  async expectStable(forMs: number): Promise<void> {
     const promises = (): readonly string[] =>
       this.world
         .running()
@@ -102,32 +102,32 @@ test.each(seeds(2, 6))(
     inFleet(seed, 3, async (fleet) => {
       await fleet.declare(bigOf("batch", 2, "low"));
       await fleet.declare(bigOf("web", 4));
-      await fleet.comesTo({ batch: 2, web: 4 });
+      await fleet.expectRunning({ batch: 2, web: 4 });
       await fleet.declare(bigOf("shop", 1, "high"));
-      await fleet.comesTo({ batch: 1, web: 4, shop: 1 });
-      await fleet.staysSo(40_000);
+      await fleet.expectRunning({ batch: 1, web: 4, shop: 1 });
+      await fleet.expectStable(40_000);
       const { unplaced } = await fleet.inspect("batch");
       expect(unplaced.join()).toContain("made room for default/shop");
       await fleet.declare(bigOf("bank", 3, "critical"));
-      await fleet.comesTo({ web: 2, shop: 1, bank: 3 });
-      await fleet.staysSo(40_000);
+      await fleet.expectRunning({ web: 2, shop: 1, bank: 3 });
+      await fleet.expectStable(40_000);
       // Preempted replicas return when capacity is free again.
       await fleet.declare(bigOf("bank", 0, "critical"));
-      await fleet.comesTo({ batch: 1, web: 4, shop: 1 });
-      await fleet.staysSo(40_000);
+      await fleet.expectRunning({ batch: 1, web: 4, shop: 1 });
+      await fleet.expectStable(40_000);
     }),
 );
 
 test.each(seeds(1, 3))("seed %d: a preempted replica moves to a node with free capacity", async (seed) =>
   inFleet(seed, 2, async (fleet) => {
     await fleet.declare(bigOf("batch", 4, "low"));
-    await fleet.comesTo({ batch: 4 });
+    await fleet.expectRunning({ batch: 4 });
     await fleet.world.startAgent(fleet.world.addNode());
     await fleet.world.run(1_000);
     const tied = { ...bigOf("shop", 1), place: { on: ["node=n2"] } } as const;
     await fleet.declare(tied);
-    await fleet.comesTo({ batch: 4, shop: 1 });
-    await fleet.staysSo(10_000);
+    await fleet.expectRunning({ batch: 4, shop: 1 });
+    await fleet.expectStable(10_000);
   }),
 );
 
@@ -137,7 +137,7 @@ test.each(seeds(1, 3))(
     inFleet(seed, 3, async (fleet) => {
       await fleet.declare(bigOf("web", 4, "high"));
       await fleet.declare(bigOf("batch", 2, "low"));
-      await fleet.comesTo({ web: 4, batch: 2 });
+      await fleet.expectRunning({ web: 4, batch: 2 });
       const batch = (): readonly string[] =>
         fleet.world
           .running()
@@ -157,7 +157,7 @@ test.each(seeds(1, 3))(
       expect(await fleet.world.until(isNew, 200_000)).toBe(true);
       expect(batch()).toEqual(before);
       await fleet.declare(bigOf("shop", 1, "low"));
-      await fleet.staysSo(20_000);
+      await fleet.expectStable(20_000);
     }),
 );
 

@@ -79,7 +79,7 @@ class Fleet {
   }
 
   /** Returns the nodes, voters first. */
-  async byVote(): Promise<readonly SimulatedNode[]> {
+  async votersFirst(): Promise<readonly SimulatedNode[]> {
     const { deployments } = defined(this.world.live[0]?.agent, "an agent");
     const cohort = await this.world.settle(deployments.cohort(key), 10_000);
     assert(cohort?.ok === true, "a cohort");
@@ -184,7 +184,7 @@ test("when all voters fail together, the directory nodes recover the declaration
     await fleet.write("declare");
     await fleet.whole(3, 10_000);
     await world.run(15_000);
-    const voters = (await fleet.byVote()).slice(0, 3);
+    const voters = (await fleet.votersFirst()).slice(0, 3);
     for (const node of voters) world.powerOff(node);
     expect(await fleet.whole(3, 30_000)).toBeLessThan(recoverAfterMs + 7_000);
     for (const node of voters) await world.startAgent(node);
@@ -438,7 +438,7 @@ test("recovery is abandoned when a voter returns while the survivors are being q
     await fleet.write("declare");
     await fleet.whole(3, 10_000);
     await world.run(15_000);
-    const [heir, back, lost, slow] = await fleet.byVote();
+    const [heir, back, lost, slow] = await fleet.votersFirst();
     assert(heir !== undefined && back !== undefined && lost !== undefined && slow !== undefined, "machines");
     for (const node of [back, lost]) world.powerOff(node);
     const dead = () => heir.agent?.fleet.nodes().filter(({ status }) => status === "dead");
@@ -486,7 +486,7 @@ function leaderOf(world: World) {
 
 /** Switches off one of the two followers, and returns the other. */
 async function killVoter(fleet: Fleet, leader: SimulatedNode): Promise<SimulatedNode> {
-  const [first, second] = (await fleet.byVote()).filter((node) => node !== leader);
+  const [first, second] = (await fleet.votersFirst()).filter((node) => node !== leader);
   fleet.world.powerOff(defined(first, "a follower"));
   return defined(second, "another follower");
 }

@@ -5,7 +5,7 @@ import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { readersMax } from "../src/node/watch/watching.ts";
 import { seeds } from "../test/rounds.ts";
-import { Follower, ledStates } from "./checkers/watch.ts";
+import { WatchClient, leaderStates } from "./checkers/watch.ts";
 import { storm } from "./workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -53,7 +53,7 @@ test.each(seeds(1, 48))(
 test("a client whose node dies resumes with only the changes, and gets each event once", async () => {
   await fleet(3);
   for (const name of ["web", "old", "idle"]) await declare({ name, replicas: 0 });
-  const reader = new Follower(world).moveTo(world.node(3));
+  const reader = new WatchClient(world).moveTo(world.node(3));
   await eventually(() => reader.unsure !== undefined);
   expect([[...reader.states.keys()].length, reader.unsure]).toEqual([3, []]);
   expect(JSON.stringify(reader.lines)).not.toContain("hunter2");
@@ -70,7 +70,7 @@ test("a client whose node dies resumes with only the changes, and gets each even
     { deployment: "shop/web", is: { running: 1, images: ["web"] } },
     { deployment: "shop/old", gone: true },
   ]);
-  expect(reader.events.get("shop/web")).toEqual([...(ledStates(world).get("shop/web")?.history ?? [])]);
+  expect(reader.events.get("shop/web")).toEqual([...(leaderStates(world).get("shop/web")?.history ?? [])]);
   expect(reader.events.get("shop/old")?.map(({ kind }) => kind)).toContain("deleted");
   expect([...reader.missed]).toEqual([]);
 });
@@ -78,11 +78,11 @@ test("a client whose node dies resumes with only the changes, and gets each even
 test("a deployment without a leader is listed as unsure, also for a new client, until it has a leader again", async () => {
   await fleet(3);
   await declare({ replicas: 3, guarantee: "exclusive" });
-  const reader = new Follower(world).moveTo(world.node(3));
+  const reader = new WatchClient(world).moveTo(world.node(3));
   await eventually(() => reader.states.get("shop/web")?.is.running === 3);
   for (const index of [1, 2]) world.powerOff(world.node(index));
   await eventually(() => reader.unsure?.includes("shop/web") === true, 10_000);
-  const late = new Follower(world).moveTo(world.node(3));
+  const late = new WatchClient(world).moveTo(world.node(3));
   await eventually(() => late.unsure !== undefined, 1_200);
   expect(late.unsure).toEqual(["shop/web"]);
   expect(late.states.get("shop/web")?.is.running).toBe(1);
@@ -95,7 +95,7 @@ test("a deployment without a leader is listed as unsure, also for a new client, 
 test("a client that starts with tail 0 misses no event while it switches nodes", async () => {
   await fleet(3);
   await declare({ replicas: 0 });
-  const reader = new Follower(world, { kinds: ["event"], tail: 0 }).moveTo(world.node(2));
+  const reader = new WatchClient(world, { kinds: ["event"], tail: 0 }).moveTo(world.node(2));
   await eventually(() => reader.unsure !== undefined);
   reader.leave();
   await done(agentOf(world.node(1)).deployments.scale(web, 1, options()));
@@ -123,7 +123,7 @@ test("a client limited to one namespace gets only its lines and the nodes, and w
   const unwatched = await callsInAWhile();
   const kinds = ["deployment", "node", "namespace", "event", "usage"] as const;
   const have = { deployment: { "bank/web": "", "bank/none": "" }, namespace: { bank: "" } };
-  const reader = new Follower(world, { kinds, within: ["shop"], have }).moveTo(world.node(2));
+  const reader = new WatchClient(world, { kinds, within: ["shop"], have }).moveTo(world.node(2));
   await world.run(4_500);
   const text = JSON.stringify(reader.lines);
   expect(text).not.toContain("bank");

@@ -15,7 +15,7 @@ const calmMs = 1_000;
  * One cohort may replace another between two observations, so a cohort counts as led for this long after it
  * was last seen with a leader.
  */
-const lookMs = 500;
+const observationGapMs = 500;
 
 interface Member {
   readonly charter: Charter;
@@ -48,10 +48,10 @@ interface Led {
   readonly at: number;
 }
 
-export class Beginnings {
+export class CohortCreations {
   readonly #fleet: WatchedFleet;
   readonly #led = new Map<GroupId, Led>();
-  readonly #heardOf = new Map<GroupId, readonly GroupId[]>();
+  readonly #knownAtCreation = new Map<GroupId, readonly GroupId[]>();
   #calmSince = 0;
   /** IDs of the nodes that were up at the last observation. */
   #up = "";
@@ -68,11 +68,12 @@ export class Beginnings {
     ))
       if (isCurrentSteward) this.#led.set(charter.group, { deployment: charter.deployment, at: now });
     for (const [group, { deployment }] of this.#led) {
-      if (this.#heardOf.has(group)) continue;
+      if (this.#knownAtCreation.has(group)) continue;
       const others = [...this.#led].filter(
-        ([id, other]) => id !== group && other.deployment === deployment && now - other.at <= lookMs,
+        ([id, other]) =>
+          id !== group && other.deployment === deployment && now - other.at <= observationGapMs,
       );
-      this.#heardOf.set(group, now - this.#calmSince < calmMs ? [] : others.map(([id]) => id));
+      this.#knownAtCreation.set(group, now - this.#calmSince < calmMs ? [] : others.map(([id]) => id));
     }
   }
 
@@ -80,8 +81,8 @@ export class Beginnings {
    * Returns whether `other` had a leader when `group` was created, while all live nodes were connected and
    * saw each other as alive.
    */
-  couldHear(group: GroupId, other: GroupId): boolean {
-    return this.#heardOf.get(group)?.includes(other) ?? false;
+  couldHaveKnown(group: GroupId, other: GroupId): boolean {
+    return this.#knownAtCreation.get(group)?.includes(other) ?? false;
   }
 
   #isCalm(): boolean {

@@ -21,9 +21,9 @@ export function difference(world: World, ledger: WriteLedger, names: readonly st
   }
   const wanted = new Map<string, { readonly name: string; readonly record: PromiseRecord }>();
   for (const name of names) {
-    const state = ledger.living(name);
+    const state = ledger.activeCohort(name);
     if (state === undefined) {
-      const member = headless(world, name);
+      const member = memberWithoutLeader(world, name);
       if (member !== undefined) return `${name} has no leader, but ${member} considers its cohort active`;
       continue;
     }
@@ -36,7 +36,7 @@ export function difference(world: World, ledger: WriteLedger, names: readonly st
   return containersDifference(world, wanted);
 }
 
-function headless(world: World, name: string): string | undefined {
+function memberWithoutLeader(world: World, name: string): string | undefined {
   const hasActive = (node: World["nodes"][number]): boolean =>
     node.agent?.cohorts().some(({ state }) => state?.spec.name === name && state.status === "active") ??
     false;
@@ -50,7 +50,7 @@ function headless(world: World, name: string): string | undefined {
 function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: CohortState): string | undefined {
   if (promises.size > 0) return `${spec.name} has promises but still waits for ${Object.keys(awaits).join()}`;
   for (const [other, milestone] of Object.entries(awaits)) {
-    const state = ledger.living(other.slice(other.indexOf("/") + 1));
+    const state = ledger.activeCohort(other.slice(other.indexOf("/") + 1));
     const endpoints = state === undefined ? undefined : endpointsOf(state);
     const standing = endpoints?.replicas.length === 0 ? (endpoints.progress ?? "idle") : "ready";
     if (endpoints !== undefined && isReached(milestone, standing))
@@ -82,14 +82,14 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
       return `${at} is ${promise.phase}`;
     const marks = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary().site.marks;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";
-    if (isLeft && isMarkedAgainst(marks, state.spec.place) && placeFor(world, state) !== undefined)
+    if (isLeft && isExcludedByLabels(marks, state.spec.place) && findNodeFor(world, state) !== undefined)
       return `${at} is on a node that its placement rules exclude`;
     if (isOutdated && !isKept && !isStopped) return `${at} is outdated`;
     served.add(promise.replica);
   }
   const missing = replicas - served.size;
   if (missing === 0) return undefined;
-  const place = placeFor(world, state);
+  const place = findNodeFor(world, state);
   return place === undefined
     ? undefined
     : `${name} runs ${served.size} of ${replicas} replicas, although ${place} has capacity`;
@@ -123,7 +123,7 @@ function membersDifference(world: World, { group, spec }: CohortState): string |
 }
 
 /** Returns whether a node's labels or taints exclude the placement. Storms use only the `disk` label. */
-function isMarkedAgainst(marks: NodeMarks | undefined, place: Place | undefined): boolean {
+function isExcludedByLabels(marks: NodeMarks | undefined, place: Place | undefined): boolean {
   return (
     marks?.taints.some((taint) => place?.tolerate?.includes(taint) !== true) === true ||
     (marks?.labels["disk"] === "hdd" && place?.on?.includes("disk!=hdd") === true)
@@ -131,14 +131,14 @@ function isMarkedAgainst(marks: NodeMarks | undefined, place: Place | undefined)
 }
 
 /** Returns whether a node is excluded by its labels and taints, or by the replicas that it already runs. */
-function isAgainst(
+function isExcluded(
   { site, lines }: PromiseTableSummary,
   { spec: { namespace, name, place }, deployment }: CohortState,
 ): boolean {
   const apart = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
   const own = lines.filter((line) => line.deployment === deployment).length;
   return (
-    isMarkedAgainst(site.marks, place) ||
+    isExcludedByLabels(site.marks, place) ||
     own >= (place?.everywhere === true ? 1 : (place?.perNode ?? Infinity)) ||
     lines.some((line) => apart.includes(line.holder)) ||
     lines.some((line) => line.place?.on?.includes(`runs!=${namespace}/${name}`) === true)
@@ -146,7 +146,7 @@ function isAgainst(
 }
 
 /** Returns a node's free capacity, plus that of lower-priority replicas that could be preempted. */
-function roomOf(promiseTable: PromiseTableSummary, place: Place | undefined): Resources {
+function availableCapacity(promiseTable: PromiseTableSummary, place: Place | undefined): Resources {
   const room = { ...freeOf(promiseTable) };
   for (const line of promiseTable.lines) {
     if (line.isBound === true || rankOf(line.place) >= rankOf(place)) continue;
@@ -157,12 +157,12 @@ function roomOf(promiseTable: PromiseTableSummary, place: Place | undefined): Re
 }
 
 /** Returns a node that could run one more replica. */
-function placeFor(world: World, state: CohortState): string | undefined {
+function findNodeFor(world: World, state: CohortState): string | undefined {
   const { resources, ports } = needsOf(state.spec.template);
   for (const node of world.live) {
     const promiseTable = node.agent?.promiseTableSummary();
-    if (promiseTable === undefined || isAgainst(promiseTable, state)) continue;
-    const room = roomOf(promiseTable, state.spec.place);
+    if (promiseTable === undefined || isExcluded(promiseTable, state)) continue;
+    const room = availableCapacity(promiseTable, state.spec.place);
     const isTaken = ports.some(
       ({ published, protocol }) =>
         published !== undefined &&

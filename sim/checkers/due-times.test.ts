@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Run } from "../../src/model/jobs/job.ts";
-import { judgeDueTimes, type JobRecord } from "./due-times.ts";
+import { checkDueTimes, type JobRecord } from "./due-times.ts";
 
 const run: Run = {
   ...{ number: 1, cause: "schedule", dueMs: 0, result: "ok" },
@@ -26,7 +26,7 @@ test.each<[string, Partial<JobRecord>]>([
   ["listed as ok, but never started", { begun: [] }],
   ["a run at a time that was not due", { dueTimes: [] }],
 ])("record %#: %s", (words, record) => {
-  const { faults } = judgeDueTimes({
+  const { faults } = checkDueTimes({
     isExclusive: false,
     dueTimes: [0],
     runs: [run],

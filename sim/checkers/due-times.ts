@@ -7,7 +7,7 @@ import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
 import type { Run } from "../../src/model/jobs/job.ts";
 
 /** A try of a run, as observed on a node. */
-export interface BegunTry {
+export interface StartedTry {
   readonly dueMs: number;
   readonly try: number;
 }
@@ -18,19 +18,19 @@ export interface JobRecord {
   readonly dueTimes: readonly number[];
   /** The runs as `muster runs` gets them. The list must reach back to the first due time. */
   readonly runs: readonly Run[];
-  readonly begun: readonly BegunTry[];
+  readonly begun: readonly StartedTry[];
 }
 
 /** The outcome of a due time. `twice` means that it started on both sides of a partition. */
-export type Fate = "once" | "twice" | "unbegun" | "skipped" | "missed";
+export type DueTimeOutcome = "once" | "twice" | "unbegun" | "skipped" | "missed";
 
-export function judgeDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord): {
+export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord): {
   readonly faults: readonly string[];
-  readonly fates: readonly Fate[];
+  readonly fates: readonly DueTimeOutcome[];
 } {
   const faults: string[] = [];
   const fault = (dueMs: number, words: string) => faults.push(`${new Date(dueMs).toISOString()}: ${words}`);
-  const fates = dueTimes.map((dueMs): Fate => {
+  const fates = dueTimes.map((dueMs): DueTimeOutcome => {
     const listed = runs.filter((run) => run.dueMs <= dueMs && dueMs <= (run.untilMs ?? run.dueMs));
     const real = listed.filter((run) => !isPlaceholder(run));
     const tries = begun.filter((one) => one.dueMs === dueMs);

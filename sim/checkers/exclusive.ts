@@ -18,7 +18,7 @@ export class ExclusiveChecker {
   /** Registers a check that runs after every simulated event. */
   constructor(world: World) {
     this.#world = world;
-    world.looked = () => this.#check();
+    world.afterEvent = () => this.#check();
   }
 
   #check(): void {

@@ -12,7 +12,7 @@ export function imageDifference(
   const running = world.live
     .flatMap(({ machine }) => machine.all())
     .filter(({ status }) => status.phase === "running");
-  for (const state of names.flatMap((name) => ledger.living(name) ?? []))
+  for (const state of names.flatMap((name) => ledger.activeCohort(name) ?? []))
     for (const { labels, layers } of running.map(({ spec }) => spec)) {
       const promise = state.promises.get(labels["muster.promise"] ?? "");
       const template = state.templates.get(promise?.templateHash ?? "");

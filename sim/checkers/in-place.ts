@@ -43,17 +43,17 @@ export class InPlaceChecker {
         this.violations.push(`P1: ${spec.name} was refused: ${JSON.stringify(answer)}`);
     }
     await world.run(startMs);
-    this.#running = this.#look();
+    this.#running = this.#scan();
   }
 
   check(): void {
-    const now = this.#look();
+    const now = this.#scan();
     for (const one of this.#running.difference(now))
       this.violations.push(`${this.#world.clock.now().toFixed(1)} ms: P1: ${one} was stopped`);
     this.#running = this.#running.intersection(now);
   }
 
-  #look(): ReadonlySet<string> {
+  #scan(): ReadonlySet<string> {
     const own = this.#world
       .running()
       .filter(({ deployment }) => InPlaceChecker.names.some((name) => deployment === `default/${name}`));

@@ -64,7 +64,7 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
 /** Returns a violation of N2, or undefined if there is none. */
 export function networkDifference(
   world: World,
-  ledger: Pick<WriteLedger, "living">,
+  ledger: Pick<WriteLedger, "activeCohort">,
   names: readonly string[],
 ): string | undefined {
   const blocks = new Map<string, string>();
@@ -77,7 +77,7 @@ export function networkDifference(
   }
   const open = new Map(world.live.map(({ name, routes }) => [routes.openNamespaces.join(), name]));
   const hidden = names
-    .flatMap((name) => ledger.living(name) ?? [])
+    .flatMap((name) => ledger.activeCohort(name) ?? [])
     .filter(({ spec }) => spec.private === true)
     .map(({ spec }) => deploymentName(spec))
     .toSorted()
@@ -88,7 +88,7 @@ export function networkDifference(
   }
   if (open.size > 1)
     return `open namespaces: ${Array.from(open, ([some, name]) => `[${some}] on ${name}`).join(", ")}`;
-  const wanted = new Map(names.flatMap((name) => servedBy(world, ledger.living(name))));
+  const wanted = new Map(names.flatMap((name) => servedBy(world, ledger.activeCohort(name))));
   for (const node of world.live) {
     const wrong = peersDifference(world, node) ?? servicesDifference(node, wanted);
     if (wrong !== undefined) return wrong;

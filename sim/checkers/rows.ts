@@ -7,7 +7,7 @@ import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model
 import { deploymentIdOf, volumeIdOf } from "../../src/wire/digest.ts";
 import type { World } from "../world/world.ts";
 
-export class Rows {
+export class VolumeDataChecker {
   readonly faults = new Set<string>();
   /** Interval between two rows. During a move it must be shorter than any step of the move. */
   pauseMs = 50;

@@ -14,7 +14,7 @@ import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 /** A watch client and the state that it accumulates from the stream, across any number of nodes. */
-export class Follower {
+export class WatchClient {
   readonly lines: WatchLine[] = [];
   readonly states = new Map<string, { readonly version: string; readonly is: WatchedDeployment }>();
   readonly events = new Map<string, HistoryEvent[]>();
@@ -57,12 +57,12 @@ export class Follower {
   async #read(batches: AsyncIterable<readonly WatchLine[]>, signal: AbortSignal): Promise<void> {
     for await (const lines of batches) {
       if (signal.aborted) return;
-      for (const line of lines) this.#take(line);
+      for (const line of lines) this.#handleLine(line);
       if (this.slowMs > 0) await pause(this.#world.clock, this.slowMs, signal);
     }
   }
 
-  #take(line: WatchLine): void {
+  #handleLine(line: WatchLine): void {
     this.onLine(line);
     this.heardAt = this.#world.clock.now();
     if (!("beat" in line)) this.lines.push(line);
@@ -98,7 +98,7 @@ export function labelOf({
 }
 
 /** Returns the leader's state of each existing deployment. */
-export function ledStates(world: World): ReadonlyMap<string, CohortState> {
+export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
   const led = world.live.flatMap(({ agent }) => agent?.cohorts().filter((one) => one.isCurrentSteward) ?? []);
   const living = led.flatMap(({ state }) => (state === undefined || state.status === "deleted" ? [] : state));
   return new Map(living.map((state) => [deploymentName(state.spec), state]));
@@ -114,7 +114,7 @@ export class WatchChecker {
    * Three clients. The first stays until its node is unresponsive, the second switches often, and the third
    * also reads slowly.
    */
-  readonly #followers: readonly Follower[];
+  readonly #followers: readonly WatchClient[];
   readonly #noted = new WeakSet<CohortState>();
   /** The greatest rank of a deleted cohort, by deployment name. */
   readonly #deleted = new Map<string, number>();
@@ -128,13 +128,13 @@ export class WatchChecker {
     this.#world = world;
     this.#rng = createRng(~world.options.seed ^ 0x77a7c4);
     this.#followers = [0, 0, 1_500].map((slowMs) => {
-      const follower = new Follower(world);
+      const follower = new WatchClient(world);
       follower.slowMs = slowMs;
       follower.onLine = (line) => this.#check(follower, line);
       return follower;
     });
-    const { looked } = world;
-    world.looked = () => (looked(), this.#note());
+    const { afterEvent } = world;
+    world.afterEvent = () => (afterEvent(), this.#note());
   }
 
   act(): void {
@@ -148,7 +148,7 @@ export class WatchChecker {
   }
 
   /** Runs the final checks on a converged fleet, and disconnects the clients. */
-  async judge(): Promise<void> {
+  async checkFinal(): Promise<void> {
     const world = this.#world;
     const differences = (): readonly string[] => {
       for (const follower of this.#followers)
@@ -158,7 +158,7 @@ export class WatchChecker {
     };
     await world.until(() => differences().length === 0, 30_000, 250);
     this.violations.push(...differences());
-    for (const [name, { group }] of ledStates(world))
+    for (const [name, { group }] of leaderStates(world))
       if (this.#left.has(lineageIn(group)))
         this.violations.push(`watch W2: a client abandoned the surviving lineage of ${name}`);
     for (const follower of this.#followers) {
@@ -169,8 +169,8 @@ export class WatchChecker {
     }
   }
 
-  #differences({ states, events, unsure, missed }: Follower): readonly string[] {
-    const led = ledStates(this.#world);
+  #differences({ states, events, unsure, missed }: WatchClient): readonly string[] {
+    const led = leaderStates(this.#world);
     const found = [...states.keys()]
       .filter((name) => !led.has(name))
       .map((name) => `W1: a client still has the deleted ${name}`);
@@ -198,7 +198,7 @@ export class WatchChecker {
     return found.map((words) => `watch ${words}`);
   }
 
-  #check({ states }: Follower, line: WatchLine): void {
+  #check({ states }: WatchClient, line: WatchLine): void {
     this.#note();
     const breach = (words: string): void =>
       void this.violations.push(`watch ${words}: ${JSON.stringify(line).slice(0, 100)}`);

@@ -4,7 +4,7 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, declaredIn, type Charter } from "../../src/model/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/spec.ts";
-import { Beginnings } from "./beginnings.ts";
+import { CohortCreations } from "./beginnings.ts";
 import type { World } from "../world/world.ts";
 
 /** A request as its user saw it. */
@@ -56,7 +56,7 @@ export class WriteLedger {
   readonly #writes = new Map<string, Write>();
   readonly #seen = new Map<GroupId, Seen>();
   readonly #reads: Read[] = [];
-  readonly #beginnings: Beginnings;
+  readonly #beginnings: CohortCreations;
   readonly violations: string[] = [];
   /**
    * Set once a directory node may have been partitioned or slow, so that a deployment could be created twice.
@@ -65,7 +65,7 @@ export class WriteLedger {
 
   constructor(world: World) {
     this.#world = world;
-    this.#beginnings = new Beginnings(world);
+    this.#beginnings = new CohortCreations(world);
   }
 
   sent(requestId: string, name: string, what: string): void {
@@ -135,7 +135,7 @@ export class WriteLedger {
   }
 
   /** Returns the state of a deployment's active cohort, or undefined if there is none. */
-  living(name: string): CohortState | undefined {
+  activeCohort(name: string): CohortState | undefined {
     const led: { readonly charter: Charter; readonly state: CohortState }[] = [];
     for (const node of this.#world.live)
       for (const { charter, state, isSteward } of node.agent?.cohorts() ?? [])
@@ -154,39 +154,41 @@ export class WriteLedger {
   }
 
   /** Checks the invariants. Call it after convergence. */
-  judge(names: readonly string[]): void {
+  checkFinal(names: readonly string[]): void {
     this.observe();
-    for (const name of names) this.#judge(name);
+    for (const name of names) this.#checkFinal(name);
   }
 
-  #judge(name: string): void {
+  #checkFinal(name: string): void {
     const acknowledged = [...this.#writes.values()].filter(
       (write) => write.name === name && write.answeredAt !== undefined,
     );
     for (const write of acknowledged) this.#locate(write);
-    const living = this.living(name);
-    const last = living ?? this.#lastOf(acknowledged);
+    const activeCohort = this.activeCohort(name);
+    const last = activeCohort ?? this.#lastOf(acknowledged);
     for (const write of acknowledged) {
-      this.#judgeOne(write, living);
-      if (last !== undefined) this.#judgeSuccession(write, last);
+      this.#checkWrite(write, activeCohort);
+      if (last !== undefined) this.#checkSuccession(write, last);
     }
-    this.#judgeOrder(acknowledged);
-    this.#judgeReads(acknowledged);
-    if (living === undefined && acknowledged.length > 0) this.#judgeDeletion(name, acknowledged);
+    this.#checkOrder(acknowledged);
+    this.#checkReads(acknowledged);
+    if (activeCohort === undefined && acknowledged.length > 0) this.#checkDeletion(name, acknowledged);
   }
 
-  #judgeOne(write: Write, living: CohortState | undefined): void {
+  #checkWrite(write: Write, activeCohort: CohortState | undefined): void {
     const { requestId, group, index = 0, epoch = 0 } = write;
     const told = `${requestId} (${write.what}), acknowledged at ${write.answeredAt?.toFixed(0)} ms,`;
     if (group === undefined) {
       // The cohort may have been deposed before it was observed. That can only happen to one of two
       // concurrent creations.
-      const isTie = (living === undefined || living.epoch >= epoch) && index === 1;
+      const isTie = (activeCohort === undefined || activeCohort.epoch >= epoch) && index === 1;
       if (!isTie || !this.canTie) this.violations.push(`X1: ${told} is in no log`);
       return;
     }
     const at =
-      living?.group === group ? indexIn(living, requestId) : this.#seen.get(group)?.requests.get(requestId);
+      activeCohort?.group === group
+        ? indexIn(activeCohort, requestId)
+        : this.#seen.get(group)?.requests.get(requestId);
     if (at !== index) this.violations.push(`X1: ${told} should be at ${index} but is at ${at ?? "no index"}`);
   }
 
@@ -201,7 +203,7 @@ export class WriteLedger {
     return told.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
   }
 
-  #judgeSuccession({ requestId, what, name, group, epoch = 0 }: Write, last: CohortState): void {
+  #checkSuccession({ requestId, what, name, group, epoch = 0 }: Write, last: CohortState): void {
     if (group === undefined || last.group === group) return;
     const told = `${requestId} (${what}) was acknowledged by ${group} and`;
     const known = this.#knownOf(last, group);
@@ -218,7 +220,7 @@ export class WriteLedger {
     if (last.epoch > epoch) {
       if (!this.#mayBeDeleted(name, group))
         this.violations.push(`X3: ${told} lost to ${last.group} without a deletion`);
-    } else if (!this.canTie || this.#beginnings.couldHear(last.group, group)) {
+    } else if (!this.canTie || this.#beginnings.couldHaveKnown(last.group, group)) {
       this.violations.push(`X4: ${told} lost to ${last.group}, created at the same time`);
     }
   }
@@ -245,7 +247,7 @@ export class WriteLedger {
     return known.length === 0 ? undefined : Math.max(...known);
   }
 
-  #judgeOrder(acknowledged: readonly Write[]): void {
+  #checkOrder(acknowledged: readonly Write[]): void {
     for (const first of acknowledged)
       for (const second of acknowledged) {
         if (first.group === undefined || first.group !== second.group) continue;
@@ -257,7 +259,7 @@ export class WriteLedger {
       }
   }
 
-  #judgeReads(acknowledged: readonly Write[]): void {
+  #checkReads(acknowledged: readonly Write[]): void {
     for (const { requestId, group, epoch, index = 0, answeredAt = Infinity } of acknowledged) {
       // Compare epochs too, because a late acknowledgement has an index from the lineage before the recovery.
       const stale = this.#reads.find(
@@ -275,7 +277,7 @@ export class WriteLedger {
    * Checks a deployment that was declared but does not exist: a delete request must have followed the
    * declaration.
    */
-  #judgeDeletion(name: string, acknowledged: readonly Write[]): void {
+  #checkDeletion(name: string, acknowledged: readonly Write[]): void {
     // Ignore cohorts from failed creations, which no user was told about.
     const isTold = (group: GroupId): boolean => acknowledged.some((write) => write.group === group);
     const groups = [...this.#seen.values()].filter(

@@ -17,13 +17,13 @@ const roundMsMax = 4_000;
 /** The longest time until a missing node counts as lost, plus one lease. */
 const convergeMs = 120_000;
 
-export interface TroubledResult {
+export interface ExclusiveStormResult {
   readonly problems: readonly string[];
   /** Number of instances that started. */
   readonly instances: number;
 }
 
-export async function troubled(seed: number): Promise<TroubledResult> {
+export async function exclusiveStorm(seed: number): Promise<ExclusiveStormResult> {
   const rng = createRng(seed * 7_919);
   const clockRates = Array.from({ length: 5 }, () => [0.9, 1, 1.1][rng.int(3)] ?? 1);
   const options = {
@@ -47,7 +47,7 @@ export async function troubled(seed: number): Promise<TroubledResult> {
     if (!(await world.until(isWhole, 10_000)))
       return { problems: ["the deployment did not start"], instances: 0 };
     for (let round = 0; round < rounds; round++) {
-      await hurt(world, rng);
+      await injectFault(world, rng);
       await world.run(rng.int(roundMsMax));
     }
     world.net.healAll();
@@ -61,7 +61,7 @@ export async function troubled(seed: number): Promise<TroubledResult> {
   }
 }
 
-export async function hurt(world: World, rng: Rng): Promise<void> {
+export async function injectFault(world: World, rng: Rng): Promise<void> {
   const node = defined(world.nodes[rng.int(world.nodes.length)], "a node");
   switch (rng.int(8)) {
     case 0:

@@ -10,7 +10,7 @@ import { templateOf } from "./profile.ts";
 export interface Failover {
   readonly seed: number;
   /** Undefined if not all replicas ran, either before the failure or within the time limit after it. */
-  readonly wholeAfterMs: number | undefined;
+  readonly recoveredAfterMs: number | undefined;
 }
 
 const replicas = 3;
@@ -27,18 +27,18 @@ export async function failover(seed: number, victim: "any" | "steward"): Promise
       .node(1 + rng.int(3))
       .agent?.deployments.declare(spec, { requestId: "r1", createOnly: true });
     if (declared === undefined || (await world.settle(declared, 5_000))?.ok !== true)
-      return { seed, wholeAfterMs: undefined };
+      return { seed, recoveredAfterMs: undefined };
     if (!(await world.until(() => running(world) === replicas, limitMs, 5)))
-      return { seed, wholeAfterMs: undefined };
+      return { seed, recoveredAfterMs: undefined };
     // Fail at a random phase of the probe and heartbeat periods.
     await world.run(2_000 + rng.int(1_000));
     const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
     const node = victim === "steward" ? steward : world.live[rng.int(3)];
-    if (node === undefined) return { seed, wholeAfterMs: undefined };
+    if (node === undefined) return { seed, recoveredAfterMs: undefined };
     world.powerOff(node);
     const from = world.clock.now();
     const isWhole = await world.until(() => running(world) === replicas, limitMs, 5);
-    return { seed, wholeAfterMs: isWhole ? world.clock.now() - from : undefined };
+    return { seed, recoveredAfterMs: isWhole ? world.clock.now() - from : undefined };
   } finally {
     await world.close();
   }
@@ -49,10 +49,10 @@ function running(world: World): number {
 }
 
 /** Returns the median and worst failover times. A run that never recovered counts as Infinity. */
-export function figures(rounds: readonly Failover[]): {
+export function failoverStats(rounds: readonly Failover[]): {
   readonly medianMs: number;
   readonly worstMs: number;
 } {
-  const times = rounds.map(({ wholeAfterMs }) => wholeAfterMs ?? Infinity).sort((a, b) => a - b);
+  const times = rounds.map(({ recoveredAfterMs }) => recoveredAfterMs ?? Infinity).sort((a, b) => a - b);
   return { medianMs: times[Math.floor(times.length / 2)] ?? Infinity, worstMs: times.at(-1) ?? Infinity };
 }

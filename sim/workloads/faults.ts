@@ -5,7 +5,7 @@ import type { WriteLedger } from "../checkers/writes.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { Profile, Weights } from "./profile.ts";
 
-const badWeather = {
+const lossyLink = {
   latencyMs: 1,
   jitterMs: 30,
   loss: 0.1,
@@ -17,7 +17,7 @@ const badWeather = {
 const restoreMs = 6_000;
 /** Faults that cannot delay a directory node's response. */
 const harmless: ReadonlySet<keyof Weights> = new Set(["crashContainer", "skewClock", "join"]);
-const mending: ReadonlySet<keyof Weights> = new Set(["bringBack", "heal"]);
+const repairActions: ReadonlySet<keyof Weights> = new Set(["bringBack", "heal"]);
 /** Minimum time that a node stays off when its disk is rolled back. */
 const offMs = 2_000;
 const hourMs = 3_600_000;
@@ -50,7 +50,7 @@ export class Faults {
   async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
     // A rolled-back node counts as lost until it has caught up, and another fault could cost a majority.
     const isLearning = this.#world.clock.now() < this.#setBackAt + restoreMs;
-    if (isLearning && !harmless.has(kind) && !mending.has(kind)) return;
+    if (isLearning && !harmless.has(kind) && !repairActions.has(kind)) return;
     if (!(await this.#carryOut(kind))) return;
     this.count += 1;
     if (!harmless.has(kind)) this.#ledger.canTie = true;
@@ -60,10 +60,10 @@ export class Faults {
    * May kill agents right after a write is acknowledged: the leader's, or those of all members. The write
    * must survive.
    */
-  followAnswer(name: string): void {
+  afterAcknowledgement(name: string): void {
     const world = this.#world;
-    const { deadlyAnswers } = this.#profile;
-    if (this.#isOver || deadlyAnswers === 0 || this.#rng.next() >= deadlyAnswers) return;
+    const { deadlyAnswers: killOnAckRate } = this.#profile;
+    if (this.#isOver || killOnAckRate === 0 || this.#rng.next() >= killOnAckRate) return;
     const isOfAll = this.#rng.int(2) === 0;
     const members = world.live.filter(({ agent }) =>
       agent?.cohorts().some(({ state, isSteward }) => state?.spec.name === name && (isOfAll || isSteward)),
@@ -130,7 +130,7 @@ export class Faults {
       case "crashContainer":
         return this.#crashContainer();
       case "weather":
-        this.#weather();
+        this.#toggleLossyLink();
         return true;
       case "stopAgent":
         if (live !== undefined && !live.life.isStopped) world.stopAgent(live, 1_000 + this.#rng.int(7_000));
@@ -147,7 +147,7 @@ export class Faults {
         await world.startAgent(world.addNode());
         return false;
       case "setBack":
-        return this.#setBack();
+        return this.#rollBackDisk();
       case "drain":
         if (live !== undefined) this.#setAvailability(live);
         return false;
@@ -155,7 +155,7 @@ export class Faults {
         return this.#loseMajority();
       case "leave":
       case "destroy":
-        return this.#loseForGood(kind);
+        return this.#losePermanently(kind);
     }
   }
 
@@ -212,12 +212,12 @@ export class Faults {
     return true;
   }
 
-  #weather(): void {
+  #toggleLossyLink(): void {
     const isBad = this.#rng.int(2) === 0;
     this.#world.trace(`weather ${isBad ? "bad" : "good"}`);
     const { link } = this.#world.options;
-    const latencyMs = Math.max(badWeather.latencyMs, link.latencyMs);
-    this.#world.net.link = isBad ? { ...badWeather, latencyMs } : link;
+    const latencyMs = Math.max(lossyLink.latencyMs, link.latencyMs);
+    this.#world.net.link = isBad ? { ...lossyLink, latencyMs } : link;
   }
 
   #fillDisk(): boolean {
@@ -273,14 +273,14 @@ export class Faults {
   }
 
   /** Removes a node permanently, only one at a time and only while every cohort can replace it. */
-  #loseForGood(kind: "leave" | "destroy"): boolean {
+  #losePermanently(kind: "leave" | "destroy"): boolean {
     const world = this.#world;
     const staying = world.nodes.filter(({ isGone }) => !isGone);
     const node = this.#pick(staying);
     const now = world.clock.now();
     if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
       return false;
-    if (!this.#canDoWithout(node)) return false;
+    if (!this.#canSpare(node)) return false;
     this.#lastLossAt = now;
     if (kind === "leave") world.leave(node);
     else world.destroy(node);
@@ -291,17 +291,17 @@ export class Faults {
    * Rolls a node's disk back by some seconds. Does so for one node at a time and only while every cohort can
    * spare it, because the node counts as lost until it has caught up.
    */
-  #setBack(): boolean {
+  #rollBackDisk(): boolean {
     const world = this.#world;
     const node = this.#pick(world.live);
     const now = world.clock.now();
     if (node === undefined || now - this.#lastLossAt < restoreMs) return false;
-    if (!this.#isCalm() || !this.#canDoWithout(node)) return false;
+    if (!this.#isCalm() || !this.#canSpare(node)) return false;
     this.#lastLossAt = now;
     const image = node.disk.image();
     world.trace(`${node.name} will be set back to now`);
     world.clock.at(now + 1_000 + this.#rng.int(4_000), () => {
-      if (this.#isOver || node.isGone || !this.#isCalm() || !this.#canDoWithout(node)) return;
+      if (this.#isOver || node.isGone || !this.#isCalm() || !this.#canSpare(node)) return;
       world.powerOff(node);
       this.#setBackAt = world.clock.now();
       world.trace(`${node.name} is set back`);
@@ -316,7 +316,7 @@ export class Faults {
     return !this.#hasCuts && staying.every(({ agent, life }) => agent !== undefined && !life.isStopped);
   }
 
-  #canDoWithout(node: SimulatedNode): boolean {
+  #canSpare(node: SimulatedNode): boolean {
     const gone = new Set(this.#world.nodes.filter(({ isGone }) => isGone).map(({ id }) => id));
     const led = new Set<string>();
     for (const other of this.#world.live)

@@ -39,10 +39,10 @@ export class MovingTags {
       world.trace(`build ${this.#builds} of ${tag}`);
     } else if (roll === 2 && images !== undefined) {
       world.trace("prune images");
-      this.#heed(images.prune({ all: true }));
+      this.#recordFailure(images.prune({ all: true }));
     } else if (roll === 3 && images !== undefined) {
       world.trace(`pull ${tag}`);
-      this.#heed(Array.fromAsync(images.pull(tag, { pull: "always" })));
+      this.#recordFailure(Array.fromAsync(images.pull(tag, { pull: "always" })));
     }
   }
 
@@ -55,7 +55,7 @@ export class MovingTags {
     };
   }
 
-  #heed(work: Promise<unknown> | undefined): void {
+  #recordFailure(work: Promise<unknown> | undefined): void {
     work?.catch((error: unknown) => {
       if (!(error instanceof ProblemError)) this.#world.failures.push(`images: ${String(error)}`);
     });

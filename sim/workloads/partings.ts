@@ -8,7 +8,7 @@ import type { SimulatedNode, World } from "../world/world.ts";
 
 type Side = readonly SimulatedNode[];
 
-export class Partings {
+export class PartitionSchedule {
   readonly #world: World;
   /** A separate RNG, so that the storm's draws are the same with and without partitions. */
   readonly #rng: Rng;

@@ -51,8 +51,8 @@ export interface Profile {
   readonly exclusive?: readonly string[];
   /** In a quorum loss, one of the failed nodes may return with an older disk. */
   readonly hasOldDisks?: boolean;
-  /** The network is partitioned repeatedly (see `Partings`). */
-  readonly isParted?: boolean;
+  /** The network is partitioned repeatedly (see `PartitionSchedule`). */
+  readonly isPartitioned?: boolean;
   /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
   /** Probability that a declared version crash-loops. */
@@ -157,13 +157,13 @@ export function profileOf(rng: Rng): Profile {
  * Returns the profile for repeated partitions. No node loses power and no container crashes, so only the
  * fleet itself can stop a replica.
  */
-export function partedProfile({ nodes, log }: Profile): Profile {
+export function partitionedProfile({ nodes, log }: Profile): Profile {
   return {
     name: "parted",
     nodes: Math.max(4, nodes),
     nodesMax,
     deployments: ["web", "shop", "many"],
-    isParted: true,
+    isPartitioned: true,
     runtimeFailures: 0,
     log,
     weights: { ...usersOnly, request: 25, heal: 0, crashContainer: 0, join: 0, killAgent: 1 },

@@ -10,11 +10,11 @@ import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
-import { hurt } from "./exclusive.ts";
+import { injectFault } from "./exclusive.ts";
 
 const store = { namespace: "default", name: "tally" };
 
-interface Scene {
+interface Scenario {
   readonly world: World;
   readonly rng: Rng;
   readonly checker: StoreChecker;
@@ -38,7 +38,7 @@ export async function storeStorm(seed: number, slowest = 0.9) {
     clockRates,
     recoverAfterMs: 5_000,
   });
-  const scene: Scene = { world, rng, checker: new StoreChecker(), isOver: false };
+  const scene: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
   const { checker } = scene;
   const busy = new Set<Agent>();
   const employ = (): void => {
@@ -63,11 +63,11 @@ export async function storeStorm(seed: number, slowest = 0.9) {
     for (let round = 0; round < 30; round++) {
       employ();
       await world.run(rng.int(4_000));
-      await hurt(world, rng);
+      await injectFault(world, rng);
       // Repair regularly, so that there is a quorum most of the time.
-      if (round % 6 === 5) await mend(world);
+      if (round % 6 === 5) await repairAll(world);
     }
-    await mend(world);
+    await repairAll(world);
     employ();
     const before = checker.counts;
     const goesOn = (): boolean =>
@@ -82,7 +82,7 @@ export async function storeStorm(seed: number, slowest = 0.9) {
   }
 }
 
-export async function mend(world: World): Promise<void> {
+export async function repairAll(world: World): Promise<void> {
   world.net.healAll();
   for (const node of world.nodes) if (node.agent === undefined) await world.startAgent(node);
 }
@@ -91,7 +91,7 @@ export async function mend(world: World): Promise<void> {
  * Holds the lock like `withLock`: the client measures the lease on its node's clock from before the request,
  * and outlives its agent.
  */
-async function hold(scene: Scene, node: SimulatedNode, agent: Agent): Promise<void> {
+async function hold(scene: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
   const { world, rng, checker } = scene;
   const reading = new AbortController();
   const rate = world.options.clockRates?.[node.index - 1] ?? 1;
@@ -128,7 +128,7 @@ async function hold(scene: Scene, node: SimulatedNode, agent: Agent): Promise<vo
   if (node.agent === agent) await agent.stores.unlock(store, holding);
 }
 
-async function count({ rng, checker }: Scene, _node: SimulatedNode, agent: Agent): Promise<void> {
+async function count({ rng, checker }: Scenario, _node: SimulatedNode, agent: Agent): Promise<void> {
   const least = checker.greatest;
   const read = await agent.stores.get(store, "count", {});
   if (!read.ok && read.error.code !== "not-found") return;

@@ -17,8 +17,8 @@ import { WriteLedger } from "../checkers/writes.ts";
 import { farLink, lanLink, World, type Doubles } from "../world/world.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
-import { Partings } from "./partings.ts";
-import { partedProfile, profileOf, type Profile, type Weights } from "./profile.ts";
+import { PartitionSchedule } from "./partings.ts";
+import { partitionedProfile, profileOf, type Profile, type Weights } from "./profile.ts";
 import { Users } from "./users.ts";
 
 export interface StormOptions {
@@ -49,7 +49,7 @@ const stormMs = 25_000;
  * Invariants that cannot hold once most voters have lost their state. Promise IDs are reused in that case
  * too.
  */
-const ofMemory = /\b(?:W[1237]|X[1-6]):/;
+const voidedByDataLoss = /\b(?:W[1237]|X[1-6]):/;
 const drainWeight = 6;
 const majorityWeight = 6;
 const recoverAfterMs = 3_000;
@@ -64,7 +64,7 @@ const calmMs = 15_000;
  */
 const failureMs = 60_000;
 const answerMs = 5_000;
-const mendsMax = 10;
+const repairsMax = 10;
 /**
  * The longest delay from when a leader learns of an imbalance until a replica moves to a less loaded node.
  */
@@ -94,7 +94,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     ...(isAnew || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
     weights: { ...drawn.weights, drain, majority },
   };
-  const profile = isParted ? { ...partedProfile(drawn), recoverAfterMs } : stormy;
+  const profile = isParted ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
   const world = new World({
     seed: options.seed,
     nodes: profile.nodes,
@@ -135,7 +135,7 @@ function extraFaultsOf(seed: number, { deployments }: Profile): Partial<Profile>
  * A9: returns the history causes that blame a recovery on lost voter state. Without a disk rollback there
  * must be none.
  */
-function forgetful(world: World): readonly string[] {
+function spuriousDataLoss(world: World): readonly string[] {
   const states = world.live.flatMap(
     ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
   );
@@ -165,9 +165,9 @@ class Storm {
     this.#ledger = new WriteLedger(world);
     this.#exclusive = profile.exclusive === undefined ? undefined : new ExclusiveChecker(world);
     this.#faults = new Faults({ world, rng, ledger: this.#ledger }, profile);
-    const heardDone = (name: string): void => this.#faults.followAnswer(name);
+    const onAcknowledged = (name: string): void => this.#faults.afterAcknowledgement(name);
     this.#tags = new MovingTags(world, world.options.seed);
-    this.#users = new Users({ tags: this.#tags, world, rng, ledger: this.#ledger, heardDone }, profile);
+    this.#users = new Users({ tags: this.#tags, world, rng, ledger: this.#ledger, onAcknowledged }, profile);
   }
 
   async play({ seed, isWatched = false }: StormOptions): Promise<StormResult> {
@@ -176,7 +176,7 @@ class Storm {
     await world.boot();
     world.sickness = this.#profile.runtimeFailures;
     for (const node of world.nodes) node.syncMs = this.#profile.syncMs;
-    const partings = this.#profile.isParted === true ? await this.#prepareToPart(seed) : undefined;
+    const partings = this.#profile.isPartitioned === true ? await this.#preparePartitions(seed) : undefined;
     const watch = isWatched ? new WatchChecker(world) : undefined;
     for (let at = 0; at < stormMs; at += stepMs) {
       partings?.advance(at);
@@ -184,32 +184,33 @@ class Storm {
       watch?.act();
       await this.#act();
       await world.run(stepMs);
-      this.#look();
+      this.#runChecks();
     }
     world.sickness = 0;
     await this.#faults.end();
-    if (this.#profile.badVersions !== undefined) await this.#mend();
+    if (this.#profile.badVersions !== undefined) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every event. When three lineages merge, one can absorb another and yield to the third
     // within milliseconds.
-    const { looked } = world;
-    if (partings !== undefined) world.looked = () => (looked(), this.#ledger.observe());
-    const isWhole = await world.until(() => this.#isWhole(), convergeMs, stepMs);
-    world.looked = looked;
+    const { afterEvent } = world;
+    if (partings !== undefined) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
+    const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
+    world.afterEvent = afterEvent;
     const convergedMs = world.clock.now() - from;
-    if (!isWhole)
+    if (!hasConverged)
       problems.push(
         `not converged: ${difference(world, this.#ledger, this.#deployments) ?? "some requests are still pending"}`,
       );
     else {
-      await watch?.judge();
-      await this.#watchCalm(problems);
+      await watch?.checkFinal();
+      await this.#checkIdle(problems);
     }
-    this.#ledger.judge(this.#deployments);
-    const isKept = (violation: string): boolean => !this.#faults.hasForgotten || !ofMemory.test(violation);
+    this.#ledger.checkFinal(this.#deployments);
+    const isKept = (violation: string): boolean =>
+      !this.#faults.hasForgotten || !voidedByDataLoss.test(violation);
     problems.push(
       ...this.#safety.violations.filter(isKept),
-      ...(this.#faults.hasForgotten ? [] : forgetful(world)),
+      ...(this.#faults.hasForgotten ? [] : spuriousDataLoss(world)),
       ...this.#network.violations,
       ...this.#ledger.violations.filter(isKept),
       ...(this.#exclusive?.violations ?? []),
@@ -231,11 +232,11 @@ class Storm {
     };
   }
 
-  async #prepareToPart(seed: number): Promise<Partings> {
+  async #preparePartitions(seed: number): Promise<PartitionSchedule> {
     this.#ledger.canTie = true;
     this.#inPlace = new InPlaceChecker(this.#world);
     await this.#inPlace.declare();
-    return new Partings(this.#world, seed);
+    return new PartitionSchedule(this.#world, seed);
   }
 
   /** All deployments that the fleet should run. */
@@ -247,35 +248,35 @@ class Storm {
    * Waits for failing versions to be rolled back, and declares a working version where there is none to roll
    * back to.
    */
-  async #mend(): Promise<void> {
+  async #repairFailingVersions(): Promise<void> {
     const isOver = (): boolean => {
-      this.#look();
+      this.#runChecks();
       // A pending request may declare another failing version.
       return this.#users.pending === 0 && this.#users.failing.size === 0;
     };
     let isMended = await this.#world.until(isOver, failureMs, stepMs);
-    for (let attempt = 0; !isMended && attempt < mendsMax; attempt++) {
-      this.#users.mend();
+    for (let attempt = 0; !isMended && attempt < repairsMax; attempt++) {
+      this.#users.repair();
       isMended = await this.#world.until(isOver, answerMs, stepMs);
     }
   }
 
-  #look(): void {
+  #runChecks(): void {
     this.#safety.check();
     this.#network.check();
     this.#inPlace?.check();
     this.#ledger.observe();
   }
 
-  #isWhole(): boolean {
-    this.#look();
+  #hasConverged(): boolean {
+    this.#runChecks();
     return (
       this.#users.pending === 0 && difference(this.#world, this.#ledger, this.#deployments) === undefined
     );
   }
 
   /** Lets the converged fleet settle, then checks that nothing changes and that it sends few messages. */
-  async #watchCalm(problems: string[]): Promise<void> {
+  async #checkIdle(problems: string[]): Promise<void> {
     const world = this.#world;
     await world.run(settleMs);
     // Replicas may move one by one for as long as the load is uneven.
@@ -289,7 +290,7 @@ class Storm {
     }
     const quiet = new QuietChecker(world);
     await world.run(calmMs);
-    this.#look();
+    this.#runChecks();
     const deployments = this.#deployments;
     const gone = difference(world, this.#ledger, deployments);
     if (gone !== undefined) problems.push(`diverged after convergence: ${gone}`);

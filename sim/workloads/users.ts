@@ -10,9 +10,9 @@ import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
-const answerMs = 20_000;
-const lookMs = 1_500;
-const lookPauseMs = 150;
+const responseTimeoutMs = 20_000;
+const pollForMs = 1_500;
+const pollIntervalMs = 150;
 /** Number of requests between two attempts to open or close the namespace. */
 const turnsEach = 7;
 const taintsEach = 3;
@@ -22,7 +22,7 @@ export class Users {
   readonly #rng: Rng;
   readonly #profile: Profile;
   readonly #ledger: WriteLedger;
-  readonly #heardDone: (name: string) => void;
+  readonly #onAcknowledged: (name: string) => void;
   readonly #tags: MovingTags | undefined;
   #requests = 0;
   acknowledged = 0;
@@ -37,14 +37,14 @@ export class Users {
       readonly ledger: WriteLedger;
       readonly tags?: MovingTags;
       /** Called at the moment when a write to this deployment is acknowledged. */
-      readonly heardDone: (name: string) => void;
+      readonly onAcknowledged: (name: string) => void;
     },
     profile: Profile,
   ) {
     this.#world = parts.world;
     this.#rng = parts.rng;
     this.#ledger = parts.ledger;
-    this.#heardDone = parts.heardDone;
+    this.#onAcknowledged = parts.onAcknowledged;
     this.#tags = parts.tags;
     this.#profile = profile;
   }
@@ -53,13 +53,13 @@ export class Users {
     const node = this.#pick(this.#world.live);
     const name = this.#pick(this.#profile.deployments);
     if (node === undefined || name === undefined) return;
-    this.#ask(node, name, this.#rng.int(10));
+    this.#request(node, name, this.#rng.int(10));
     // Sometimes a second user sends a concurrent request for the same deployment.
     const other = this.#pick(this.#world.live);
-    if (this.#rng.int(6) === 0 && other !== undefined) this.#ask(other, name, this.#rng.int(10));
+    if (this.#rng.int(6) === 0 && other !== undefined) this.#request(other, name, this.#rng.int(10));
   }
 
-  #ask(node: SimulatedNode, name: string, kind: number): void {
+  #request(node: SimulatedNode, name: string, kind: number): void {
     const { agent } = node;
     if (agent === undefined) return;
     const requestId = `r${++this.#requests}`;
@@ -78,8 +78,9 @@ export class Users {
     this.#ledger.sent(requestId, name, what);
     this.#world.trace(`request ${requestId} ${node.name} ${name} ${what}`);
     if (isBad && what.startsWith("declare")) this.#world.trace(`failing version in ${requestId}`);
-    if (this.#requests % turnsEach === 0) this.#turn(agent, this.#requests % (2 * turnsEach) === 0);
-    if (this.#profile.place !== undefined && this.#requests % taintsEach === 0) this.#mark(agent);
+    if (this.#requests % turnsEach === 0)
+      this.#toggleNamespace(agent, this.#requests % (2 * turnsEach) === 0);
+    if (this.#profile.place !== undefined && this.#requests % taintsEach === 0) this.#changeLabels(agent);
     const answer = this.#send(agent, {
       name,
       what,
@@ -89,7 +90,7 @@ export class Users {
       createOnly: kind === 9,
       isBad,
     });
-    void this.#hear({ requestId, name }, node, answer);
+    void this.#awaitResponse({ requestId, name }, node, answer);
   }
 
   /** The replica counts of deployments whose version is failing, according to any member. */
@@ -105,7 +106,7 @@ export class Users {
    * Declares a working version for each failing deployment. Needed if there is no earlier version to roll
    * back to.
    */
-  mend(): void {
+  repair(): void {
     const node = this.#pick(this.#world.live);
     if (node?.agent === undefined) return;
     for (const [name, replicas] of this.failing) {
@@ -120,7 +121,7 @@ export class Users {
         createOnly: false,
         isBad: false,
       };
-      void this.#hear({ requestId, name }, node, this.#send(node.agent, wish));
+      void this.#awaitResponse({ requestId, name }, node, this.#send(node.agent, wish));
     }
   }
 
@@ -128,7 +129,7 @@ export class Users {
    * Opens or closes the namespace. The request is refused if the namespace is not known yet, or too many
    * nodes are down.
    */
-  #turn(agent: Agent, isOpen: boolean): void {
+  #toggleNamespace(agent: Agent, isOpen: boolean): void {
     agent.namespaces.set("default", isOpen).catch((error: unknown) => {
       if (!(error instanceof ProblemError))
         this.#world.failures.push(`opening or closing a namespace failed: ${String(error)}`);
@@ -136,7 +137,7 @@ export class Users {
   }
 
   /** Sets or clears a node's `broken` taint and its `disk` label. */
-  #mark(agent: Agent): void {
+  #changeLabels(agent: Agent): void {
     const name = `n${1 + (this.#requests % this.#world.nodes.length)}`;
     const disk = this.#requests % (4 * taintsEach) === 0 ? "hdd" : null;
     const change = { labels: { disk }, taints: { broken: this.#requests % (2 * taintsEach) === 0 } };
@@ -183,7 +184,7 @@ export class Users {
     );
   }
 
-  async #hear(
+  async #awaitResponse(
     { requestId, name }: { readonly requestId: string; readonly name: string },
     { life }: SimulatedNode,
     answer: Promise<Outcome<WriteResponse, Problem>>,
@@ -193,7 +194,7 @@ export class Users {
     let isWaiting = true;
     let giveUp = (): void => undefined;
     const wait = (): void => {
-      giveUp = clock.at(clock.now() + answerMs, () => {
+      giveUp = clock.at(clock.now() + responseTimeoutMs, () => {
         // A paused agent cannot respond, so extend the timeout.
         if (life.isStopped && !life.isOver) return wait();
         isWaiting = false;
@@ -206,8 +207,8 @@ export class Users {
       const outcome = await answer;
       if (!isWaiting) return;
       this.#note(requestId, outcome);
-      if (outcome.ok) this.#heardDone(name);
-      if (outcome.ok && this.#profile.deadlyAnswers > 0) this.#look(name);
+      if (outcome.ok) this.#onAcknowledged(name);
+      if (outcome.ok && this.#profile.deadlyAnswers > 0) this.#pollReads(name);
     } catch (error) {
       // A node with a failing disk reports an error, and the outcome of the write is unknown.
       if (error instanceof ProblemError) this.refused += 1;
@@ -219,13 +220,13 @@ export class Users {
   }
 
   /** Polls the deployment for a while after a write, to check that reads are fresh. */
-  #look(name: string): void {
+  #pollReads(name: string): void {
     const { clock } = this.#world;
-    for (let afterMs = 0; afterMs < lookMs; afterMs += lookPauseMs)
-      clock.at(clock.now() + afterMs, () => void this.#lookOnce(name));
+    for (let afterMs = 0; afterMs < pollForMs; afterMs += pollIntervalMs)
+      clock.at(clock.now() + afterMs, () => void this.#readOnce(name));
   }
 
-  async #lookOnce(name: string): Promise<void> {
+  async #readOnce(name: string): Promise<void> {
     const agent = this.#pick(this.#world.live)?.agent;
     const askedAt = this.#world.clock.now();
     const view = await agent?.deployments.cohort({ namespace: "default", name });

@@ -9,8 +9,8 @@ import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { ValueChecker } from "../checkers/values.ts";
 import { lanLink, World } from "../world/world.ts";
-import { hurt } from "./exclusive.ts";
-import { mend } from "./stores.ts";
+import { injectFault } from "./exclusive.ts";
+import { repairAll } from "./stores.ts";
 
 export const stormStore = { namespace: "default", name: "tally" };
 
@@ -19,7 +19,7 @@ type Faults = (world: World, rng: Rng, employ: () => void) => Promise<void>;
 const fiveFaults: Faults = async (world, rng, employ) => {
   for (let round = 0; round < 5; round++) {
     await world.run(rng.int(1_200));
-    await hurt(world, rng);
+    await injectFault(world, rng);
     employ();
   }
   // A fleet-wide power loss checks that recently acknowledged writes are on disk.
@@ -72,7 +72,7 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
     employ();
     await faults(world, rng, employ);
     over.abort();
-    await mend(world);
+    await repairAll(world);
     const end = world.clock.now() + 90_000;
     while (!(await isRead()) && world.clock.now() < end) await world.run(200);
     const stuck = world.clock.now() < end ? [] : ["the store cannot be read in the end"];

@@ -8,7 +8,7 @@ import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 
-export class Life {
+export class AgentRun {
   isOver = false;
   #isStopped = false;
   #backlog: (() => void)[] = [];
@@ -32,11 +32,11 @@ export class Life {
     this.#isStopped = false;
     const backlog = this.#backlog;
     this.#backlog = [];
-    for (const act of backlog) this.reach(act);
+    for (const act of backlog) this.deliver(act);
   }
 
   /** Runs `act` immediately, queues it if the agent is stopped, or drops it if the agent is dead. */
-  reach(act: () => void): void {
+  deliver(act: () => void): void {
     if (this.isOver) return;
     if (this.#isStopped) this.#backlog.push(act);
     else act();
@@ -48,7 +48,7 @@ export class Life {
       (value) => ({ ok: true, value }) as const,
       (error: unknown) => ({ ok: false, error }) as const,
     );
-    await new Promise<void>((resolve) => this.reach(resolve));
+    await new Promise<void>((resolve) => this.deliver(resolve));
     if (outcome.ok) return outcome.value;
     throw outcome.error;
   }
@@ -56,12 +56,12 @@ export class Life {
 
 export class MortalClock implements Clock {
   readonly #clock: Clock;
-  readonly #life: Life;
+  readonly #life: AgentRun;
   readonly #skewMs: () => number;
   readonly #latenessMs: number;
 
   /** `skewMs` is the offset of this node's wall clock, and `latenessMs` is how late its timers fire. */
-  constructor(clock: Clock, life: Life, skewMs: () => number, latenessMs: number) {
+  constructor(clock: Clock, life: AgentRun, skewMs: () => number, latenessMs: number) {
     this.#clock = clock;
     this.#life = life;
     this.#skewMs = skewMs;
@@ -80,7 +80,7 @@ export class MortalClock implements Clock {
     if (this.#life.isOver) return () => {};
     let isCancelled = false;
     const cancel = this.#clock.at(when + this.#latenessMs, () =>
-      this.#life.reach(() => {
+      this.#life.deliver(() => {
         if (!isCancelled) callback();
       }),
     );
@@ -103,17 +103,18 @@ export interface Traffic {
 /**
  * Wraps a transport to count outgoing messages, and to hold back incoming ones while the agent is stopped.
  */
-export function mortalTransport(transport: Transport, life: Life, traffic: Traffic): Transport {
+export function mortalTransport(transport: Transport, life: AgentRun, traffic: Traffic): Transport {
   return {
     start: async (handlers) =>
       transport.start({
-        datagram: (from, payload) => life.reach(() => handlers.datagram(from, payload)),
-        post: (from, channel, payload) => life.reach(() => handlers.post(from, channel, payload)),
+        datagram: (from, payload) => life.deliver(() => handlers.datagram(from, payload)),
+        post: (from, channel, payload) => life.deliver(() => handlers.post(from, channel, payload)),
         call: async (from, method, payload) => {
-          await new Promise<void>((resolve) => life.reach(resolve));
+          await new Promise<void>((resolve) => life.deliver(resolve));
           return life.within(handlers.call(from, method, payload));
         },
-        open: (from, method, header, stream) => life.reach(() => handlers.open(from, method, header, stream)),
+        open: (from, method, header, stream) =>
+          life.deliver(() => handlers.open(from, method, header, stream)),
       }),
     addresses: () => transport.addresses(),
     datagram: (to, payload) => {
@@ -146,7 +147,7 @@ export interface RuntimeConditions {
 export function slowRuntime(
   runtime: ContainerRuntime,
   clock: Clock,
-  life: Life,
+  life: AgentRun,
   conditions: RuntimeConditions,
 ): ContainerRuntime {
   const slowly = async <T>(act: () => Promise<T>): Promise<T> => {
@@ -161,7 +162,7 @@ export function slowRuntime(
     rewrite: async (id, index, file) => slowly(async () => runtime.rewrite(id, index, file)),
     remove: async (id) => slowly(async () => runtime.remove(id)),
     list: async () => life.within(runtime.list()),
-    watch: (listener) => runtime.watch((status) => life.reach(() => listener(status))),
+    watch: (listener) => runtime.watch((status) => life.deliver(() => listener(status))),
     logs: (id, options) => runtime.logs(id, options),
     exec: async (id, request) => runtime.exec(id, request),
     attach: async (id, options) => runtime.attach(id, options),
@@ -175,9 +176,9 @@ export function slowRuntime(
 }
 
 /** Wraps an overlay so that a dead agent cannot change it, and a stopped agent only after it resumes. */
-export function mortalOverlay(overlay: Overlay, life: Life): Overlay {
+export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
   const call = async <T>(act: () => Promise<T>): Promise<T> => {
-    await new Promise<void>((resolve) => life.reach(resolve));
+    await new Promise<void>((resolve) => life.deliver(resolve));
     return life.within(act());
   };
   return {
@@ -192,7 +193,7 @@ export function mortalOverlay(overlay: Overlay, life: Life): Overlay {
     settled: async () => call(async () => overlay.settled()),
     leave: async () => call(async () => overlay.leave()),
     view: async () => call(async () => overlay.view()),
-    watchPaths: (changed) => overlay.watchPaths(() => life.reach(changed)),
+    watchPaths: (changed) => overlay.watchPaths(() => life.deliver(changed)),
     measure: async () => call(async () => overlay.measure()),
     trace: async (question) => call(async () => overlay.trace(question)),
     within: (open) => overlay.within(open),

@@ -5,7 +5,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 /** Added to each deadline, so that rounding never makes a timer fire early. */
 const roundingMs = 1e-6;
 
-export class TiltedClock implements Clock {
+export class DriftingClock implements Clock {
   readonly #clock: Clock;
   readonly #rate: number;
 

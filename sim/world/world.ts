@@ -48,8 +48,15 @@ import { Keyring } from "../../src/node/identity/keyring.ts";
 import type { KeyChain } from "../../src/model/key-chain.ts";
 import { guardedTransport } from "./guarded.ts";
 import { echoSession } from "./echo.ts";
-import { Life, MortalClock, mortalOverlay, mortalTransport, slowRuntime, type Traffic } from "./mortal.ts";
-import { TiltedClock } from "./tilted-clock.ts";
+import {
+  AgentRun,
+  MortalClock,
+  mortalOverlay,
+  mortalTransport,
+  slowRuntime,
+  type Traffic,
+} from "./mortal.ts";
+import { DriftingClock } from "./tilted-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
 /**
@@ -134,7 +141,7 @@ export interface SimulatedNode {
   readonly questions: MemoryDnsQueries;
   agent: Agent | undefined;
   store: MemoryStore | undefined;
-  life: Life;
+  life: AgentRun;
   isPowered: boolean;
   /** Left the fleet, or was destroyed: it never comes back. */
   isGone: boolean;
@@ -181,7 +188,7 @@ export class World {
   /** Probability that a container probe fails. */
   sickness = 0;
   /** Called after every event. */
-  looked: () => void = () => {};
+  afterEvent: () => void = () => {};
 
   constructor(options: WorldOptions) {
     this.options = options;
@@ -213,7 +220,7 @@ export class World {
   }
 
   /** Adds a clone of a node, with a copy of its disk and its own address. The clone is not started. */
-  addCopyOf(node: SimulatedNode): SimulatedNode {
+  addCloneOf(node: SimulatedNode): SimulatedNode {
     const index = this.nodes.length + 1;
     const copy = { ...this.#makeNode(index), id: node.id, host: `${node.id}/${index}` };
     copy.disk.restore(node.disk.image());
@@ -233,7 +240,7 @@ export class World {
   }
 
   async startAgent(node: SimulatedNode): Promise<void> {
-    const life = new Life();
+    const life = new AgentRun();
     node.life = life;
     node.isPowered = true;
     const clock = new MortalClock(node.clock, life, () => node.skewMs, this.options.timersLateMs ?? 0);
@@ -362,7 +369,7 @@ export class World {
   powerOff(node: SimulatedNode): void {
     this.trace(`power-off ${node.name}`);
     this.net.powerOff(node.host);
-    this.#endLife(node);
+    this.#endAgentRun(node);
     node.machine.losePower();
     node.guard.losePower();
     node.network.losePower();
@@ -395,7 +402,7 @@ export class World {
         this.trace(`gone ${node.name}`);
         node.isGone = true;
         this.net.powerOff(node.host);
-        this.#endLife(node);
+        this.#endAgentRun(node);
       },
       (error: unknown) => {
         if (error instanceof ProblemError) this.trace(`stays ${node.name}: ${error.message}`);
@@ -415,7 +422,7 @@ export class World {
   killAgent(node: SimulatedNode): void {
     this.trace(`kill-agent ${node.name}`);
     this.net.crashAgent(node.host);
-    this.#endLife(node);
+    this.#endAgentRun(node);
   }
 
   /** Returns the running containers of all powered nodes. */
@@ -444,7 +451,7 @@ export class World {
     for (;;) {
       const isMore = this.clock.advance(until);
       await (isMore ? drainMicrotasks() : drain());
-      this.looked();
+      this.afterEvent();
       if (!isMore) return;
       this.#events += 1;
     }
@@ -489,7 +496,7 @@ export class World {
   async close(): Promise<void> {
     for (const node of this.live) {
       this.net.powerOff(node.host);
-      this.#endLife(node);
+      this.#endAgentRun(node);
     }
     await drain();
   }
@@ -504,7 +511,7 @@ export class World {
     return others.map(({ id, address }) => ({ id, addresses: [address] }));
   }
 
-  #endLife(node: SimulatedNode): void {
+  #endAgentRun(node: SimulatedNode): void {
     node.life.end();
     node.questions.detach();
     node.store?.crash();
@@ -538,7 +545,7 @@ export class World {
       questions: new MemoryDnsQueries(),
       agent: undefined,
       store: undefined,
-      life: new Life(),
+      life: new AgentRun(),
       isGone: false,
       skewMs: 0,
       syncMs: [0.3, 1.3],
@@ -551,7 +558,7 @@ export class World {
 
   #clockOf(index: number): Clock {
     const rate = this.options.clockRates?.[index - 1] ?? 1;
-    return rate === 1 ? this.clock : new TiltedClock(this.clock, rate);
+    return rate === 1 ? this.clock : new DriftingClock(this.clock, rate);
   }
 
   #entropy(): Entropy {
