@@ -12,7 +12,7 @@ import { chaosRound, singleVictims, victims, waitRestored, type ChaosRound, type
 import { parseLabName, placeOf } from "./cli.ts";
 import { reportLabErrors } from "./failure.ts";
 import { Lab } from "./lab.ts";
-import { Witness } from "./witness.ts";
+import { DeploymentObserver } from "./witness.ts";
 
 const timeoutMsDefault = 60_000;
 const roundsMax = 10_000;
@@ -65,7 +65,7 @@ export function registerChaos(program: Program, context: CliContext): void {
             context.env,
           ),
         );
-        await new Witness(lab, key).mustExist();
+        await new DeploymentObserver(lab, key).mustExist();
         const waiting = { key, timeoutMs: options.timeout, signal: context.console.interrupted };
         await waitRestored(lab, waiting);
         const rounds: ChaosRound[] = [];

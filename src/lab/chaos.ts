@@ -8,7 +8,7 @@ import type { Lab } from "./lab.ts";
 import { innerPid, isAlive, killProcess } from "./processes.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import { until } from "./until.ts";
-import { Witness, type LiveContainer } from "./witness.ts";
+import { DeploymentObserver, type LiveContainer } from "./witness.ts";
 
 /**
  * `replica` kills a container's first process. `holder` cuts the power of a replica's node, and `steward`
@@ -63,7 +63,7 @@ export async function waitRestored(
   lab: Lab,
   { key, timeoutMs, signal }: Pick<ChaosOptions, "key" | "timeoutMs" | "signal">,
 ): Promise<void> {
-  const witness = new Witness(lab, key);
+  const witness = new DeploymentObserver(lab, key);
   const what = `${key.namespace}/${key.name} and its cohort are healthy`;
   await until(what, { timeoutMs, signal }, async () => {
     for (const { name } of lab.machines) {
@@ -86,7 +86,7 @@ export async function waitRestored(
 /** Runs one round: kills a victim, waits for recovery, restores power, and waits for the original state. */
 export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<ChaosRound> {
   const { key, victim } = options;
-  const witness = new Witness(lab, key);
+  const witness = new DeploymentObserver(lab, key);
   const view = await witness.mustSee();
   const cohort = await witness.cohort();
   const steward = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
@@ -97,9 +97,9 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     // Prefer the leader's agent, because losing it is the worst case.
     return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.rng), options);
   }
-  const strike = chooseStrike(lab, view, { ...options, cohort, steward });
-  const isMajorityLost = !hasMajority(cohort, (name) => !strike.darkened.includes(name));
-  if (strike.darkened.length === lab.machines.length)
+  const injection = chooseInjection(lab, view, { ...options, cohort, steward });
+  const isMajorityLost = !hasMajority(cohort, (name) => !injection.poweredOff.includes(name));
+  if (injection.poweredOff.length === lab.machines.length)
     throw new LabError(
       `the lab has ${lab.machines.length === 1 ? "one machine" : `${lab.machines.length} machines`}: none would be left running`,
       { code: "unsuitable", what: victim },
@@ -115,14 +115,14 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   // The kill is not awaited here, because cleaning up after a machine takes as long as the failover that is
   // being measured.
   let failure: unknown;
-  const struck = strike.act().catch((error: unknown) => {
+  const injected = injection.inject().catch((error: unknown) => {
     failure = error;
   });
   try {
     await until(`${key.namespace}/${key.name} has recovered`, options, async () => {
       if (failure !== undefined) throw failure;
       // Checking processes is cheap, so query the nodes only once the processes suggest recovery.
-      if (!strike.hasHit()) return "the victim has not died yet";
+      if (!injection.hasHit()) return "the victim has not died yet";
       if (witness.live().length < view.desired)
         return `${witness.live().length} of ${view.desired} replicas are running`;
       const now = await witness.deployment();
@@ -135,21 +135,21 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
         : "most of its voters are without power";
     });
   } catch (error) {
-    await struck;
-    if (options.signal.aborted) await strike.mend();
+    await injected;
+    if (options.signal.aborted) await injection.repair();
     throw error;
   }
   const wholeAfterMs = performance.now() - startedAt;
-  await struck;
+  await injected;
   const restoringAt = performance.now();
-  await strike.mend();
+  await injection.repair();
   await waitRestored(lab, options);
   const restoredAfterMs = performance.now() - restoringAt;
   const { recoverAfterMs } = lab;
   return {
     killed: victim,
-    machine: strike.machines[0],
-    machines: strike.machines,
+    machine: injection.machines[0],
+    machines: injection.machines,
     wholeAfterMs,
     ...(isMajorityLost && recoverAfterMs !== undefined ? { recoverAfterMs } : {}),
     restoredAfterMs,
@@ -160,21 +160,21 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
  * Longer than failure detection takes, but shorter than the grace period for a machine that lost only its
  * agent.
  */
-const agentAwayMs = 3_000;
+const agentDownMs = 3_000;
 
 /**
  * Kills an agent and restarts it. There is no recovery to wait for: the round fails if any container of the
  * deployment stopped or a new one started.
  */
 async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Promise<ChaosRound> {
-  const witness = new Witness(lab, options.key);
+  const witness = new DeploymentObserver(lab, options.key);
   const before = witness.live();
   const killedAt = performance.now();
   await lab.killAgent(machine);
   try {
     const patience = { timeoutMs: Infinity, signal: options.signal };
-    await until(`the agent of ${machine} had been down for ${agentAwayMs / 1000} s`, patience, async () =>
-      performance.now() - killedAt < agentAwayMs ? "it is too early" : undefined,
+    await until(`the agent of ${machine} had been down for ${agentDownMs / 1000} s`, patience, async () =>
+      performance.now() - killedAt < agentDownMs ? "it is too early" : undefined,
     );
   } finally {
     await lab.startAgent(machine);
@@ -217,31 +217,31 @@ function holdersOf({ replicas }: DeploymentView): readonly string[] {
   return [...new Set(replicas.map((replica) => replica.nodeName))].toSorted();
 }
 
-interface Strike {
+interface Injection {
   /** The affected machines. */
   readonly machines: readonly [string, ...string[]];
   /** The affected machines that lose power. */
-  readonly darkened: readonly string[];
+  readonly poweredOff: readonly string[];
   readonly hasHit: () => boolean;
   /** Injects the failure. May resolve well after the failure has taken effect. */
-  readonly act: () => Promise<void>;
-  readonly mend: () => Promise<void>;
+  readonly inject: () => Promise<void>;
+  readonly repair: () => Promise<void>;
 }
 
-function chooseStrike(
+function chooseInjection(
   lab: Lab,
   view: DeploymentView,
   { victim, rng, cohort, steward }: ChaosOptions & { readonly cohort: CohortView; readonly steward: string },
-): Strike {
+): Injection {
   if (victim === "replica") {
     const replica = pick(view.replicas, rng);
-    const pids = new Witness(lab, view).processesOf(replica);
+    const pids = new DeploymentObserver(lab, view).processesOf(replica);
     const first = pids.find((pid) => innerPid(pid) === 1) ?? pids[0];
     if (first === undefined)
       throw new LabError("the replica has no running process", { code: "unsuitable", what: "replica" });
-    const act = async (): Promise<void> => killProcess(first);
+    const inject = async (): Promise<void> => killProcess(first);
     const hasHit = (): boolean => !isAlive(first);
-    return { machines: [replica.nodeName], darkened: [], hasHit, act, mend: async () => {} };
+    return { machines: [replica.nodeName], poweredOff: [], hasHit, inject, repair: async () => {} };
   }
   if (victim === "majority") {
     const voters = votersOf(cohort).map(({ name }) => name);
@@ -249,8 +249,8 @@ function chooseStrike(
     return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), rng));
   }
   if (victim === "all-but-one") {
-    const heirs = membersWithLog(cohort).filter(({ name }) => name !== steward);
-    const left = heirs.length === 0 ? undefined : pick(heirs, rng).name;
+    const successors = membersWithLog(cohort).filter(({ name }) => name !== steward);
+    const left = successors.length === 0 ? undefined : pick(successors, rng).name;
     return powerCut(
       lab,
       lab.machines.map(({ name }) => name).filter((name) => name !== left),
@@ -262,7 +262,7 @@ function chooseStrike(
 }
 
 /** Cuts the power of all the named machines simultaneously. */
-function powerCut(lab: Lab, names: readonly string[]): Strike {
+function powerCut(lab: Lab, names: readonly string[]): Injection {
   const [first, ...rest] = names;
   if (first === undefined) throw new LabError("no machine to kill", { code: "unsuitable", what: "victim" });
   const each = async (act: (name: string) => Promise<void>): Promise<void> => {
@@ -270,10 +270,10 @@ function powerCut(lab: Lab, names: readonly string[]): Strike {
   };
   return {
     machines: [first, ...rest],
-    darkened: names,
+    poweredOff: names,
     hasHit: () => names.every((name) => !lab.isOn(name)),
-    act: () => each((name) => lab.kill(name)),
-    mend: () => each((name) => lab.start(name)),
+    inject: () => each((name) => lab.kill(name)),
+    repair: () => each((name) => lab.start(name)),
   };
 }
 

@@ -17,7 +17,7 @@ import {
 import { show, type Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
 import { reportLabErrors } from "./failure.ts";
-import type { LabPlace } from "./lab-file.ts";
+import type { LabLocation } from "./lab-file.ts";
 import { Lab, machinesMax, switchName, type MachineStatus } from "./lab.ts";
 
 const machinesDefault = 3;
@@ -29,7 +29,7 @@ export interface LabFlags {
   readonly name?: string;
 }
 
-export function placeOf(flags: LabFlags, env: CliContext["env"]): LabPlace {
+export function placeOf(flags: LabFlags, env: CliContext["env"]): LabLocation {
   const named = env["MUSTER_LAB"];
   if (flags.name === undefined && named !== undefined && !parseLabName(named).ok)
     throw usageFailure("$MUSTER_LAB is not a name of 1 to 8 lower-case letters and digits");
@@ -149,7 +149,7 @@ export function registerLab(program: Program, context: CliContext): void {
     .action(async (machine, words, _options, self) => {
       const given = self.optsWithGlobals();
       await reportLabErrors(async () => {
-        const args = Lab.open(placeOf(given, context.env)).wordsFor(machine, words, process.cwd());
+        const args = Lab.open(placeOf(given, context.env)).commandFor(machine, words, process.cwd());
         const child = Bun.spawn([...args], { stdio: ["inherit", "inherit", "inherit"] });
         const code = await child.exited;
         context.exitCode = code;

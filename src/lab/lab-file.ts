@@ -4,7 +4,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { LabError } from "./errors.ts";
 
-export interface LabPlace {
+export interface LabLocation {
   /** The directory of the lab's file, disks, sockets and logs. */
   readonly directory: string;
   /** Used in the names of namespaces and cgroups. Matches `[a-z0-9]{1,8}`. */

@@ -18,10 +18,10 @@ import {
   writePid,
   writeProgram,
   type LabFile,
-  type LabPlace,
+  type LabLocation,
 } from "./lab-file.ts";
-import { isLabThere, labPrefix, removeLeftovers } from "./leftovers.ts";
-import { agentPids, killAgent, membersAlive, startAgent, type AgentPlace } from "./machine-agent.ts";
+import { labExists, labPrefix, removeLeftovers } from "./leftovers.ts";
+import { agentPids, killAgent, membersAlive, startAgent, type AgentLocation } from "./machine-agent.ts";
 import { boot, inMachine, isMachine, machineMark, powerOff } from "./machine.ts";
 import {
   createSwitch,
@@ -73,7 +73,7 @@ export interface MachineStatus {
 
 const agentPort = 7440;
 /** Timeout until every machine sees all others. More machines on one computer take longer. */
-const metWaitMs = (machines: number): number => 10_000 + 1_000 * machines;
+const joinTimeoutMs = (machines: number): number => 10_000 + 1_000 * machines;
 export const machinesMax = 64;
 /** The machine name that selects the switch's network namespace in commands. */
 export const switchName = "switch";
@@ -88,7 +88,7 @@ export class Lab {
   }
 
   /** Opens a lab that `up` created. Throws LabError `no-lab` if none exists. */
-  static open(place: LabPlace): Lab {
+  static open(place: LabLocation): Lab {
     const file = readLabFile(place.directory);
     if (file !== undefined) return new Lab(place.directory, file);
     throw new LabError(
@@ -101,7 +101,7 @@ export class Lab {
   /**
    * Creates the switch, boots the machines, creates the fleet on the first one, and joins the others to it.
    */
-  static async up(place: LabPlace, up: LabUpOptions): Promise<Lab> {
+  static async up(place: LabLocation, up: LabUpOptions): Promise<Lab> {
     if (readLabFile(place.directory) !== undefined) {
       throw new LabError(
         `a lab already exists in ${place.directory}`,
@@ -109,7 +109,7 @@ export class Lab {
         { next: "show it with muster lab status, or remove it with muster lab down" },
       );
     }
-    if (isLabThere(place.name)) {
+    if (labExists(place.name)) {
       throw new LabError(
         `a lab named ${place.name} already exists in another directory`,
         { code: "exists", lab: place.name },
@@ -146,7 +146,7 @@ export class Lab {
    * Stops and removes a lab, even if it is half created, has lost its file, or does not exist. Resolves with
    * true if anything was removed.
    */
-  static async down(place: LabPlace): Promise<boolean> {
+  static async down(place: LabLocation): Promise<boolean> {
     const file = readLabFile(place.directory);
     const hasFound = await removeLeftovers(file?.name ?? place.name);
     // A directory without the lab file may belong to someone else, so it is kept.
@@ -226,7 +226,7 @@ export class Lab {
    * Returns the command line that runs `args` on a machine, or in the switch's namespace for `switch`. A
    * leading `muster` is replaced by the machine's own binary, which connects to that machine's agent.
    */
-  wordsFor(name: string, args: readonly string[], workingDirectory = "/"): readonly string[] {
+  commandFor(name: string, args: readonly string[], workingDirectory = "/"): readonly string[] {
     const [first = "sh", ...rest] = args;
     const binary = name === switchName ? this.#file.binary : this.binaryOf(name);
     const words = first === "muster" ? [...binary, ...rest] : [first, ...rest];
@@ -340,7 +340,7 @@ export class Lab {
     return join(this.#directory, one.name);
   }
 
-  #agentPlace(one: LabMachine, pid: number): AgentPlace {
+  #agentPlace(one: LabMachine, pid: number): AgentLocation {
     return {
       machine: one.name,
       pid,
@@ -382,19 +382,19 @@ export class Lab {
     if (first === undefined) return;
     await this.#startAgent(first, []);
     if (rest.length === 0) return;
-    const invite = await command(this.wordsFor(first.name, ["muster", "invite", "--ttl", "1h", "--json"]));
+    const invite = await command(this.commandFor(first.name, ["muster", "invite", "--ttl", "1h", "--json"]));
     const { token }: { token: string } = JSON.parse(invite);
     const join = ["--join", `${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
     await Promise.all(rest.map((one) => this.#startAgent(one, join)));
-    await this.#waitUntilMet();
+    await this.#waitUntilAllJoined();
   }
 
   /**
    * Resolves when every machine sees all others. An agent responds before gossip has announced it to the
    * rest.
    */
-  async #waitUntilMet(): Promise<void> {
-    const waitMs = metWaitMs(this.machines.length);
+  async #waitUntilAllJoined(): Promise<void> {
+    const waitMs = joinTimeoutMs(this.machines.length);
     const until = performance.now() + waitMs;
     for (const { name } of this.machines) {
       while ((await membersAlive(this.socketOf(name))) < this.machines.length) {

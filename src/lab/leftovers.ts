@@ -21,7 +21,7 @@ export function labPrefix(name: string): string {
 }
 
 /** Returns whether machines or network namespaces of a lab with this name exist, in any directory. */
-export function isLabThere(name: string): boolean {
+export function labExists(name: string): boolean {
   const mark = machineMark(name, "");
   return networkNamespaces(name).length > 0 || findMarked((argument) => argument.startsWith(mark)).length > 0;
 }
@@ -37,7 +37,7 @@ export async function removeLeftovers(name: string): Promise<boolean> {
     const processes = await powerOffMarked((argument) => argument.startsWith(mark));
     const namespaces = networkNamespaces(name);
     for (const namespace of namespaces) {
-      await endProcessesIn(namespace);
+      await killProcessesIn(namespace);
       await command(["ip", "netns", "del", namespace], { mayFail: true });
     }
     if (processes + namespaces.length === 0) break;
@@ -58,7 +58,7 @@ export async function removeLeftovers(name: string): Promise<boolean> {
  * Kills the processes in a network namespace. A process such as a registry on the switch would otherwise keep
  * the namespace alive, unreachable and unnamed.
  */
-async function endProcessesIn(namespace: string): Promise<void> {
+async function killProcessesIn(namespace: string): Promise<void> {
   for (let pass = 0; pass < passesMax; pass++) {
     const listed = (await command(["ip", "netns", "pids", namespace], { mayFail: true })) ?? "";
     const pids = (listed.match(/\d+/g) ?? []).map(Number);

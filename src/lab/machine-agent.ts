@@ -5,7 +5,7 @@ import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";
 
-export interface AgentPlace {
+export interface AgentLocation {
   readonly machine: string;
   /** The host pid of the machine's init process. */
   readonly pid: number;
@@ -15,12 +15,12 @@ export interface AgentPlace {
 }
 
 const readyWaitMs = 20_000;
-const answerWaitMs = 1_000;
+const requestTimeoutMs = 1_000;
 const pollMs = 5;
 const logTailChars = 1_500;
 
 /** Starts the agent and resolves when its API responds. The agent outlives this process. */
-export async function startAgent(place: AgentPlace, words: readonly string[]): Promise<void> {
+export async function startAgent(place: AgentLocation, words: readonly string[]): Promise<void> {
   const log = openSync(place.logPath, "a", 0o600);
   const child = Bun.spawn(inMachine(place.pid, words), {
     cwd: "/",
@@ -54,7 +54,7 @@ function machineEnvironment(): Readonly<Record<string, string | undefined>> {
 }
 
 /** Kills only the agent and waits for it to exit. Resolves with false if none was running. */
-export async function killAgent(place: AgentPlace): Promise<boolean> {
+export async function killAgent(place: AgentLocation): Promise<boolean> {
   const pids = agentPids(place);
   for (const pid of pids) killProcess(pid);
   for (const pid of pids) while (isAlive(pid)) await Bun.sleep(1);
@@ -62,7 +62,7 @@ export async function killAgent(place: AgentPlace): Promise<boolean> {
 }
 
 /** Finds agents by their command line instead of a pid file, because users may also start one manually. */
-export function agentPids(place: AgentPlace): readonly number[] {
+export function agentPids(place: AgentLocation): readonly number[] {
   const namespace = pidNamespace(place.pid);
   if (namespace === undefined) return [];
   return allPids().filter((pid) => {
@@ -77,7 +77,7 @@ export async function membersAlive(socketPath: string): Promise<number> {
   try {
     const response = await fetch("http://agent/v1/status", {
       unix: socketPath,
-      signal: AbortSignal.timeout(answerWaitMs),
+      signal: AbortSignal.timeout(requestTimeoutMs),
     });
     const status: { members: { alive: number } } = JSON.parse(await response.text());
     return response.ok ? status.members.alive : 0;

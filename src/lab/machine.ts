@@ -87,7 +87,7 @@ export function isMachine(pid: number, mark: string): boolean {
 export async function powerOff(pid: number): Promise<void> {
   const outer = parentOf(pid);
   killProcess(pid);
-  endEntries(pid);
+  killNsenters(pid);
   // A PID namespace's init process exits only after all other processes in the namespace have.
   while (isAlive(pid)) await Bun.sleep(pollMs);
   if (outer !== undefined && outer > 1)
@@ -103,7 +103,7 @@ export function findMarked(isMark: (argument: string) => boolean): readonly numb
 export async function powerOffMarked(isMark: (argument: string) => boolean): Promise<number> {
   const found = findMarked(isMark);
   for (const pid of found) killProcess(pid);
-  for (const pid of found) endEntries(pid);
+  for (const pid of found) killNsenters(pid);
   for (const pid of found) while (isAlive(pid)) await Bun.sleep(pollMs);
   return found.length;
 }
@@ -113,7 +113,7 @@ export async function powerOffMarked(isMark: (argument: string) => boolean): Pro
  * when its command is suspended. It would then never reap the command, and the machine's init process could
  * not exit.
  */
-function endEntries(machine: number): void {
+function killNsenters(machine: number): void {
   const entry = inMachine(machine, []);
   const isEntry = (words: readonly string[]): boolean => entry.every((word, at) => words[at] === word);
   for (const pid of allPids()) if (isEntry(argumentsOf(pid) ?? [])) killProcess(pid);

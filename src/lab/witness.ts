@@ -8,7 +8,7 @@ import { ProblemError } from "../model/problem.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
 
 /** A node that does not respond within this time is skipped. */
-const answerWaitMs = 1_000;
+const requestTimeoutMs = 1_000;
 
 export interface LiveContainer {
   readonly machine: string;
@@ -17,7 +17,7 @@ export interface LiveContainer {
   readonly pids: readonly number[];
 }
 
-export class Witness {
+export class DeploymentObserver {
   readonly #lab: Lab;
   readonly #key: DeploymentKey;
 
@@ -79,7 +79,7 @@ export class Witness {
 
   /** Rejects if a node reports that the deployment does not exist. A node that cannot tell is ignored. */
   async mustExist(): Promise<void> {
-    const isMissing = await this.#ask((client) =>
+    const isMissing = await this.#query((client) =>
       client.inspect(this.#key).then(
         () => false,
         (error: unknown) => {
@@ -100,36 +100,36 @@ export class Witness {
   }
 
   deployment(): Promise<DeploymentView | undefined> {
-    return this.#ask((client) => client.inspect(this.#key));
+    return this.#query((client) => client.inspect(this.#key));
   }
 
   cohort(): Promise<CohortView | undefined> {
-    return this.#ask((client) => client.cohort(this.#key));
+    return this.#query((client) => client.cohort(this.#key));
   }
 
   nodesSeenBy(machine: string): Promise<readonly NodeView[] | undefined> {
-    return answer(new MusterClient(this.#lab.socketOf(machine)).nodes());
+    return responseOrUndefined(new MusterClient(this.#lab.socketOf(machine)).nodes());
   }
 
   /** Returns the response of the first machine that provides one. */
-  async #ask<T>(question: (client: MusterClient) => Promise<T>): Promise<T | undefined> {
+  async #query<T>(request: (client: MusterClient) => Promise<T>): Promise<T | undefined> {
     for (const { name } of this.#lab.machines) {
       if (!this.#lab.isOn(name)) continue;
-      const said = await answer(question(new MusterClient(this.#lab.socketOf(name))));
-      if (said !== undefined) return said;
+      const response = await responseOrUndefined(request(new MusterClient(this.#lab.socketOf(name))));
+      if (response !== undefined) return response;
     }
     return undefined;
   }
 }
 
 /** Returns the response, or undefined on an error or timeout. */
-async function answer<T>(asked: Promise<T>): Promise<T | undefined> {
+async function responseOrUndefined<T>(pending: Promise<T>): Promise<T | undefined> {
   let timer: Timer | undefined;
   const late = new Promise<undefined>((resolve) => {
-    timer = setTimeout(resolve, answerWaitMs, undefined);
+    timer = setTimeout(resolve, requestTimeoutMs, undefined);
   });
   try {
-    return await Promise.race([asked.catch(() => undefined), late]);
+    return await Promise.race([pending.catch(() => undefined), late]);
   } finally {
     clearTimeout(timer);
   }
