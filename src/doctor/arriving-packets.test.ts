@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { chainsThatStop, type Arrival } from "./arriving-packets.ts";
+import { blockingChains, type Arrival } from "./arriving-packets.ts";
 
 const tunnel: Arrival = { protocol: "udp", port: 7_441, isUntracked: true };
 const agents: Arrival = { protocol: "tcp", port: 7_440, isUntracked: false };
@@ -22,7 +22,7 @@ function stopped(policy: string, ...rules: readonly (readonly object[])[]): read
     ],
   };
   return [tunnel, agents]
-    .filter((arrival) => chainsThatStop(ruleset, arrival, "muster").length > 0)
+    .filter((arrival) => blockingChains(ruleset, arrival, "muster").length > 0)
     .map(({ protocol }) => protocol);
 }
 
@@ -66,7 +66,7 @@ test("an iptables conntrack match without a port does not accept new connections
 
 test("Muster's own tables are not treated as a firewall", () => {
   const chain = { ...place, table: "muster-1", name: "in", type: "filter", hook: "input", policy: "drop" };
-  expect(chainsThatStop({ nftables: [{ chain }] }, tunnel, "muster")).toEqual([]);
-  expect(chainsThatStop({ nftables: [{ chain }] }, tunnel, "other")).toEqual(["inet muster-1 in"]);
-  expect(chainsThatStop(undefined, tunnel, "muster")).toEqual([]);
+  expect(blockingChains({ nftables: [{ chain }] }, tunnel, "muster")).toEqual([]);
+  expect(blockingChains({ nftables: [{ chain }] }, tunnel, "other")).toEqual(["inet muster-1 in"]);
+  expect(blockingChains(undefined, tunnel, "muster")).toEqual([]);
 });

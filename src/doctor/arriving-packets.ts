@@ -40,7 +40,7 @@ const families = ["inet", "ip", "ip6"];
  * Returns the chains that drop the packet, such as `inet filter input`. Tables whose names start with `ours`
  * are ignored.
  */
-export function chainsThatStop(ruleset: unknown, arrival: Arrival, ours: string): readonly string[] {
+export function blockingChains(ruleset: unknown, arrival: Arrival, ours: string): readonly string[] {
   const chains = new Map<string, Chain>();
   const sets = new Map<string, readonly unknown[]>();
   for (const entry of listIn(fieldsOf(ruleset)["nftables"])) {
@@ -64,13 +64,13 @@ export function chainsThatStop(ruleset: unknown, arrival: Arrival, ours: string)
     .filter(({ place, isBase, isDropping }) => {
       if (!isBase) return false;
       const walk = { arrival, chains, sets, table: place.replace(/\S+$/, "") };
-      return (endIn(place, walk, 0) ?? (isDropping ? "drop" : "accept")) === "drop";
+      return (verdictOfChain(place, walk, 0) ?? (isDropping ? "drop" : "accept")) === "drop";
     })
     .map(({ place }) => place);
 }
 
 /** Returns a chain's verdict for the packet, or undefined if the packet reaches the end of the chain. */
-function endIn(place: string, walk: Walk, depth: number): Verdict | undefined {
+function verdictOfChain(place: string, walk: Walk, depth: number): Verdict | undefined {
   if (depth > depthMax) return undefined;
   let mayHaveLeft = false;
   for (const rule of walk.chains.get(place)?.rules ?? []) {
@@ -92,7 +92,7 @@ function endIn(place: string, walk: Walk, depth: number): Verdict | undefined {
           ? "accept" in verdict
             ? "accept"
             : "drop"
-          : endIn(walk.table + String(target), walk, depth + 1);
+          : verdictOfChain(walk.table + String(target), walk, depth + 1);
       if (end === "accept" || (end === "drop" && isSure && !mayHaveLeft)) return end;
       if ("goto" in verdict && isSure) return undefined;
       break;
@@ -112,8 +112,8 @@ function conditionOf(statement: Fields, rule: readonly Fields[], walk: Walk): bo
     if (type === "target") return true;
     // Without a port match in the same rule, an iptables conntrack or state match is assumed to accept only
     // replies.
-    const isForAnswers = name === "conntrack" || name === "state";
-    return isForAnswers && !rule.some((one) => isPort(fieldsOf(one["match"])["left"])) ? false : undefined;
+    const isForReplies = name === "conntrack" || name === "state";
+    return isForReplies && !rule.some((one) => isPort(fieldsOf(one["match"])["left"])) ? false : undefined;
   }
   if (vmap !== undefined) return entryOf(vmap, walk) !== undefined;
   if (match === undefined) return true;

@@ -2,10 +2,10 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statfsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { errorMessage } from "../model/error-message.ts";
-import type { Answer, DiskFacts } from "./machine-facts.ts";
+import type { ProgramResult, DiskFacts } from "./machine-facts.ts";
 import { tryProgram } from "./try-program.ts";
 
-export async function lookAtDisk(dataDirectory: string, isRoot: boolean): Promise<DiskFacts> {
+export async function inspectDisk(dataDirectory: string, isRoot: boolean): Promise<DiskFacts> {
   const path = resolve(dataDirectory);
   const existing = deepestExisting(path);
   const stats = statfsSync(existing);
@@ -28,7 +28,7 @@ function deepestExisting(path: string): string {
 }
 
 /** Test-mounts an overlay in a temporary mount namespace, so that nothing has to be unmounted. */
-async function tryOverlay(existing: string): Promise<Answer | undefined> {
+async function tryOverlay(existing: string): Promise<ProgramResult | undefined> {
   let directory: string;
   try {
     directory = mkdtempSync(join(existing, ".muster-doctor-"));

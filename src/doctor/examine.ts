@@ -30,7 +30,7 @@ export function examine(facts: MachineFacts): readonly Finding[] {
     init(facts),
     required(facts, "ip", "ip", "it is needed to remove leftover interfaces"),
     packetFilter(facts),
-    linkPair(facts),
+    vethPair(facts),
     tunnel(facts),
     encryption(facts),
     ipv6(facts),
@@ -176,16 +176,16 @@ function init(facts: MachineFacts): Finding {
   );
 }
 
-function linkPair(facts: MachineFacts): Finding {
-  if (facts.linkPair === undefined)
+function vethPair(facts: MachineFacts): Finding {
+  if (facts.vethPair === undefined)
     return facts.userId === 0
       ? failed("interfaces", "unshare or ip is not installed", install(facts, "unshare", "ip"))
       : warning("interfaces", "not tested", "run doctor as root");
-  if (facts.linkPair.exitCode === 0)
+  if (facts.vethPair.exitCode === 0)
     return ok("interfaces", "created a test veth pair in a temporary network namespace");
   return failed(
     "interfaces",
-    `cannot create a veth pair: ${causeOf(facts.linkPair)}`,
+    `cannot create a veth pair: ${causeOf(facts.vethPair)}`,
     "modprobe veth, or a kernel with CONFIG_VETH",
   );
 }
@@ -224,12 +224,12 @@ function forwarding({ forwarding: { ipv4, ipv6: v6 } }: MachineFacts): Finding {
   return ok("forwarding", `off; the agent sets ${off.join(" and ")} with its first replica`);
 }
 
-function firewall({ stoppingChains, hasUfw }: MachineFacts): Finding {
-  if (stoppingChains.length === 0) return ok("firewall", "no firewall blocks forwarded replica traffic");
+function firewall({ blockingChains, hasUfw }: MachineFacts): Finding {
+  if (blockingChains.length === 0) return ok("firewall", "no firewall blocks forwarded replica traffic");
   return warning(
     "firewall",
-    `drops or rejects forwarded packets unless a rule allows them: ${stoppingChains.join(", ")}`,
-    `allow interfaces mstr-*: ${[...new Set(stoppingChains.map((chain) => howToAllow(chain, hasUfw)))].join("; ")}`,
+    `drops or rejects forwarded packets unless a rule allows them: ${blockingChains.join(", ")}`,
+    `allow interfaces mstr-*: ${[...new Set(blockingChains.map((chain) => howToAllow(chain, hasUfw)))].join("; ")}`,
   );
 }
 

@@ -1,5 +1,5 @@
 /** The result of one doctor check. */
-import type { Answer, MachineFacts } from "./machine-facts.ts";
+import type { ProgramResult, MachineFacts } from "./machine-facts.ts";
 import { distributionIds, installAdvice, type Need } from "./packages.ts";
 
 /** `failed`: replicas cannot run properly here. `warning`: problems may occur later. */
@@ -34,10 +34,10 @@ export function install(facts: MachineFacts, ...needs: readonly Need[]): string 
  * Returns a program's "Error:" line, or else its last non-empty line. nft prints the error's position below
  * the error line.
  */
-export function causeOf({ said, exitCode }: Answer): string {
+export function causeOf({ said: stderr, exitCode }: ProgramResult): string {
   return (
-    /\bError: (.+)/.exec(said)?.[1] ??
-    said
+    /\bError: (.+)/.exec(stderr)?.[1] ??
+    stderr
       .split("\n")
       .map((line) => line.trim())
       .findLast((line) => line !== "" && !/^\^+$/.test(line)) ??

@@ -3,21 +3,21 @@
  * temporary namespace.
  */
 import type { MachineFacts, PortUse } from "./machine-facts.ts";
-import { chainsThatStop } from "./arriving-packets.ts";
+import { blockingChains } from "./arriving-packets.ts";
 import { findProgram, tryProgram } from "./try-program.ts";
-import type { Answer, ClosedPort } from "./machine-facts.ts";
+import type { ProgramResult, ClosedPort } from "./machine-facts.ts";
 
 export type NetworkFacts = Pick<
   MachineFacts,
   | "packetFilter"
   | "filterModulesLacking"
-  | "linkPair"
+  | "vethPair"
   | "vxlan"
   | "wireguard"
   | "tunnel"
   | "closedPorts"
   | "hasUfw"
-  | "stoppingChains"
+  | "blockingChains"
 >;
 
 /** The prefix of Muster's own nftables tables, which do not count as a firewall. */
@@ -54,16 +54,16 @@ export async function gatherNetwork(
 ): Promise<NetworkFacts> {
   const isRoot = process.getuid?.() === 0;
   const { tunnelPorts, blockingFirewallChains } = await import("../node/compose.ts");
-  const [packetFilter, linkPair, vxlan, wireguard, ruleset, uses, strangers] = await Promise.all([
+  const [packetFilter, vethPair, vxlan, wireguard, ruleset, uses, conflictingInterfaces] = await Promise.all([
     isRoot ? tryProgram(["nft", "--check", "--file", "-"], rulesToCheck) : undefined,
     isRoot ? tryLink("veth") : undefined,
     isRoot ? tryLink("vxlan", "id", "1", "dstport", `${tunnelPorts.plain}`) : undefined,
     isRoot ? tryLink("wireguard") : undefined,
     isRoot ? tryProgram(["nft", "--json", "list", "ruleset"]) : undefined,
     findPortUses(tunnelPorts.plain),
-    findStrangers(tunnelPorts.plain),
+    findConflictingVxlans(tunnelPorts.plain),
   ]);
-  const isFilterWhole = packetFilter === undefined || packetFilter.exitCode === 0;
+  const isFilterOk = packetFilter === undefined || packetFilter.exitCode === 0;
   const wanted = [
     { protocol: "tcp", port: agentPort, use: "agents", isUntracked: false },
     { protocol: "udp", port: agentPort, use: "agents", isUntracked: false },
@@ -82,14 +82,18 @@ export async function gatherNetwork(
   ] as const;
   return {
     packetFilter,
-    filterModulesLacking: isFilterWhole ? [] : await lackingModules(),
-    linkPair,
+    filterModulesLacking: isFilterOk ? [] : await missingModules(),
+    vethPair,
     vxlan,
     wireguard,
-    tunnel: { port: tunnelPorts.plain, uses: uses.filter(({ protocol }) => protocol === "udp"), strangers },
+    tunnel: {
+      port: tunnelPorts.plain,
+      uses: uses.filter(({ protocol }) => protocol === "udp"),
+      conflictingInterfaces,
+    },
     closedPorts: closedPorts(ruleset, wanted),
     hasUfw: ruleset?.out.includes('"ufw-user-input"') === true,
-    stoppingChains: isRoot ? stoppingChains(blockingFirewallChains) : [],
+    blockingChains: isRoot ? stoppingChains(blockingFirewallChains) : [],
   };
 }
 
@@ -101,7 +105,7 @@ function chainOf(name: string, rule: string): string {
  * Returns the missing kernel modules. Tests each rule separately, because the kernel's error does not name
  * the module.
  */
-async function lackingModules(): Promise<readonly string[]> {
+async function missingModules(): Promise<readonly string[]> {
   const answers = await Promise.all(
     Object.entries(filterParts).map(async ([name, rule]) => {
       const table = `table inet muster-doctor {\n${chainOf(name, rule)}\n}\n`;
@@ -115,13 +119,13 @@ async function lackingModules(): Promise<readonly string[]> {
 }
 
 function closedPorts(
-  ruleset: Answer | undefined,
+  ruleset: ProgramResult | undefined,
   wanted: readonly (Omit<ClosedPort, "chains"> & { readonly isUntracked: boolean })[],
 ): readonly ClosedPort[] {
   if (ruleset?.exitCode !== 0) return [];
   const rules: unknown = JSON.parse(ruleset.out);
   return wanted.flatMap(({ isUntracked, ...port }) => {
-    const chains = chainsThatStop(rules, { ...port, isUntracked }, ownTables);
+    const chains = blockingChains(rules, { ...port, isUntracked }, ownTables);
     return chains.length === 0 ? [] : [{ ...port, chains }];
   });
 }
@@ -138,7 +142,7 @@ function stoppingChains(find: () => readonly string[]): readonly string[] {
   }
 }
 
-async function tryLink(type: string, ...options: readonly string[]): Promise<Answer | undefined> {
+async function tryLink(type: string, ...options: readonly string[]): Promise<ProgramResult | undefined> {
   const ip = findProgram("ip");
   if (ip === undefined) return undefined;
   return tryProgram(["unshare", "--net", ip, "link", "add", "name", "doctor0", "type", type, ...options]);
@@ -148,13 +152,13 @@ async function tryLink(type: string, ...options: readonly string[]): Promise<Ans
  * Returns the foreign VXLAN devices that block the port. Devices can share a port only if their headers
  * match, and Muster's use the group policy (GBP) extension.
  */
-async function findStrangers(port: number): Promise<readonly string[]> {
+async function findConflictingVxlans(port: number): Promise<readonly string[]> {
   const listed = await tryProgram(["ip", "-json", "-details", "link", "show", "type", "vxlan"]);
-  return listed?.exitCode === 0 ? parseStrangers(listed.out, port) : [];
+  return listed?.exitCode === 0 ? parseConflictingVxlans(listed.out, port) : [];
 }
 
 /** Parses the output of `ip -json -details link show type vxlan`. */
-export function parseStrangers(text: string, port: number): readonly string[] {
+export function parseConflictingVxlans(text: string, port: number): readonly string[] {
   const links: unknown = text.trim() === "" ? [] : JSON.parse(text);
   if (!Array.isArray(links)) return [];
   return links.flatMap((link: unknown) => {

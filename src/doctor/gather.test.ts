@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { controlGroups } from "./gather.ts";
-import { parsePortUses, parseStrangers } from "./gather-network.ts";
+import { parsePortUses, parseConflictingVxlans } from "./gather-network.ts";
 
 test("cgroup v1, v2 and hybrid mounts are detected", () => {
   const v2 = "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid 0 0\n";
@@ -43,6 +43,6 @@ test("VXLAN devices with matching headers can share the port", () => {
     link("cilium_vxlan", { port: 7441, external: true }),
     link("other", { port: 4789, external: true }),
   ];
-  expect(parseStrangers(JSON.stringify(links), 7441)).toEqual(["swarm0", "cilium_vxlan"]);
-  expect(parseStrangers("", 7441)).toEqual([]);
+  expect(parseConflictingVxlans(JSON.stringify(links), 7441)).toEqual(["swarm0", "cilium_vxlan"]);
+  expect(parseConflictingVxlans("", 7441)).toEqual([]);
 });

@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { release } from "node:os";
-import { lookAtDisk } from "./disk.ts";
+import { inspectDisk } from "./disk.ts";
 import { findPortUses, gatherNetwork } from "./gather-network.ts";
 import type { MachineFacts } from "./machine-facts.ts";
 import { tryProgram } from "./try-program.ts";
@@ -28,8 +28,8 @@ export async function gatherFacts(options: GatherOptions): Promise<MachineFacts>
     programVersions(),
     gatherNetwork(options.port, options.network),
     findPortUses(options.port),
-    lookAtDisk(options.dataDirectory, isRoot),
-    clockKeeping(),
+    inspectDisk(options.dataDirectory, isRoot),
+    timeSyncStatus(),
   ]);
   return {
     userId: process.getuid?.() ?? -1,
@@ -107,7 +107,7 @@ function hasFileSystem(name: string): boolean {
 
 const clockPrograms = ["chronyd", "ntpd", "ntpsec", "systemd-timesyn", "openntpd"];
 
-async function clockKeeping(): Promise<MachineFacts["time"]> {
+async function timeSyncStatus(): Promise<MachineFacts["time"]> {
   const asked = await tryProgram(["timedatectl", "show", "--property", "NTPSynchronized", "--value"]);
   if (asked?.out.trim() === "yes") return "synchronized";
   if (existsSync("/run/systemd/timesync/synchronized")) return "synchronized";

@@ -2,7 +2,7 @@
 import type { NodeNetworkView } from "../model/network/network-views.ts";
 
 /** The result of running a program. */
-export interface Answer {
+export interface ProgramResult {
   readonly exitCode: number;
   readonly out: string;
   readonly said: string;
@@ -33,7 +33,7 @@ export interface DiskFacts {
   readonly freeFiles: number;
   readonly totalFiles: number;
   /** The result of a test overlay mount there, or undefined if it was not attempted. */
-  readonly overlay: Answer | undefined;
+  readonly overlay: ProgramResult | undefined;
 }
 
 export interface MachineFacts {
@@ -60,21 +60,21 @@ export interface MachineFacts {
    * The result of validating the required nftables rules without installing them, or undefined if it was not
    * attempted.
    */
-  readonly packetFilter: Answer | undefined;
+  readonly packetFilter: ProgramResult | undefined;
   /** The missing kernel modules that made that validation fail. Empty if the cause is something else. */
   readonly filterModulesLacking: readonly string[];
   /** The result of creating a veth pair in a temporary network namespace. */
-  readonly linkPair: Answer | undefined;
+  readonly vethPair: ProgramResult | undefined;
   /** The result of creating a WireGuard device in a temporary network namespace. */
-  readonly wireguard: Answer | undefined;
+  readonly wireguard: ProgramResult | undefined;
   /** The result of creating a VXLAN device in the same way. */
-  readonly vxlan: Answer | undefined;
+  readonly vxlan: ProgramResult | undefined;
   /** The port of the overlay network between machines. */
   readonly tunnel: {
     readonly port: number;
     readonly uses: readonly PortUse[];
     /** Foreign interfaces that hold the port exclusively. */
-    readonly strangers: readonly string[];
+    readonly conflictingInterfaces: readonly string[];
   };
   /**
    * Ports that other machines must reach, each with the firewall chains that block it, as `family table
@@ -86,7 +86,7 @@ export interface MachineFacts {
   /** The local agent's network report, or undefined if no agent responds. */
   readonly network: NodeNetworkView | undefined;
   /** Foreign chains that block forwarded replica traffic, as `family table chain`. */
-  readonly stoppingChains: readonly string[];
+  readonly blockingChains: readonly string[];
   readonly forwarding: { readonly ipv4: boolean; readonly ipv6: boolean };
   readonly port: number;
   readonly portUses: readonly PortUse[];

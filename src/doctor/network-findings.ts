@@ -49,7 +49,7 @@ export function tunnel(facts: MachineFacts): Finding {
   const {
     vxlan,
     userId,
-    tunnel: { port, uses, strangers },
+    tunnel: { port, uses, conflictingInterfaces },
   } = facts;
   if (vxlan === undefined)
     return userId === 0
@@ -62,7 +62,7 @@ export function tunnel(facts: MachineFacts): Finding {
       moduleAdvice(facts, ["vxlan"]),
     );
   const programs = uses.flatMap(({ holders }) => holders.map(({ name, pid }) => `${name} (pid ${pid})`));
-  const holders = [...programs, ...strangers.map((name) => `the interface ${name}`)];
+  const holders = [...programs, ...conflictingInterfaces.map((name) => `the interface ${name}`)];
   if (holders.length > 0)
     return warning(
       "tunnel",
@@ -79,7 +79,7 @@ export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding
   const names = closedPorts.map(({ protocol, port, use }) => `${port}/${protocol} (${use})`);
   const chains = [...new Set(closedPorts.flatMap((closed) => closed.chains))];
   const commands = closedPorts.flatMap(({ protocol, port, chains: stopping }) =>
-    stopping.map((chain) => howToLetIn(chain, protocol, port, hasUfw)),
+    stopping.map((chain) => allowPortCommand(chain, protocol, port, hasUfw)),
   );
   return warning(
     "arrivals",
@@ -88,7 +88,7 @@ export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding
   );
 }
 
-function howToLetIn(chain: string, protocol: string, port: number, hasUfw: boolean): string {
+function allowPortCommand(chain: string, protocol: string, port: number, hasUfw: boolean): string {
   const [family, table] = chain.split(" ");
   if (table === "firewalld")
     return `firewall-cmd --permanent --add-port=${port}/${protocol}; firewall-cmd --reload`;

@@ -1,6 +1,6 @@
 /** Runs a program with a timeout and captures its output. */
 import { runProgram } from "../linux/run-program.ts";
-import type { Answer } from "./machine-facts.ts";
+import type { ProgramResult } from "./machine-facts.ts";
 
 const timeoutMs = 10_000;
 
@@ -16,7 +16,7 @@ export function findProgram(name: string): string | undefined {
 export async function tryProgram(
   command: readonly [string, ...string[]],
   input = "",
-): Promise<Answer | undefined> {
+): Promise<ProgramResult | undefined> {
   const [name, ...args] = command;
   const path = findProgram(name);
   if (path === undefined) return undefined;
