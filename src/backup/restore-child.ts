@@ -14,7 +14,7 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts
 import { restoredFiles } from "../node/identity/restored.ts";
 import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
 
-const orderSchema = v.object({
+const requestSchema = v.object({
   /**
    * If omitted, the child only checks that the backup is readable and that no member of its fleet is running.
    */
@@ -22,7 +22,7 @@ const orderSchema = v.object({
   file: v.string(),
   passphrase: v.exactOptional(v.string()),
 });
-export type RestoreOrder = Readonly<v.InferOutput<typeof orderSchema>>;
+export type RestoreRequest = Readonly<v.InferOutput<typeof requestSchema>>;
 
 /**
  * Reads the request from standard input, which is empty if the agent has exited in the meantime. Writes any
@@ -32,10 +32,11 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
   const text = await Bun.stdin.text();
   if (text === "") return 0;
   try {
-    const { dataDirectory, file, passphrase } = v.parse(orderSchema, JSON.parse(text));
+    const { dataDirectory, file, passphrase } = v.parse(requestSchema, JSON.parse(text));
     const { fleet, members, ...saved } = readBackup(readAll(file), file, passphrase);
     const addresses = members.flatMap((member) => member.addresses);
-    if (dataDirectory === undefined) await refuseLiving(file, fingerprintOf(fleet.rootPem), members, dial);
+    if (dataDirectory === undefined)
+      await throwIfMembersAlive(file, fingerprintOf(fleet.rootPem), members, dial);
     else saveIdentity(dataDirectory, await newMember(fleet), restoredFiles({ ...saved, addresses }));
     return 0;
   } catch (error) {
@@ -74,32 +75,32 @@ function readAll(path: string): Uint8Array {
 }
 
 /** Timeout for probing one machine. A lost machine uses up all of it. */
-const reachMs = 2_000;
+const probeTimeoutMs = 2_000;
 
 /**
  * Throws if a member of the fleet is still running. Two fleets with the same keys would merge, and the older
  * specs would win.
  */
-async function refuseLiving(
+async function throwIfMembersAlive(
   file: string,
   fingerprint: string,
   members: readonly BackupMember[],
   dial: JoinDial,
 ): Promise<void> {
   const isMember = (address: string): Promise<boolean> =>
-    dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: reachMs }).then(
+    dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: probeTimeoutMs }).then(
       () => true,
       // The empty request is sent only to a peer that has proved it belongs to this fleet, so a refusal means
       // a live member.
       (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
     );
-  const asked = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));
-  const answers = await Promise.all(asked.map(({ address }) => isMember(address)));
-  const living = asked.filter((_, at) => answers[at]).map(({ name, address }) => `${name} (${address})`);
-  if (living.length === 0) return;
+  const probes = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));
+  const results = await Promise.all(probes.map(({ address }) => isMember(address)));
+  const alive = probes.filter((_, at) => results[at]).map(({ name, address }) => `${name} (${address})`);
+  if (alive.length === 0) return;
   throw new ProblemError({
     code: "conflict",
-    message: `nothing was restored: machines of the fleet in ${file} are still running: ${living.slice(0, 5).join(", ")}`,
+    message: `nothing was restored: machines of the fleet in ${file} are still running: ${alive.slice(0, 5).join(", ")}`,
     next: "join them with an invite; or run muster down on each of them, and then restore again",
   });
 }

@@ -4,16 +4,16 @@
  */
 import { runProgram } from "../linux/run-program.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
-import type { RestoreOrder } from "./restore-child.ts";
+import type { RestoreRequest } from "./restore-child.ts";
 
 /** Timeout for the child. Decrypting a large file takes a few seconds on a slow machine. */
-const patienceMs = 60_000;
+const childTimeoutMs = 60_000;
 
 export class RestoredFleet {
   readonly #selfCommand: readonly string[];
-  readonly #source: Omit<RestoreOrder, "dataDirectory">;
+  readonly #source: Omit<RestoreRequest, "dataDirectory">;
 
-  constructor(selfCommand: readonly string[], source: Omit<RestoreOrder, "dataDirectory">) {
+  constructor(selfCommand: readonly string[], source: Omit<RestoreRequest, "dataDirectory">) {
     this.#selfCommand = selfCommand;
     this.#source = source;
   }
@@ -23,7 +23,7 @@ export class RestoredFleet {
    * machines of its fleet are still running.
    */
   check(): Promise<void> {
-    return this.#carryOut(this.#source);
+    return this.#runChild(this.#source);
   }
 
   /**
@@ -31,27 +31,28 @@ export class RestoredFleet {
    * with ProblemError.
    */
   save(dataDirectory: string): Promise<void> {
-    return this.#carryOut({ ...this.#source, dataDirectory });
+    return this.#runChild({ ...this.#source, dataDirectory });
   }
 
-  async #carryOut(order: RestoreOrder): Promise<void> {
+  async #runChild(request: RestoreRequest): Promise<void> {
     const { exitCode, stdout, stderr } = await runProgram([...this.#selfCommand, "internal-restore"], {
-      input: JSON.stringify(order),
-      timeoutMs: patienceMs,
+      input: JSON.stringify(request),
+      timeoutMs: childTimeoutMs,
       // After Ctrl-C the agent finishes starting and then shuts down cleanly, so the child must survive to
       // write the complete identity.
       detached: true,
       env: {},
     });
-    if (exitCode !== 0) throw new ProblemError(problemIn(stdout, stderr.trim() || `exit code ${exitCode}`));
+    if (exitCode !== 0)
+      throw new ProblemError(parseProblem(stdout, stderr.trim() || `exit code ${exitCode}`));
   }
 }
 
-function problemIn(answer: string, complaint: string): Problem {
+function parseProblem(output: string, errorOutput: string): Problem {
   try {
-    const problem: Problem = JSON.parse(answer);
+    const problem: Problem = JSON.parse(output);
     return problem;
   } catch {
-    return { code: "internal", message: `the restore process failed: ${complaint}` };
+    return { code: "internal", message: `the restore process failed: ${errorOutput}` };
   }
 }

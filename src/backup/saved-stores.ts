@@ -15,26 +15,30 @@ export interface SavedStores {
  * `isPartial` is set.
  */
 export async function savedStores(client: StoreClient, isPartial: boolean): Promise<SavedStores> {
-  const told = { stores: new Array<SavedStore>(), stale: new Array<string>(), missing: new Array<string>() };
+  const result = {
+    stores: new Array<SavedStore>(),
+    stale: new Array<string>(),
+    missing: new Array<string>(),
+  };
   for (const key of await client.list()) {
-    const words = `${storeLabelPrefix}${storeName(key)}`;
+    const label = `${storeLabelPrefix}${storeName(key)}`;
     try {
-      const saved = await client.saved(key, { stale: isPartial }).catch(unlessAbsent);
-      if (saved !== undefined) told.stores.push(saved.store);
-      if (saved?.isStale === true) told.stale.push(words);
+      const saved = await client.saved(key, { stale: isPartial }).catch(ignoreNotFound);
+      if (saved !== undefined) result.stores.push(saved.store);
+      if (saved?.isStale === true) result.stale.push(label);
     } catch (error) {
       if (!(error instanceof ProblemError) || !["no-quorum", "no-steward"].includes(error.problem.code))
         throw error;
       const message = `no backup was written: ${error.problem.message}`;
       const next = "bring its voters back online, or use --partial to back up the available data";
       if (!isPartial) throw new ProblemError({ code: error.problem.code, message, next });
-      told.missing.push(words);
+      result.missing.push(label);
     }
   }
-  return told;
+  return result;
 }
 
-function unlessAbsent(error: unknown): undefined {
+function ignoreNotFound(error: unknown): undefined {
   if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
   throw error;
 }
