@@ -10,7 +10,7 @@ export const accountSchema = v.pipe(
 );
 
 /** A grant without its name. */
-export const givenSchema = v.object({
+export const grantFieldsSchema = v.object({
   role: v.picklist(roles),
   namespaces: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1))),
   sinceMs: countSchema,

@@ -2,7 +2,7 @@
 import { lockMethods } from "./locks.ts";
 import * as v from "valibot";
 import { availabilitySchema, labelsSchema, marksChangeSchema, taintsSchema } from "./membership.ts";
-import { endingInviteSchema } from "./invites.ts";
+import { expiringInviteSchema } from "./invites.ts";
 import { heldSchema, receiptSchema, requestIdSchema, bySchema, userChangeSchema } from "./cohort.ts";
 import { snapshotSchema } from "./consensus.ts";
 import {
@@ -23,8 +23,8 @@ import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
 import { jobStateSchema } from "./job.ts";
 import { keyChainSchema } from "./key-chain.ts";
 import { knownNamespacesSchema } from "./directory.ts";
-import { packetQuestionSchema, packetStepsSchema } from "./packet-questions.ts";
-import { ownPastSchema, pastQuestionSchema } from "./past-usage.ts";
+import { packetTraceRequestSchema, packetStepsSchema } from "./packet-questions.ts";
+import { nodePastUsageSchema, pastUsageRequestSchema } from "./past-usage.ts";
 import {
   countSchema,
   deploymentNameSchema,
@@ -278,7 +278,7 @@ export const methods = {
   },
   runTries: { name: "node.run-tries", request: runKeySchema, response: heldTriesSchema },
   usage: { name: "node.usage", request: emptySchema, response: jsonResponseSchema },
-  pastUsage: { name: "node.past-usage", request: pastQuestionSchema, response: ownPastSchema },
+  pastUsage: { name: "node.past-usage", request: pastUsageRequestSchema, response: nodePastUsageSchema },
   network: { name: "node.network", request: emptySchema, response: jsonResponseSchema },
   portHolders: {
     name: "node.port-holders",
@@ -290,7 +290,7 @@ export const methods = {
     request: namespacesRequestSchema,
     response: namespacesResponseSchema,
   },
-  packet: { name: "node.packet", request: packetQuestionSchema, response: packetStepsSchema },
+  packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
   volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
   keepsVolume: {
     name: "node.keeps-volume",
@@ -313,5 +313,5 @@ export const methods = {
     response: agreeOnKeysResponseSchema,
   },
   keys: { name: "fleet.keys", request: keysRequestSchema, response: keysResponseSchema },
-  takeBackInvite: { name: "node.take-back-invite", request: endingInviteSchema, response: emptySchema },
+  takeBackInvite: { name: "node.take-back-invite", request: expiringInviteSchema, response: emptySchema },
 } as const;

@@ -9,7 +9,7 @@
 // The "/pack" entry point has no native addon, so the single binary runs anywhere.
 import { Packr } from "msgpackr/pack";
 import * as v from "valibot";
-import { structureFault } from "./structure.ts";
+import { findStructureError } from "./structure.ts";
 import { WireError } from "./wire-error.ts";
 
 /** Maximum message size, equal to the transport's maximum frame size. */
@@ -36,7 +36,7 @@ export function encode(value: unknown): Uint8Array {
   }
   if (packed.byteLength > messageBytesMax)
     throw new WireError("too-large", `a message of ${packed.byteLength} bytes exceeds ${messageBytesMax}`);
-  const fault = structureFault(packed);
+  const fault = findStructureError(packed);
   if (fault !== undefined) throw new WireError("unencodable", `the value is not plain data: ${fault}`);
   return new Uint8Array(packed.buffer, packed.byteOffset, packed.byteLength);
 }
@@ -47,7 +47,7 @@ export function encode(value: unknown): Uint8Array {
 export function decode(bytes: Uint8Array): unknown {
   if (bytes.byteLength > messageBytesMax)
     throw new WireError("too-large", `a message of ${bytes.byteLength} bytes exceeds ${messageBytesMax}`);
-  const fault = structureFault(bytes);
+  const fault = findStructureError(bytes);
   if (fault !== undefined) throw new WireError("malformed", `malformed message: ${fault}`);
   try {
     // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.

@@ -28,7 +28,7 @@ import {
   prerequisitesSchema,
   promiseIdSchema,
   textSchema,
-  toldSchema,
+  openEnumSchema,
   reachEntries,
 } from "./scalars.ts";
 import { copiesSchema, portsSchema, templateSchema } from "./template.ts";
@@ -244,7 +244,7 @@ export const historyEventSchema = v.object({
   index: countSchema,
   epoch: countSchema,
   atMs: millisSchema,
-  kind: toldSchema(historyKinds),
+  kind: openEnumSchema(historyKinds),
   actor: v.union([idSchema, v.literal("user")]),
   by: bySchema,
   node: v.exactOptional(idSchema),

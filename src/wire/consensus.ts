@@ -103,17 +103,17 @@ export const groupMessagesSchema = v.object({
 });
 
 /** Set for a quiesced group (`src/core/consensus/rest.ts`). Omitted if the receiver might not support it. */
-const restSchema = v.optional(v.boolean());
-const beatSchema = v.tuple([groupIdSchema, countSchema, countSchema, countSchema, restSchema]);
-const answerSchema = v.tuple([groupIdSchema, countSchema, countSchema, restSchema]);
+const quiescedSchema = v.optional(v.boolean());
+const heartbeatSchema = v.tuple([groupIdSchema, countSchema, countSchema, countSchema, quiescedSchema]);
+const heartbeatResponseSchema = v.tuple([groupIdSchema, countSchema, countSchema, quiescedSchema]);
 
 /**
  * One message on the heartbeat channel, with heartbeats and responses for any number of groups. The
  * connection identifies the sender.
  */
-export const beatsSchema = v.object({
+export const heartbeatBatchSchema = v.object({
   /** Tuples of group, term, commit index, read sequence and quiesce flag. */
-  beats: v.pipe(v.array(beatSchema), v.maxLength(1_024)),
+  beats: v.pipe(v.array(heartbeatSchema), v.maxLength(1_024)),
   /** Tuples of group, term, read sequence and quiesce flag. */
-  answers: v.pipe(v.array(answerSchema), v.maxLength(1_024)),
+  answers: v.pipe(v.array(heartbeatResponseSchema), v.maxLength(1_024)),
 });

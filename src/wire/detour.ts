@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { bytesSchema, countSchema, idSchema, textSchema } from "./scalars.ts";
 
 /** Asks the receiver to relay a message. `name` is a method or a channel. */
-export const detourSchema = v.object({
+export const relayRequestSchema = v.object({
   to: v.object({ id: idSchema, addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),
   name: textSchema,
   payload: bytesSchema,
@@ -11,10 +11,10 @@ export const detourSchema = v.object({
 });
 
 /** A message relayed on behalf of `from`. */
-export const passedOnSchema = v.object({ from: idSchema, name: textSchema, payload: bytesSchema });
+export const relayedMessageSchema = v.object({ from: idSchema, name: textSchema, payload: bytesSchema });
 
 /** The result of a relayed call. */
-export const detourAnswerSchema = v.variant("kind", [
+export const relayResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("answer"), payload: bytesSchema }),
   v.object({
     kind: v.literal("failure"),

@@ -56,16 +56,16 @@ export type ReadPacket =
   | { readonly kind: "question"; readonly question: DnsQuestion }
   | { readonly kind: "refusal"; readonly answer: Uint8Array };
 
-const headBytes = 12;
+const headerBytes = 12;
 /** Offset of ANCOUNT in the header. NSCOUNT and ARCOUNT follow it. */
 const answerCountAt = 6;
-const pointerToQuestion = Buffer.of(0xc0, headBytes);
+const pointerToQuestion = Buffer.of(0xc0, headerBytes);
 const plainDatagramBytes = 512;
 /** The UDP payload size that avoids fragmentation on every link (DNS flag day 2020). */
 export const datagramBytesMax = 1_232;
 export const streamBytesMax = 65_535;
 
-const ownExtension: OptAnswer = {
+const ownOptRecord: OptAnswer = {
   type: "OPT",
   name: ".",
   udpPayloadSize: datagramBytesMax,
@@ -78,7 +78,7 @@ const ownExtension: OptAnswer = {
 
 const isResponse = 0x80;
 const isAuthoritative = 1 << 10;
-const isCut = 1 << 9;
+const truncatedFlag = 1 << 9;
 const recursionDesired = 1 << 8;
 const recursionAvailable = 1 << 7;
 
@@ -86,20 +86,20 @@ const recursionAvailable = 1 << 7;
 export function readQuestion(packet: Uint8Array): ReadPacket | undefined {
   const bytes = Buffer.from(packet.buffer, packet.byteOffset, packet.byteLength);
   // Never respond to a response, because that could loop forever.
-  if (bytes.length < headBytes || (bytes.readUInt8(2) & isResponse) !== 0) return undefined;
-  if (((bytes.readUInt8(2) >> 3) & 15) !== 0) return refusal(bytes, "notImplemented");
+  if (bytes.length < headerBytes || (bytes.readUInt8(2) & isResponse) !== 0) return undefined;
+  if (((bytes.readUInt8(2) >> 3) & 15) !== 0) return errorResponse(bytes, "notImplemented");
   // A valid query has exactly one question, and no answer or authority records.
-  if (bytes.readUInt16BE(4) !== 1 || bytes.readUInt32BE(6) !== 0) return refusal(bytes, "malformed");
+  if (bytes.readUInt16BE(4) !== 1 || bytes.readUInt32BE(6) !== 0) return errorResponse(bytes, "malformed");
   let decoded: Packet;
   try {
     decoded = decode(bytes);
   } catch {
-    return refusal(bytes, "malformed");
+    return errorResponse(bytes, "malformed");
   }
   const [question] = decoded.questions ?? [];
-  if (question === undefined) return refusal(bytes, "malformed");
+  if (question === undefined) return errorResponse(bytes, "malformed");
   const extension = decoded.additionals?.find((one) => one.type === "OPT");
-  if (extension !== undefined && extension.ednsVersion > 0) return unknownExtension(bytes, question);
+  if (extension !== undefined && extension.ednsVersion > 0) return badVersionResponse(bytes, question);
   return {
     kind: "question",
     question: {
@@ -121,7 +121,7 @@ export function readQuestion(packet: Uint8Array): ReadPacket | undefined {
 }
 
 /** Returns an error response with only a header, because the rest of the query could not be read. */
-function refusal(packet: Buffer, code: ResponseCode): ReadPacket {
+function errorResponse(packet: Buffer, code: ResponseCode): ReadPacket {
   return {
     kind: "refusal",
     answer: encode({ type: "response", id: packet.readUInt16BE(0), flags: responseCodes[code] }),
@@ -132,8 +132,8 @@ function refusal(packet: Buffer, code: ResponseCode): ReadPacket {
  * Returns a BADVERS response with the supported EDNS version. The upper bits of that code are in the OPT
  * record (RFC 6891, 6.1.3).
  */
-function unknownExtension(packet: Buffer, question: Question): ReadPacket {
-  const extension: OptAnswer = { ...ownExtension, extendedRcode: 1 };
+function badVersionResponse(packet: Buffer, question: Question): ReadPacket {
+  const extension: OptAnswer = { ...ownOptRecord, extendedRcode: 1 };
   const id = packet.readUInt16BE(0);
   const answer = encode({ type: "response", id, questions: [question], additionals: [extension] });
   return { kind: "refusal", answer };
@@ -145,9 +145,9 @@ function unknownExtension(packet: Buffer, question: Question): ReadPacket {
  */
 export function writeAnswer(question: DnsQuestion, answer: DnsAnswer, isStream: boolean): Uint8Array {
   const { head, datagramBytes } = question;
-  const extensions = datagramBytes === undefined ? [] : [ownExtension];
-  const room = isStream ? streamBytesMax : (datagramBytes ?? plainDatagramBytes);
-  let left = room - encodingLength({ questions: [head.question], additionals: [...extensions] });
+  const extensions = datagramBytes === undefined ? [] : [ownOptRecord];
+  const sizeLimit = isStream ? streamBytesMax : (datagramBytes ?? plainDatagramBytes);
+  let left = sizeLimit - encodingLength({ questions: [head.question], additionals: [...extensions] });
   const fitting = (records: readonly DnsRecord[] = []): readonly Buffer[] => {
     const written = records.map((record) => recordBytes(record, question));
     const end = written.findIndex(({ length }) => (left -= length) < 0);
@@ -166,7 +166,7 @@ export function writeAnswer(question: DnsQuestion, answer: DnsAnswer, isStream: 
       isAuthoritative |
       recursionAvailable |
       (head.isRecursionDesired ? recursionDesired : 0) |
-      (answers.length < (answer.answers?.length ?? 0) ? isCut : 0) |
+      (answers.length < (answer.answers?.length ?? 0) ? truncatedFlag : 0) |
       responseCodes[answer.code],
     questions: [head.question],
   });
@@ -185,5 +185,5 @@ function recordBytes(record: DnsRecord, { name }: DnsQuestion): Buffer {
 }
 
 function bytesOf(record: Answer): Buffer {
-  return encode({ answers: [record] }).subarray(headBytes);
+  return encode({ answers: [record] }).subarray(headerBytes);
 }

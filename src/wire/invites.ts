@@ -4,9 +4,9 @@ import type { MadeInvite } from "../model/views.ts";
 
 const inviteId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/));
 const wallMs = v.pipe(v.number(), v.safeInteger());
-export const endingInviteSchema = v.object({ id: inviteId, expiresAtMs: wallMs });
-export const madeInviteSchema = v.object({
-  ...endingInviteSchema.entries,
+export const expiringInviteSchema = v.object({ id: inviteId, expiresAtMs: wallMs });
+export const createdInviteSchema = v.object({
+  ...expiringInviteSchema.entries,
   madeAtMs: wallMs,
   once: v.boolean(),
 }) satisfies v.GenericSchema<unknown, MadeInvite>;
@@ -16,8 +16,8 @@ export const madeInviteSchema = v.object({
  * of.
  */
 export const knownInvitesSchema = v.object({
-  good: v.array(madeInviteSchema),
-  takenBack: v.array(endingInviteSchema),
+  good: v.array(createdInviteSchema),
+  takenBack: v.array(expiringInviteSchema),
 });
 export interface KnownInvites {
   readonly good: readonly MadeInvite[];

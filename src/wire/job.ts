@@ -17,7 +17,7 @@ import {
   type RunView,
 } from "../model/jobs/job.ts";
 import type { JobState, Task } from "../model/jobs/job-state.ts";
-import { countSchema, millisSchema, promiseIdSchema, toldSchema } from "./scalars.ts";
+import { countSchema, millisSchema, promiseIdSchema, openEnumSchema } from "./scalars.ts";
 import type { Checked, FieldsOf } from "./template.ts";
 import type { ViewRules } from "./views.ts";
 
@@ -103,7 +103,7 @@ export function runsViewOf(is: RunRules): Checked<RunsView> {
 
 /** The encrypted tail of a run's output. The limit leaves a generous margin. */
 export const sealedOutputSchema = v.pipe(text, v.maxLength(4 * outputBytesKept));
-const storedRules: RunRules = { object: v.object, word: toldSchema, count: countSchema };
+const storedRules: RunRules = { object: v.object, word: openEnumSchema, count: countSchema };
 export const runFields = runFieldsOf(storedRules);
 
 export const jobStateSchema = v.object({

@@ -9,7 +9,7 @@ import { logLinesSchema } from "./stream-headers.ts";
 const templateHash = v.pipe(v.string(), v.maxLength(128));
 const container = v.pipe(v.string(), v.maxLength(63));
 
-export const keptWordsSchema = v.object({
+export const storedCrashOutputSchema = v.object({
   deployment: idSchema,
   epoch: countSchema,
   templateHash,
@@ -21,7 +21,7 @@ export const keptWordsSchema = v.object({
   /** The lines as JSON, encrypted. */
   sealed: v.string(),
 });
-export type StoredCrashOutput = v.InferOutput<typeof keptWordsSchema>;
+export type StoredCrashOutput = v.InferOutput<typeof storedCrashOutputSchema>;
 
 /** An absent field matches any value. */
 export const crashOutputRequestSchema = v.object({

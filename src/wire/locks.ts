@@ -20,7 +20,7 @@ export const locksSchema = v.object({
   epoch: countSchema,
 });
 
-const elsewhere = [
+const redirectResponses = [
   v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
   v.object({ kind: v.literal("unknown-group") }),
 ] as const;
@@ -38,7 +38,7 @@ export const lockMethods = {
       v.object({ kind: v.literal("waiting"), by: v.exactOptional(text) }),
       v.object({ kind: v.literal("full"), of: v.picklist(["locks", "waiters"]) }),
       v.object({ kind: v.literal("over") }),
-      ...elsewhere,
+      ...redirectResponses,
     ]),
   },
   /**
@@ -56,6 +56,6 @@ export const lockMethods = {
       group: groupIdSchema,
       leaving: v.union([holdingSchema, v.object({ lock, id: text })]),
     }),
-    response: v.variant("kind", [v.object({ kind: v.literal("left") }), ...elsewhere]),
+    response: v.variant("kind", [v.object({ kind: v.literal("left") }), ...redirectResponses]),
   },
 } as const;

@@ -24,7 +24,7 @@ export interface MembershipDatagram {
 
 const shortMark = 0xc1;
 const kinds = ["ping", "ack", "nack"] as const;
-const headBytes = 6;
+const headerBytes = 6;
 const idBytes = 16;
 const addressCharsMin = 3;
 const addressCharsMax = 280;
@@ -46,13 +46,13 @@ function shortForm(message: MembershipDatagram): Uint8Array | undefined {
   const { kind, from, updates, sequence = Infinity, target = "" } = message;
   if (updates.length > 0 || (kind !== "ping" && kind !== "ack" && kind !== "nack")) return undefined;
   if (sequence > sequenceMax || !addressPattern.test(from.address)) return undefined;
-  const addressAt = headBytes + (kind === "ping" ? 2 : 1) * idBytes;
+  const addressAt = headerBytes + (kind === "ping" ? 2 : 1) * idBytes;
   const bytes = Buffer.allocUnsafe(addressAt + from.address.length);
   bytes[0] = shortMark;
   bytes[1] = kinds.indexOf(kind);
   bytes.writeUInt32BE(sequence, 2);
-  bytes.write(from.id, headBytes, idBytes, "hex");
-  if (kind === "ping") bytes.write(target, headBytes + idBytes, idBytes, "hex");
+  bytes.write(from.id, headerBytes, idBytes, "hex");
+  if (kind === "ping") bytes.write(target, headerBytes + idBytes, idBytes, "hex");
   bytes.write(from.address, addressAt, "latin1");
   return bytes;
 }
@@ -60,7 +60,7 @@ function shortForm(message: MembershipDatagram): Uint8Array | undefined {
 function readShort(bytes: Uint8Array): Message {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const kind = kinds[buffer[1] ?? kinds.length];
-  const addressAt = headBytes + (kind === "ping" ? 2 : 1) * idBytes;
+  const addressAt = headerBytes + (kind === "ping" ? 2 : 1) * idBytes;
   const chars = buffer.length - addressAt;
   if (kind === undefined || chars < addressCharsMin || chars > addressCharsMax)
     throw new WireError("malformed", "malformed message: not a short datagram of a known kind");
@@ -68,8 +68,8 @@ function readShort(bytes: Uint8Array): Message {
   if (!addressPattern.test(address))
     throw new WireError("malformed", "malformed message: an address that is not printable");
   const sequence = buffer.readUInt32BE(2);
-  const from = { id: buffer.toString("hex", headBytes, headBytes + idBytes), address };
+  const from = { id: buffer.toString("hex", headerBytes, headerBytes + idBytes), address };
   if (kind !== "ping") return { kind, sequence, from, updates: [] };
-  const target = buffer.toString("hex", headBytes + idBytes, addressAt);
+  const target = buffer.toString("hex", headerBytes + idBytes, addressAt);
   return { kind, sequence, target, from, updates: [] };
 }

@@ -18,7 +18,7 @@ import {
   deploymentNameSchema,
   groupIdSchema,
   idSchema,
-  knownSchema,
+  enumWithFallbackSchema,
   millisSchema,
   nameSchema,
   placeSchema,
@@ -60,7 +60,7 @@ const referenceSchema = v.pipe(v.string(), v.maxLength(2_048));
 export const pinSchema = v.object({
   image: referenceSchema,
   digest: v.pipe(v.string(), v.regex(/^sha256:[0-9a-f]{64}$/)),
-  origin: knownSchema(pinOrigins, "unknown"),
+  origin: enumWithFallbackSchema(pinOrigins, "unknown"),
 });
 export const pinsSchema = v.pipe(v.array(pinSchema), v.maxLength(128));
 
@@ -193,7 +193,7 @@ export const offerSchema = v.object({
 
 export const refusalSchema = v.object({
   node: idSchema,
-  reason: knownSchema(refusalReasons, "policy"),
+  reason: enumWithFallbackSchema(refusalReasons, "policy"),
   detail: textSchema,
   free: v.exactOptional(resourcesSchema),
   home: v.exactOptional(idSchema),
@@ -253,7 +253,7 @@ export const charterSchema = v.object({
 });
 
 export const problemSchema = v.object({
-  code: knownSchema(problemCodes, "unsupported"),
+  code: enumWithFallbackSchema(problemCodes, "unsupported"),
   message: textSchema,
   places: v.exactOptional(
     v.array(

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { packetPlaces } from "../model/network/network-views.ts";
 import { protocols } from "../model/spec.ts";
 import { helpsSchema } from "./advice.ts";
-import { countSchema, idSchema, nameSchema, textSchema, toldSchema } from "./scalars.ts";
+import { countSchema, idSchema, nameSchema, textSchema, openEnumSchema } from "./scalars.ts";
 
 const addressSchema = v.pipe(v.string(), v.ip());
 const targetSchema = v.object({
@@ -17,7 +17,7 @@ const portSchema = v.object({
 });
 
 /** Mirrors the trace requests of the overlay port. Without `from`, the packet comes from the node itself. */
-export const packetQuestionSchema = v.variant("part", [
+export const packetTraceRequestSchema = v.variant("part", [
   v.object({
     part: v.literal("leaving"),
     from: v.exactOptional(addressSchema),
@@ -39,7 +39,7 @@ export const packetQuestionSchema = v.variant("part", [
 
 export const packetStepsSchema = v.array(
   v.object({
-    at: toldSchema(packetPlaces),
+    at: openEnumSchema(packetPlaces),
     passes: v.boolean(),
     detail: textSchema,
     advice: v.exactOptional(textSchema),

@@ -10,7 +10,7 @@ import { peerViewRules, type ViewRules } from "./views.ts";
 
 const text = v.string();
 
-export const pastQuestionSchema: Checked<PastQuestion> = v.object({
+export const pastUsageRequestSchema: Checked<PastQuestion> = v.object({
   namespaces: v.exactOptional(v.array(v.string())),
   name: v.exactOptional(v.string()),
   steps: countSchema,
@@ -29,7 +29,7 @@ function pastFieldsOf(is: ViewRules) {
   };
 }
 
-export const ownPastSchema: Checked<OwnPast> = v.object({
+export const nodePastUsageSchema: Checked<OwnPast> = v.object({
   ageMs: countSchema,
   ...pastFieldsOf(peerViewRules),
 });

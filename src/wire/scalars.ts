@@ -56,21 +56,24 @@ export const prerequisitesSchema = v.pipe(
 );
 export const bytesSchema = v.instance(Uint8Array);
 
-const wordSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expected a word"));
+const enumValueSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expected a word"));
 
 /**
  * Returns an open enum schema, which accepts the listed values and keeps unknown ones from newer releases.
  */
-export function toldSchema<const Words extends readonly string[]>(
+export function openEnumSchema<const Words extends readonly string[]>(
   _words: Words,
 ): v.GenericSchema<unknown, Told<Words[number]>> {
-  return wordSchema;
+  return enumValueSchema;
 }
 
 /** Returns an enum schema that maps unknown values from newer releases to `other`. */
-export function knownSchema<const Words extends readonly string[]>(words: Words, other: Words[number]) {
+export function enumWithFallbackSchema<const Words extends readonly string[]>(
+  words: Words,
+  other: Words[number],
+) {
   return v.pipe(
-    wordSchema,
+    enumValueSchema,
     v.transform((word): Words[number] => words.find((known) => known === word) ?? other),
   );
 }

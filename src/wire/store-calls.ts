@@ -5,7 +5,7 @@ import { problemSchema } from "./nouns.ts";
 import { countSchema, groupIdSchema, idSchema } from "./scalars.ts";
 import { storeChangeSchema, storeStateSchema, valueKeySchema } from "./store.ts";
 
-const elsewhere = [
+const redirectResponses = [
   v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
   v.object({ kind: v.literal("unknown-group") }),
 ] as const;
@@ -19,7 +19,7 @@ export const storeMethods = {
       v.object({ kind: v.literal("problem"), problem: problemSchema }),
       /** The write is in the log, but has not been replicated to a second machine yet. */
       v.object({ kind: v.literal("uncopied") }),
-      ...elsewhere,
+      ...redirectResponses,
     ]),
   },
   readStore: {
@@ -37,7 +37,7 @@ export const storeMethods = {
     }),
     response: v.variant("kind", [
       v.object({ kind: v.literal("read"), state: storeStateSchema, isDeleted: v.boolean() }),
-      ...elsewhere,
+      ...redirectResponses,
     ]),
   },
 } as const;

@@ -10,7 +10,7 @@
 export const depthMax = 64;
 
 /** Returns undefined if `bytes` hold exactly one permitted value, and otherwise the error and its offset. */
-export function structureFault(bytes: Uint8Array): string | undefined {
+export function findStructureError(bytes: Uint8Array): string | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const size = bytes.byteLength;
   let at = 0;

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { prerequisitesMax } from "../model/order.ts";
 import { listedCauseMax, versionStandings } from "../model/version-order.ts";
-import { countSchema, deploymentNameSchema, knownSchema } from "./scalars.ts";
+import { countSchema, deploymentNameSchema, enumWithFallbackSchema } from "./scalars.ts";
 
 const hashSchema = v.pipe(v.string(), v.maxLength(128));
 
@@ -21,7 +21,7 @@ export const declaredOrderEntries = {
 
 export const listedVersionSchema = v.object({
   templateHash: hashSchema,
-  standing: knownSchema(versionStandings, "idle"),
+  standing: enumWithFallbackSchema(versionStandings, "idle"),
   writeIndex: countSchema,
   heldHash: v.exactOptional(hashSchema),
   failure: v.exactOptional(

@@ -32,7 +32,7 @@ import type {
 } from "../model/views.ts";
 import { helpsSchema } from "./advice.ts";
 import { jobViewOf } from "./job.ts";
-import { prerequisitesSchema, toldSchema } from "./scalars.ts";
+import { prerequisitesSchema, openEnumSchema } from "./scalars.ts";
 import { specSchema } from "./nouns.ts";
 import { limitFieldsOf } from "./quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "./template.ts";
@@ -407,7 +407,7 @@ export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
 
 export const peerViewRules: ViewRules = {
   object: peerRules.object,
-  word: toldSchema,
+  word: openEnumSchema,
   count: number,
   spec: specSchema,
   prerequisites: prerequisitesSchema,

@@ -13,7 +13,7 @@
 import { defaultConsensusOptions } from "../../core/consensus/consensus-machine.ts";
 import type { Message } from "../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import { beatsSchema } from "../../wire/consensus.ts";
+import { heartbeatBatchSchema } from "../../wire/consensus.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import type { Peers } from "../peers/peers.ts";
 import { PeerMonitor, type PeerMonitorPorts } from "./watch.ts";
@@ -77,7 +77,7 @@ export class HeartbeatBatcher {
   receive(from: NodeId, payload: Uint8Array): void {
     const { peers, deliver } = this.#ports;
     this.#watch.received(from);
-    const { beats, answers } = decodeAs(beatsSchema, payload);
+    const { beats, answers } = decodeAs(heartbeatBatchSchema, payload);
     const envelope = { from, to: peers.self };
     const restOf = (rests: boolean | undefined) => (rests === true ? ({ rests } as const) : {});
     for (const [group, term, commit, readSequence, rests] of beats)

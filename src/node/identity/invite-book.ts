@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
 import type { Store } from "../../ports/store.ts";
-import { endingInviteSchema, madeInviteSchema } from "../../wire/invites.ts";
+import { expiringInviteSchema, createdInviteSchema } from "../../wire/invites.ts";
 import type { Invite, NewInvite } from "./invite.ts";
 import { ExpiringList } from "./noted-list.ts";
 
@@ -20,12 +20,12 @@ export class InviteStore {
   readonly #revoked: ExpiringList<ExpiringInvite>;
 
   constructor(store: Pick<Store, "get" | "commit">) {
-    this.#created = new ExpiringList(store, { key: "made-invites", entry: madeInviteSchema });
+    this.#created = new ExpiringList(store, { key: "made-invites", entry: createdInviteSchema });
     this.#spent = new ExpiringList(store, {
       key: "spent-invites",
-      entry: v.object({ ...endingInviteSchema.entries, publicKey: v.string() }),
+      entry: v.object({ ...expiringInviteSchema.entries, publicKey: v.string() }),
     });
-    this.#revoked = new ExpiringList(store, { key: "invites-taken-back", entry: endingInviteSchema });
+    this.#revoked = new ExpiringList(store, { key: "invites-taken-back", entry: expiringInviteSchema });
   }
 
   /** Records a new invite, and returns its token and expiry. */

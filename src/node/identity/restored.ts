@@ -10,7 +10,7 @@ import type { AccessView } from "../../model/rights/access.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
-import { accountSchema, givenSchema } from "../../wire/access.ts";
+import { accountSchema, grantFieldsSchema } from "../../wire/access.ts";
 import { runFields } from "../../wire/job.ts";
 import { pinsSchema, specSchema } from "../../wire/nouns.ts";
 import { quotaFieldsOf } from "../../wire/quota.ts";
@@ -45,7 +45,7 @@ const fileName = "restored.json";
 
 /** Unknown fields are rejected instead of dropped, because they might restrict a grant. */
 export const usersSchema = v.strictObject({
-  access: v.array(v.strictObject({ name: accountSchema, ...givenSchema.entries })),
+  access: v.array(v.strictObject({ name: accountSchema, ...grantFieldsSchema.entries })),
   takenBack: v.array(accountSchema),
 });
 

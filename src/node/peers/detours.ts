@@ -17,7 +17,7 @@ import {
 } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
 import type { Keyring } from "../identity/keyring.ts";
-import { detourAnswerSchema, detourSchema, passedOnSchema } from "../../wire/detour.ts";
+import { relayResponseSchema, relayRequestSchema, relayedMessageSchema } from "../../wire/detour.ts";
 
 /** Method and channel names for a request to relay, and for the relayed message. */
 const relayName = "detour";
@@ -43,21 +43,21 @@ export class RelayTransport implements Transport {
       post: (from, channel, payload) => {
         if (channel === relayName) this.#relayPost(from, payload);
         else if (channel === relayedName) {
-          const passed = decodeAs(passedOnSchema, payload);
+          const passed = decodeAs(relayedMessageSchema, payload);
           if (!this.#isForgotten(passed.from)) handlers.post(passed.from, passed.name, passed.payload);
         } else handlers.post(from, channel, payload);
       },
       call: async (from, method, payload) => {
         if (method === relayName) return this.#relayCall(from, payload);
         if (method !== relayedName) return handlers.call(from, method, payload);
-        const passed = decodeAs(passedOnSchema, payload);
+        const passed = decodeAs(relayedMessageSchema, payload);
         if (this.#isForgotten(passed.from)) throw new Error("the caller has been removed from the fleet");
         return handlers.call(passed.from, passed.name, passed.payload);
       },
       open: (from, method, header, stream) => {
         if (method === relayName) void this.#relayStream(from, header, stream);
         else if (method === relayedName) {
-          const passed = decodeAs(passedOnSchema, header);
+          const passed = decodeAs(relayedMessageSchema, header);
           if (this.#isForgotten(passed.from)) stream.abort();
           else handlers.open(passed.from, passed.name, passed.payload, stream);
         } else handlers.open(from, method, header, stream);
@@ -90,7 +90,7 @@ export class RelayTransport implements Transport {
     const relay = through(to.id);
     if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const answer = decodeAs(detourAnswerSchema, await transport.call(relay, relayName, request, options));
+    const answer = decodeAs(relayResponseSchema, await transport.call(relay, relayName, request, options));
     if (answer.kind === "answer") return answer.payload;
     const { code, detail } = answer;
     throw new TransportError(detail, { code, peer: to.id, detail });
@@ -132,12 +132,12 @@ export class RelayTransport implements Transport {
   }
 
   #relayPost(from: NodeId, encoded: Uint8Array): void {
-    const { to, name, payload } = decodeAs(detourSchema, encoded);
+    const { to, name, payload } = decodeAs(relayRequestSchema, encoded);
     this.#ports.transport.post(to, relayedName, encode({ from, name, payload }));
   }
 
   async #relayCall(from: NodeId, encoded: Uint8Array): Promise<Uint8Array> {
-    const { to, name, payload, timeoutMs } = decodeAs(detourSchema, encoded);
+    const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
     const passed = encode({ from, name, payload });
     try {
       const answer = await this.#ports.transport.call(to, relayedName, passed, { timeoutMs });
@@ -153,7 +153,7 @@ export class RelayTransport implements Transport {
   async #relayStream(from: NodeId, encoded: Uint8Array, near: Duplex): Promise<void> {
     let far: Duplex | undefined;
     try {
-      const { to, name, payload, timeoutMs } = decodeAs(detourSchema, encoded);
+      const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
       far = await this.#ports.transport.open(to, relayedName, encode({ from, name, payload }), { timeoutMs });
       await Promise.all([pipeStream(near, far), pipeStream(far, near)]);
     } catch {

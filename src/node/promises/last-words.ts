@@ -13,7 +13,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode, jsonAs } from "../../wire/codec.ts";
 import {
-  keptWordsSchema,
+  storedCrashOutputSchema,
   type StoredCrashOutput,
   type CrashOutputResponse,
   type CrashOutputRequest,
@@ -62,7 +62,7 @@ export class CrashOutput {
   }
 
   async start(): Promise<void> {
-    const stored = await readableRecords(this.#ports, "last-words", keptWordsSchema);
+    const stored = await readableRecords(this.#ports, "last-words", storedCrashOutputSchema);
     for (const [key, words] of [...stored].toSorted(([, a], [, b]) => a.atMs - b.atMs))
       this.#kept.set(key, words);
     this.#scheduleSweep();

@@ -11,7 +11,7 @@
 import * as v from "valibot";
 import type { Grant } from "../../../model/rights/access.ts";
 import { roles } from "../../../model/rights/caller.ts";
-import { accountSchema, givenSchema } from "../../../wire/access.ts";
+import { accountSchema, grantFieldsSchema } from "../../../wire/access.ts";
 import { countSchema, nameSchema } from "../../../wire/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
@@ -34,7 +34,7 @@ export interface AccessEntry {
 const changeSchema = v.object({
   writer: nameSchema,
   count: countSchema,
-  says: v.union([givenSchema, v.picklist(["taken-back", "replaced"])]),
+  says: v.union([grantFieldsSchema, v.picklist(["taken-back", "replaced"])]),
 });
 
 export const access: Kind<AccessEntry> = {
