@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 /**
  * Returns the text of a file, or undefined if the file does not exist or, in /proc, its process has exited.
  */
-export function readIfThere(path: string): string | undefined {
+export function readIfExists(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch (error) {

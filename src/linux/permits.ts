@@ -1,5 +1,5 @@
 /** A counting semaphore. At most `count` tasks run concurrently, and the others wait in FIFO order. */
-export class Permits {
+export class Semaphore {
   #free: number;
   readonly #waiting: (() => void)[] = [];
 

@@ -4,9 +4,9 @@
  */
 import { constants } from "node:os";
 import { hasErrno } from "./libc.ts";
-import { type TreeCalls, openFlags } from "./tree-calls.ts";
+import { type FileSyscalls, openFlags } from "./tree-calls.ts";
 
-export function removeTree(libc: TreeCalls, parent: number, name: string): void {
+export function removeTree(libc: FileSyscalls, parent: number, name: string): void {
   const directory = libc.openAt(parent, name, openFlags.directoryOnly, 0);
   try {
     for (const child of libc.namesIn(directory)) {

@@ -2,17 +2,17 @@
 
 /** Returns the `nameserver` addresses in file order. */
 export function nameserversOf(text: string): readonly string[] {
-  return wordsOf(text).flatMap(([keyword, address]) =>
+  return fieldsOf(text).flatMap(([keyword, address]) =>
     keyword === "nameserver" && address !== undefined ? [address] : [],
   );
 }
 
 /** Returns the search domains. The last `search` or `domain` line takes precedence. */
 export function domainsOf(text: string): readonly string[] {
-  const [, ...domains] = wordsOf(text).findLast(([word]) => word === "search" || word === "domain") ?? [];
+  const [, ...domains] = fieldsOf(text).findLast(([word]) => word === "search" || word === "domain") ?? [];
   return domains;
 }
 
-function wordsOf(text: string): readonly (readonly string[])[] {
+function fieldsOf(text: string): readonly (readonly string[])[] {
   return text.split("\n").map((line) => line.trim().split(/\s+/));
 }

@@ -15,7 +15,7 @@ export interface ProgramOptions {
   readonly detached?: boolean;
 }
 
-export interface ProgramEnd {
+export interface ProgramResult {
   /** The exit status, or 128 plus the signal number if a signal killed the program. */
   readonly exitCode: number;
   readonly isKilled: boolean;
@@ -28,11 +28,11 @@ export interface ProgramEnd {
  * process is spawned synchronously, so it inherits the caller's current namespaces.
  */
 export async function runProgram(
-  words: readonly string[],
+  argv: readonly string[],
   options: ProgramOptions = {},
-): Promise<ProgramEnd> {
+): Promise<ProgramResult> {
   const { input, timeoutMs, outputBytesMax, ...others } = options;
-  const child = Bun.spawn([...words], {
+  const child = Bun.spawn([...argv], {
     ...others,
     stdio: [input === undefined ? "ignore" : Buffer.from(input), "pipe", "pipe"],
     killSignal: "SIGKILL",

@@ -184,7 +184,7 @@ export class TarReader {
 
   #readHeader(header: Buffer): void {
     const name = fieldString(header, 0, 100);
-    if (!checksumHolds(header)) {
+    if (!isChecksumValid(header)) {
       // If the input is not a tar file, the name field holds arbitrary bytes, so the error omits it.
       const isTar = this.#entryName !== "" || header.toString("latin1", 257, 262) === "ustar";
       throw isTar
@@ -288,7 +288,7 @@ function fieldNumber(block: Buffer, at: number, length: number, entry: string): 
  * Verifies the header checksum: the sum of all bytes, with the checksum field counted as spaces. Also accepts
  * the signed sum that some old implementations wrote.
  */
-function checksumHolds(header: Buffer): boolean {
+function isChecksumValid(header: Buffer): boolean {
   const text = fieldString(header, 148, 8).trim();
   if (!/^[0-7]+$/.test(text)) return false;
   let unsigned = 0;

@@ -80,7 +80,7 @@ function timespec(timeNs: bigint): readonly [seconds: bigint, nanoseconds: bigin
   return [(timeNs - nanoseconds) / billion, nanoseconds];
 }
 
-export class TreeCalls {
+export class FileSyscalls {
   readonly #libc = openCalls();
 
   /** Opens `path` as if `directory` were the root, so that neither `..` nor a symlink can escape it. */

@@ -13,7 +13,7 @@ import {
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { TreeCalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
+import { FileSyscalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
 import { isLong } from "../rounds.ts";
 import type { Image } from "../../src/model/images/image.ts";
 import { waitFor } from "../wait-for.ts";
@@ -315,7 +315,7 @@ test.skipIf(isSkipped)("the unpack process exits with the agent that started it"
 });
 
 function makeRichTree(root: string, longNameBytes = 220): void {
-  const libc = new TreeCalls();
+  const libc = new FileSyscalls();
   // Setting attributes changes the working directory to one that is deleted with the tree.
   const here = process.cwd();
   mkdirSync(join(root, "dir/sub"), { recursive: true });

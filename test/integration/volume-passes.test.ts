@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { runProgram } from "../../src/linux/run-program.ts";
-import { nodeTypes, TreeCalls } from "../../src/linux/tree-calls.ts";
+import { nodeTypes, FileSyscalls } from "../../src/linux/tree-calls.ts";
 import { FileCalls } from "../../src/adapters/volumes/passes/file-calls.ts";
 import { TreeSender } from "../../src/adapters/volumes/passes/tree-sender.ts";
 import { jsonLine } from "../../src/adapters/volumes/json-lines.ts";
@@ -27,7 +27,7 @@ const mebibyte = 1024 * 1024;
 // The copier trusts a timestamp only once it is a second old.
 const settle = (): Promise<void> => Bun.sleep(1_050);
 const bytes = (path: string): Buffer => Buffer.from(path, "latin1");
-const tree = new TreeCalls();
+const tree = new FileSyscalls();
 const calls = new FileCalls("/");
 const workingDirectory = process.cwd();
 
@@ -221,7 +221,7 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
   test("a symlink keeps its own attributes when a directory replaces it during the pass", () => {
     const root = fs.mkdtempSync(join(tmpdir(), "muster-pass-"));
     const mark = (fd: number, name: string) => tree.setAttribute(fd, "b", { name, value: bytes("1") });
-    const changing = new TreeCalls();
+    const changing = new FileSyscalls();
     const records: { op: string; name?: string }[] = [];
     const out = { put: (record: { op: string }) => records.push(record), flush: () => {} };
     try {

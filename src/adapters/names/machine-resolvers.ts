@@ -2,8 +2,8 @@
  * Forwards DNS queries to the resolvers in /etc/resolv.conf, in order, including those on loopback. Changes
  * to the file are noticed within a second.
  */
-import { readIfThere } from "../../linux/files.ts";
-import { Permits } from "../../linux/permits.ts";
+import { readIfExists } from "../../linux/files.ts";
+import { Semaphore } from "../../linux/permits.ts";
 import { nameserversOf } from "../../linux/resolv-conf.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -33,7 +33,7 @@ const readAgainMs = 1_000;
 export class MachineResolvers {
   readonly #clock: Clock;
   readonly #options: MachineResolversOptions;
-  readonly #permits = new Permits(concurrentQueriesMax);
+  readonly #permits = new Semaphore(concurrentQueriesMax);
   readonly #sockets: ResolverSockets;
   readonly #unresponsiveUntil = new Map<string, number>();
   #read: { readonly atMs: number; readonly text: string | undefined; readonly resolvers: readonly string[] };
@@ -91,7 +91,7 @@ export class MachineResolvers {
   #resolvers(): readonly string[] {
     const atMs = this.#clock.now();
     if (atMs - this.#read.atMs < readAgainMs) return this.#read.resolvers;
-    const text = readIfThere(this.#options.file);
+    const text = readIfExists(this.#options.file);
     if (text === this.#read.text) this.#read = { ...this.#read, atMs };
     else {
       // Skip this server's own address, which would cause a forwarding loop.

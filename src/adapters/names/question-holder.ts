@@ -10,7 +10,7 @@ import { mkdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { FFIType, ptr } from "bun:ffi";
-import { readIfThere } from "../../linux/files.ts";
+import { readIfExists } from "../../linux/files.ts";
 import { openLibc, SystemCallError } from "../../linux/libc.ts";
 
 export interface HeldQuery {
@@ -112,7 +112,7 @@ export class QueryHolder {
 
   /** Returns the holder process of a previous agent run, if it still has its socket. */
   #holder(): { readonly pid: number; readonly network: string } | undefined {
-    const [pid = "", socket, network = ""] = (readIfThere(this.#options.recordPath) ?? "").split(" ");
+    const [pid = "", socket, network = ""] = (readIfExists(this.#options.recordPath) ?? "").split(" ");
     return /^\d+$/.test(pid) && socketOf(pid) === socket ? { pid: Number(pid), network } : undefined;
   }
 

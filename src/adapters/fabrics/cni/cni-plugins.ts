@@ -1,6 +1,6 @@
 /** Runner for the CNI plugins of a network, for one replica at a time (CNI 1.0.0, sections 2 to 5). */
 import * as v from "valibot";
-import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
+import { runProgram, type ProgramResult } from "../../../linux/run-program.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { findPlugin, type CniNetwork, type CniPlugin } from "./cni-network.ts";
 
@@ -84,7 +84,7 @@ export class CniPlugins {
   }
 }
 
-function formatPluginError({ exitCode, stdout, stderr }: ProgramEnd): string {
+function formatPluginError({ exitCode, stdout, stderr }: ProgramResult): string {
   const failure = parseJson(failureSchema, stdout);
   if (failure === undefined) return stderr.trim().slice(0, errorLengthMax) || `status ${exitCode}`;
   const { msg, details = "" } = failure;

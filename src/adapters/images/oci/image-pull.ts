@@ -6,7 +6,7 @@ import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { Permits } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/permits.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { DiskSpace } from "./disk-space.ts";
@@ -85,14 +85,14 @@ const platformlessEntriesMax = 16;
 export class ImagePull {
   readonly #ports: ImagePullPorts;
   readonly #options: ImagePullOptions;
-  readonly #downloads: Permits;
+  readonly #downloads: Semaphore;
   readonly #blobLock = new KeyedLock();
   #platform: Platform | undefined;
 
   constructor(ports: ImagePullPorts, options: ImagePullOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#downloads = new Permits(options.parallelDownloads);
+    this.#downloads = new Semaphore(options.parallelDownloads);
   }
 
   /**

@@ -2,7 +2,7 @@
 import { defined } from "../../../model/assert.ts";
 import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
-import { Permits } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/permits.ts";
 import { type Descriptor, mediaTypeOf } from "../oci/manifest.ts";
 import type { ImageReference } from "../oci/reference.ts";
 import { requireSuccess } from "./registry-answer.ts";
@@ -45,7 +45,7 @@ export class RegistryPush {
     const blobs = new Map([...manifest.layers, manifest.config].map((blob) => [blob.digest, blob]));
     const total = [...blobs.values()].reduce((sum, blob) => sum + blob.size, 0);
     const progress = { bytes: 0, bytesTotal: total, layersDone: 0, layersTotal: blobs.size };
-    const permits = new Permits(this.#options.parallelUploads);
+    const permits = new Semaphore(this.#options.parallelUploads);
     const controller = new AbortController();
     const both = AbortSignal.any([signal, controller.signal]);
     const uploads = [...blobs.values()].map((blob) =>

@@ -3,7 +3,7 @@
  * which may be dead, hung, or still creating the container to be killed.
  */
 import { readdirSync, writeFileSync } from "node:fs";
-import { isErrno, readIfThere } from "../../../linux/files.ts";
+import { isErrno, readIfExists } from "../../../linux/files.ts";
 import { killCgroup, readCgroupTree, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases } from "./lease-file.ts";
@@ -25,7 +25,7 @@ export async function guardMain([
   writeFileSync(1, "ready\n");
   for (;;) {
     // Exit if another guard has taken over or there is nothing left to guard.
-    if (readIfThere(recordPath) !== own) return 0;
+    if (readIfExists(recordPath) !== own) return 0;
     const leases = readLeases(leasesPath);
     if (![...leases.values()].some(isGuarded)) return 0;
     const now = sinceBootMs();

@@ -3,7 +3,7 @@
  * expiry. A file survives a restart of either process, and neither blocks on the other.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 import { sinceBootMs } from "../../../linux/since-boot.ts";
 
 /** Lease expiry by container ID prefix, in milliseconds since boot including suspend. */
@@ -22,7 +22,7 @@ export function isGuarded(until: number): boolean {
 
 /** Reads the leases. A file from an earlier boot is ignored, since none of its instances are running. */
 export function readLeases(path: string): LeaseTimes {
-  const [boot, ...lines] = (readIfThere(path) ?? "").trimEnd().split("\n");
+  const [boot, ...lines] = (readIfExists(path) ?? "").trimEnd().split("\n");
   if (boot !== bootId()) return new Map();
   return new Map(
     lines.map((line) => {

@@ -19,7 +19,7 @@
  */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { isErrno, readIfThere } from "../../../linux/files.ts";
+import { isErrno, readIfExists } from "../../../linux/files.ts";
 import type { LogLimits } from "../../../model/spec.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 
@@ -135,7 +135,7 @@ export function createBundle(
  * Reads `meta.json`, ignoring unknown fields. Returns undefined if it is missing or was truncated by a crash.
  */
 export function readMeta(paths: BundlePaths): BundleMeta | undefined {
-  const text = readIfThere(paths.meta);
+  const text = readIfExists(paths.meta);
   if (text === undefined) return undefined;
   try {
     const parsed: unknown = JSON.parse(text);
@@ -181,7 +181,7 @@ function numberOf(value: unknown): number {
 }
 
 export function readPid(path: string): number | undefined {
-  const text = readIfThere(path);
+  const text = readIfExists(path);
   if (text === undefined) return undefined;
   const pid = Number.parseInt(text, 10);
   return Number.isInteger(pid) && pid > 0 ? pid : undefined;

@@ -1,7 +1,7 @@
 /** Derives a container's status from its bundle and /proc. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
@@ -25,7 +25,7 @@ export function containerStatus(
     if (exitCode === undefined) return undefined;
     const oomKilled =
       exitCode === killedBySignal9 && (oomKills(tree, group) > 0 || existsSync(join(paths.directory, "oom")));
-    const message = readIfThere(paths.ended);
+    const message = readIfExists(paths.ended);
     return {
       ...named,
       phase: "exited" as const,
@@ -51,7 +51,7 @@ export function containerStatus(
 }
 
 function readExitCode(paths: BundlePaths): number | undefined {
-  const text = readIfThere(paths.exit)?.trim();
+  const text = readIfExists(paths.exit)?.trim();
   return text !== undefined && /^\d{1,3}$/.test(text) ? Number(text) : undefined;
 }
 

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { Permits } from "../../../linux/permits.ts";
+import { Semaphore } from "../../../linux/permits.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
 import type { LimitCounts } from "../../../model/limit-hits.ts";
@@ -112,7 +112,7 @@ export class MonitoredContainers implements ContainerRuntime {
   readonly #ports: MonitoredContainersPorts;
   readonly #options: MonitoredContainersOptions;
   readonly #directories: RuntimeDirectories;
-  readonly #permits: Permits;
+  readonly #permits: Semaphore;
   readonly #inotify: InotifyWatcher;
   readonly #exits: ExitWatch;
   readonly #statuses: StatusReader;
@@ -129,7 +129,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#ports = ports;
     this.#options = options;
     this.#directories = runtimeDirectories(options.root);
-    this.#permits = new Permits(options.parallelMax);
+    this.#permits = new Semaphore(options.parallelMax);
     this.#statuses = new StatusReader(() => clock.now());
     this.#inotify = new InotifyWatcher(ports);
     this.#disk = new DiskWatch(

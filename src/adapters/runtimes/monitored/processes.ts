@@ -1,7 +1,7 @@
 /** Inspects other processes through /proc. Pids are reused, so a process's identity is always checked. */
 import { readdirSync } from "node:fs";
 import { constants } from "node:os";
-import { isErrno, readIfThere } from "../../../linux/files.ts";
+import { isErrno, readIfExists } from "../../../linux/files.ts";
 
 export const SIGKILL = constants.signals.SIGKILL;
 
@@ -10,8 +10,8 @@ export const SIGKILL = constants.signals.SIGKILL;
  * identifies the process.
  */
 export function livesInCgroup(pid: number, group: string): boolean {
-  if (isDead(readIfThere(`/proc/${pid}/stat`))) return false;
-  const groups = readIfThere(`/proc/${pid}/cgroup`) ?? "";
+  if (isDead(readIfExists(`/proc/${pid}/stat`))) return false;
+  const groups = readIfExists(`/proc/${pid}/cgroup`) ?? "";
   return groups.split("\n").some((line) => `${line}/`.includes(`${group}/`));
 }
 
@@ -27,7 +27,7 @@ export function pidExists(pid: number): boolean {
 
 /** Returns a process's arguments; empty for a dead process, a kernel thread, or during an exec. */
 export function argumentsOf(pid: number): readonly string[] {
-  const text = readIfThere(`/proc/${pid}/cmdline`) ?? "";
+  const text = readIfExists(`/proc/${pid}/cmdline`) ?? "";
   return text === "" ? [] : text.split("\0");
 }
 
@@ -62,7 +62,7 @@ export function processesWithArgument(argument: string): number[] {
 export function hasThreads(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).some(
-      (thread) => !isDead(readIfThere(`/proc/${pid}/task/${thread}/stat`)),
+      (thread) => !isDead(readIfExists(`/proc/${pid}/task/${thread}/stat`)),
     );
   } catch (error) {
     if (isErrno(error, "ENOENT", "ESRCH")) return false;

@@ -3,7 +3,7 @@ import { lstatSync } from "node:fs";
 import { lstat, opendir } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import * as v from "valibot";
-import { isErrno, readIfThere } from "../../../linux/files.ts";
+import { isErrno, readIfExists } from "../../../linux/files.ts";
 
 const configSchema = v.object({
   mounts: v.array(v.object({ destination: v.string(), source: v.optional(v.string(), "") })),
@@ -20,7 +20,7 @@ export async function writtenVolumes(config: string, kept: string): Promise<read
   // The container may be removed at any moment.
   const filledMs = lstatSync(kept, { throwIfNoEntry: false })?.mtimeMs;
   if (filledMs === undefined) return [];
-  const text = readIfThere(config);
+  const text = readIfExists(config);
   if (text === undefined) return [];
   const { mounts } = v.parse(configSchema, JSON.parse(text));
   const written: string[] = [];

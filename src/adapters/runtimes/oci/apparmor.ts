@@ -3,7 +3,7 @@
  * profile is defense in depth: capabilities and mounts already enforce the same rules, but it still protects
  * the host if an OCI runtime bug leaves a kernel setting writable.
  */
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 import { runProgram } from "../../../linux/run-program.ts";
 import { isWithin } from "../../../model/container/tree-path.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
@@ -57,7 +57,7 @@ export class AppArmor {
   constructor({ log }: { readonly log: Pick<Logger, "warn"> }, options = appArmorDefaults) {
     this.#log = log;
     this.#options = options;
-    this.#isOn = readIfThere(options.enabled)?.startsWith("Y") === true;
+    this.#isOn = readIfExists(options.enabled)?.startsWith("Y") === true;
   }
 
   /** Returns the profile name for a container, or undefined if none applies or it cannot be loaded. */
@@ -70,7 +70,7 @@ export class AppArmor {
   }
 
   #isLoaded(): boolean {
-    return readIfThere(this.#options.profiles)?.includes(`${profileName} (`) === true;
+    return readIfExists(this.#options.profiles)?.includes(`${profileName} (`) === true;
   }
 
   async #load(): Promise<boolean> {

@@ -6,7 +6,7 @@
 import { chmodSync, chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesOfContent } from "../../../model/container/file-content.ts";
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 import { nodeAsHost, type ExtraHost, type FileSpec } from "../../../model/spec.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { replicaGateway } from "../../../ports/fabric.ts";
@@ -67,7 +67,7 @@ export function writeContainerFiles(
   const system: [string, string][] = [
     ["hosts", hostsFile(spec)],
     ["hostname", `${spec.hostname}\n`],
-    ["resolv.conf", resolverFile(readIfThere, spec)],
+    ["resolv.conf", resolverFile(readIfExists, spec)],
   ];
   for (const [name, content] of system)
     if (!taken.has(`/etc/${name}`))
@@ -108,7 +108,7 @@ function hostsLine(host: ExtraHost): string {
 function hostsFile(spec: ContainerSpec): string {
   const own = spec.addresses ?? ["127.0.1.1"];
   // On the host network, use the host's /etc/hosts, which names the machine and its neighbors.
-  const machines = isInMachineNetwork(spec) ? readIfThere("/etc/hosts")?.trimEnd() : undefined;
+  const machines = isInMachineNetwork(spec) ? readIfExists("/etc/hosts")?.trimEnd() : undefined;
   if (machines !== undefined) {
     const isNamed = machines.split(/\s+/).includes(spec.hostname);
     const missing = isNamed ? [] : own.map((address) => `${address} ${spec.hostname}`);

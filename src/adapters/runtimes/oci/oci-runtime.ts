@@ -1,6 +1,6 @@
 /** The container kind that runs images with an OCI runtime such as runc or crun. */
 import { basename } from "node:path";
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
 import { helpsField } from "../../../model/advice.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
@@ -161,7 +161,7 @@ class OciContainers implements ContainerKind {
     // /proc/PID/root of a running container includes its mounts.
     if (pid !== undefined && this.#commands.programOf(paths).hasVisibleProcess)
       return { ...target, root: `/proc/${pid}/root` };
-    const config = readIfThere(paths.config) ?? '{"mounts":[]}';
+    const config = readIfExists(paths.config) ?? '{"mounts":[]}';
     const isSandboxed = pid !== undefined;
     const place = copyLocation({ merged: paths.merged, config, path, isWriting, isSandboxed });
     if (place.ok) return { ...target, root: place.root, path: place.path };

@@ -1,7 +1,7 @@
 /** Runs OCI runtime commands (`start`, `kill`, `delete`), using the runtime that created each container. */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
+import { runProgram, type ProgramResult } from "../../../linux/run-program.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BundleMetas } from "../monitored/bundle-metas.ts";
@@ -27,7 +27,7 @@ export interface RuntimeCommandsOptions {
 /** Keeps a hung runtime from blocking its container forever. */
 const commandTimeoutMs = 60_000;
 
-type CommandResult = Pick<ProgramEnd, "exitCode" | "stderr">;
+type CommandResult = Pick<ProgramResult, "exitCode" | "stderr">;
 
 export class RuntimeCommands {
   readonly #ports: RuntimeCommandsPorts;

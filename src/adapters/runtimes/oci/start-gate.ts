@@ -13,7 +13,7 @@
  */
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import type { Subprocess } from "bun";
-import { readIfThere } from "../../../linux/files.ts";
+import { readIfExists } from "../../../linux/files.ts";
 
 /** The process name of runc's init before it execs the program. */
 const waitingName = "(runc:[2:INIT])";
@@ -89,7 +89,7 @@ export async function openStartGate(
  * FIFO.
  */
 function stageOf(pid: number, fifo: string): "waiting" | "foreign" | "begun" | "gone" {
-  const stat = readIfThere(`/proc/${pid}/stat`);
+  const stat = readIfExists(`/proc/${pid}/stat`);
   const end = stat?.lastIndexOf(")") ?? -1;
   if (stat === undefined || end === -1 || /^[ZX]/.test(stat.slice(end + 2))) return "gone";
   if (stat.slice(stat.indexOf("("), end + 1) === waitingName) return "waiting";

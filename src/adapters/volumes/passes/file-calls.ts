@@ -1,4 +1,4 @@
-/** System calls for volume copies that `TreeCalls` lacks. Names are byte strings. */
+/** System calls for volume copies that `FileSyscalls` lacks. Names are byte strings. */
 import { fdatasyncSync, openSync, statfsSync } from "node:fs";
 import { constants } from "node:os";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";

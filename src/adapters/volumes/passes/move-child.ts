@@ -10,7 +10,7 @@
 import { openSync, readSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
-import { TreeCalls } from "../../../linux/tree-calls.ts";
+import { FileSyscalls } from "../../../linux/tree-calls.ts";
 import { jsonLine } from "../json-lines.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { FileCalls } from "./file-calls.ts";
@@ -19,7 +19,7 @@ import { TreeReceiver } from "./tree-receiver.ts";
 import { TreeSender } from "./tree-sender.ts";
 
 interface Calls {
-  readonly tree: TreeCalls;
+  readonly tree: FileSyscalls;
   readonly calls: FileCalls;
 }
 
@@ -28,7 +28,7 @@ export function moveMain([direction, root]: readonly string[]): number {
   try {
     if (root === undefined || (direction !== "send" && direction !== "receive"))
       throw new Error("internal-move is for the agent's own use");
-    const ports = { tree: new TreeCalls(), calls: new FileCalls(root) };
+    const ports = { tree: new FileSyscalls(), calls: new FileCalls(root) };
     ports.tree.dieWithParent(constants.signals.SIGKILL);
     ports.tree.changeRoot(root);
     process.chdir("/");

@@ -4,7 +4,7 @@
  */
 import { ftruncateSync, writeSync } from "node:fs";
 import { removeTree } from "../../../linux/remove-tree.ts";
-import { nodeTypes, openFlags, type TreeCalls } from "../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/tree-calls.ts";
 import { failureAt } from "./failure-at.ts";
 import type { FileCalls } from "./file-calls.ts";
 import { depthMax, treeName, type PassRecord, type Traits } from "./records.ts";
@@ -15,7 +15,7 @@ const numberedName = "numbered";
 const unwrittenBytesMax = 8 * 1024 * 1024;
 
 export class TreeReceiver {
-  readonly #tree: TreeCalls;
+  readonly #tree: FileSyscalls;
   readonly #calls: FileCalls;
   readonly #jail: number;
   readonly #numbered: number;
@@ -24,7 +24,7 @@ export class TreeReceiver {
   #file: { readonly fd: number; readonly name: string } | undefined;
   #unwrittenBytes = 0;
 
-  constructor(ports: { readonly tree: TreeCalls; readonly calls: FileCalls }, jail: number) {
+  constructor(ports: { readonly tree: FileSyscalls; readonly calls: FileCalls }, jail: number) {
     this.#tree = ports.tree;
     this.#calls = ports.calls;
     this.#jail = jail;

@@ -6,7 +6,7 @@
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { hasErrno } from "../../../linux/libc.ts";
-import { nodeTypes, openFlags, type TreeCalls } from "../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../linux/tree-calls.ts";
 import type { PassCounts } from "../../../ports/volume-copier.ts";
 import { BlockSender, type SentBlocks } from "./block-sender.ts";
 import type { FileCalls, Status } from "./file-calls.ts";
@@ -38,7 +38,7 @@ interface DirectoryEntry {
 }
 
 interface SenderPorts {
-  readonly tree: TreeCalls;
+  readonly tree: FileSyscalls;
   readonly calls: FileCalls;
   readonly out: RecordWriter;
 }

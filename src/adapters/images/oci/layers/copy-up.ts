@@ -1,13 +1,13 @@
 /** Copies an entry from a lower layer into the current one, like an overlayfs copy-up. */
 import { readSync } from "node:fs";
-import { nodeTypes, openFlags, type TreeCalls } from "../../../../linux/tree-calls.ts";
+import { nodeTypes, openFlags, type FileSyscalls } from "../../../../linux/tree-calls.ts";
 import type { LowerEntry } from "./lower-layers.ts";
 
 const chunkBytes = 256 * 1024;
 
 /** `to` must not exist. A directory is copied without its contents. */
 export function copyUp(
-  libc: TreeCalls,
+  libc: FileSyscalls,
   from: LowerEntry,
   to: { readonly directory: number; readonly name: string },
 ): void {
@@ -38,7 +38,7 @@ export function copyUp(
 
 /** Copies a regular file and returns its extended attributes. */
 function copyFile(
-  libc: TreeCalls,
+  libc: FileSyscalls,
   from: LowerEntry,
   to: { readonly directory: number; readonly name: string },
 ): readonly { readonly name: string; readonly value: Uint8Array }[] {
@@ -62,7 +62,7 @@ function copyFile(
 /**
  * Returns a directory's extended attributes, except `trusted.overlay.*`, which apply only to their own layer.
  */
-function attributesOf(libc: TreeCalls, from: LowerEntry): ReturnType<TreeCalls["attributesOf"]> {
+function attributesOf(libc: FileSyscalls, from: LowerEntry): ReturnType<FileSyscalls["attributesOf"]> {
   const fd = libc.openPlain(from.root, from.path, openFlags.directoryOnly);
   try {
     return libc.attributesOf(fd).filter(({ name }) => !name.startsWith("trusted.overlay."));
@@ -71,7 +71,7 @@ function attributesOf(libc: TreeCalls, from: LowerEntry): ReturnType<TreeCalls["
   }
 }
 
-function linkOf(libc: TreeCalls, from: LowerEntry): string {
+function linkOf(libc: FileSyscalls, from: LowerEntry): string {
   const fd = libc.openPlain(from.root, from.path, openFlags.pathOnly);
   try {
     return libc.readLink(fd);

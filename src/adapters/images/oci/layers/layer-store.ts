@@ -14,7 +14,7 @@ import { isErrno } from "../../../../linux/files.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import { defined } from "../../../../model/assert.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
-import { Permits } from "../../../../linux/permits.ts";
+import { Semaphore } from "../../../../linux/permits.ts";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { parseJson } from "../../../../wire/json.ts";
 import { renameDurably } from "../../../../linux/durable-file.ts";
@@ -51,12 +51,12 @@ export class LayerStore {
   readonly #present = new Set<string>();
   readonly #trash: string[] = [];
   readonly #lock = new KeyedLock();
-  readonly #permits: Permits;
+  readonly #permits: Semaphore;
   readonly #syncs = new Rounds(() => this.#sync());
 
   constructor(options: LayerStoreOptions) {
     this.#options = options;
-    this.#permits = new Permits(options.parallelUnpacks);
+    this.#permits = new Semaphore(options.parallelUnpacks);
   }
 
   async open(): Promise<void> {

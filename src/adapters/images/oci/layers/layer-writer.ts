@@ -14,7 +14,7 @@ import { hasErrno } from "../../../../linux/libc.ts";
 import { toArchiveError } from "./blame.ts";
 import { type LayerPath, parseLayerPath, parseWhiteout } from "./layer-path.ts";
 import { copyUp } from "./copy-up.ts";
-import { type TreeCalls, nodeTypes, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, nodeTypes, openFlags } from "../../../../linux/tree-calls.ts";
 import { isWhiteout, type LowerLayers, opaqueAttribute, whiteoutsAttribute } from "./lower-layers.ts";
 import { resolveInLayer } from "./missing-parent.ts";
 import { removeTree } from "../../../../linux/remove-tree.ts";
@@ -43,12 +43,12 @@ const refusedAttributes = ["trusted.overlay.", "user.overlay."];
 const skippedAttributes: ReadonlySet<string> = new Set(["security.selinux"]);
 
 export interface LayerWriterPorts {
-  readonly libc: TreeCalls;
+  readonly libc: FileSyscalls;
   readonly lowerLayers: LowerLayers;
 }
 
 export class LayerWriter implements TarSink {
-  readonly #libc: TreeCalls;
+  readonly #libc: FileSyscalls;
   readonly #root: number;
   readonly #limits: LayerLimits;
   readonly #lowerLayers: LowerLayers;

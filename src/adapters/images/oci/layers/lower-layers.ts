@@ -6,7 +6,7 @@
 import { type BigIntStats, fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno } from "../../../../linux/libc.ts";
-import { type TreeCalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
 
 /** Thrown when unpacking cannot continue without the lower layers. */
 export class LowerLayersNeeded extends Error {
@@ -27,7 +27,7 @@ export function isWhiteout(stats: BigIntStats): boolean {
 }
 
 export class LowerLayers {
-  readonly #libc: TreeCalls;
+  readonly #libc: FileSyscalls;
   readonly #roots: readonly number[] | undefined;
   #wasQueried = false;
   #isHidden = false;
@@ -35,7 +35,7 @@ export class LowerLayers {
   /**
    * `roots` are file descriptors of the lower layers, lowest first, or undefined if they are not known yet.
    */
-  constructor(libc: TreeCalls, roots: readonly number[] | undefined) {
+  constructor(libc: FileSyscalls, roots: readonly number[] | undefined) {
     this.#libc = libc;
     this.#roots = roots;
   }

@@ -2,7 +2,7 @@
 import { fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { hasErrno, SystemCallError } from "../../../../linux/libc.ts";
-import { type TreeCalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { type FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
 import { isWhiteout } from "./lower-layers.ts";
 
 /** Linux's limit on symlinks in one path. */
@@ -20,7 +20,7 @@ export interface ResolvedPath {
  * Resolves `path` within the open directory `root`, which symlinks cannot escape. Throws SystemCallError on a
  * symlink loop or if a component is not a directory.
  */
-export function resolveInLayer(libc: TreeCalls, root: number, path: string): ResolvedPath {
+export function resolveInLayer(libc: FileSyscalls, root: number, path: string): ResolvedPath {
   const rest = path.split("/");
   const done: string[] = [];
   let links = 0;

@@ -14,7 +14,7 @@ import { SystemCallError } from "../../../../linux/libc.ts";
 import { ArchiveError, displayName, TarReader } from "../../../../linux/tar-reader.ts";
 import { parseJson } from "../../../../wire/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
-import { TreeCalls, openFlags } from "../../../../linux/tree-calls.ts";
+import { FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";
 import { markBytes, packingOf } from "../../../../model/images/packing.ts";
 import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
@@ -55,7 +55,7 @@ async function unpackReporting(request: UnpackRequest): Promise<UnpackReport> {
 }
 
 async function unpackLayer(request: UnpackRequest): Promise<UnpackReport> {
-  const libc = new TreeCalls();
+  const libc = new FileSyscalls();
   libc.dieWithParent(constants.signals.SIGKILL);
   setPriority(niceness);
   process.umask(0);

@@ -1,7 +1,7 @@
 /** Reads a cgroup's resource usage, and the traffic counters of a process's network namespace. */
 import { readlinkSync } from "node:fs";
 import { join } from "node:path";
-import { readIfThere } from "../../../../linux/files.ts";
+import { readIfExists } from "../../../../linux/files.ts";
 import type { ContainerUsage } from "../../../../ports/container-runtime.ts";
 import type { CgroupTree } from "./cgroups.ts";
 
@@ -13,7 +13,7 @@ const noLimit = 2 ** 60;
 export function readUsage(tree: CgroupTree, group: string, pid: number | undefined): GroupUsage {
   const read = (controller: string, file: string): string => {
     const mount = tree.controllers.get(controller);
-    return mount === undefined ? "" : (readIfThere(join(mount, group, file)) ?? "");
+    return mount === undefined ? "" : (readIfExists(join(mount, group, file)) ?? "");
   };
   const network = pid === undefined ? { receivedBytes: 0, sentBytes: 0 } : readNetwork(pid);
   return {
@@ -86,7 +86,7 @@ function sumOf(text: string, pattern: RegExp): number {
 function readNetwork(pid: number): Pick<GroupUsage, "receivedBytes" | "sentBytes"> {
   const none = { receivedBytes: 0, sentBytes: 0 };
   if (networkOf(pid) === networkOf("self")) return none;
-  return parseNetwork(readIfThere(`/proc/${pid}/net/dev`) ?? "");
+  return parseNetwork(readIfExists(`/proc/${pid}/net/dev`) ?? "");
 }
 
 function networkOf(pid: number | "self"): string {

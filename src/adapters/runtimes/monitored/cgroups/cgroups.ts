@@ -1,7 +1,7 @@
 /** Reads, kills and removes container cgroups. Supports cgroup v1, hybrid and v2. */
 import { existsSync, readFileSync, readdirSync, rmdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { isErrno, readIfThere } from "../../../../linux/files.ts";
+import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
 
 /** The mounted cgroup hierarchies: one per controller in v1, and a single one in v2. */
@@ -37,7 +37,7 @@ export function readCgroupTree(mounts = readFileSync("/proc/self/mounts", "utf8"
     add(options.split(","), path);
   }
   if (isV2 && unified !== undefined)
-    add((readIfThere(`${unified}/cgroup.controllers`) ?? "").trim().split(" "), unified);
+    add((readIfExists(`${unified}/cgroup.controllers`) ?? "").trim().split(" "), unified);
   return { mounts: found, controllers, unified, isV2 };
 }
 
@@ -46,7 +46,7 @@ export function oomKills(tree: CgroupTree, group: string): number {
   const memory = tree.controllers.get("memory");
   if (memory === undefined) return 0;
   const file = tree.isV2 ? "memory.events" : "memory.oom_control";
-  const text = readIfThere(`${memory}${group}/${file}`) ?? "";
+  const text = readIfExists(`${memory}${group}/${file}`) ?? "";
   return Number(/^oom_kill (\d+)$/m.exec(text)?.[1] ?? 0);
 }
 
@@ -54,7 +54,7 @@ export function oomKills(tree: CgroupTree, group: string): number {
 export function refusedForks(tree: CgroupTree, group: string): number {
   const pids = tree.controllers.get("pids");
   if (pids === undefined) return 0;
-  return Number(/^max (\d+)$/m.exec(readIfThere(`${pids}${group}/pids.events`) ?? "")?.[1] ?? 0);
+  return Number(/^max (\d+)$/m.exec(readIfExists(`${pids}${group}/pids.events`) ?? "")?.[1] ?? 0);
 }
 
 /** Returns whether swap accounting is enabled, which a swap limit requires. */
@@ -71,7 +71,7 @@ export function hasSwapLimit(tree: CgroupTree): boolean {
 export function cgroupProcesses(tree: CgroupTree, group: string): number[] {
   const pids = new Set<number>();
   for (const mount of tree.mounts)
-    for (const line of (readIfThere(`${mount}${group}/cgroup.procs`) ?? "").split("\n"))
+    for (const line of (readIfExists(`${mount}${group}/cgroup.procs`) ?? "").split("\n"))
       if (line !== "") pids.add(Number(line));
   return [...pids].toSorted((a, b) => a - b);
 }

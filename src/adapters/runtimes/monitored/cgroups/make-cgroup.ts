@@ -1,7 +1,7 @@
 /** Creates cgroups with limits, for processes that do not run under an OCI runtime. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readIfThere } from "../../../../linux/files.ts";
+import { readIfExists } from "../../../../linux/files.ts";
 import type { CgroupTree } from "./cgroups.ts";
 
 /** Skipped in v1, where a new cpuset cgroup accepts no process until its CPUs and memory nodes are set. */
@@ -63,7 +63,7 @@ function enableControllers(mount: string, group: string): void {
   for (let depth = 0; depth < parts.length; depth += 1) {
     const control = join(mount, ...parts.slice(0, depth), "cgroup.subtree_control");
     // Skip controllers that are already enabled, because the ancestors may belong to systemd.
-    const given = (readIfThere(control) ?? "").trim().split(" ");
+    const given = (readIfExists(control) ?? "").trim().split(" ");
     for (const controller of ["cpu", "memory", "pids", "io"].filter((one) => !given.includes(one)))
       try {
         writeFileSync(control, `+${controller}`);
