@@ -4,7 +4,7 @@
  */
 import { afterEach, expect, test } from "bun:test";
 import { membershipDefaults } from "../src/core/membership/options.ts";
-import { formatPermission, type AccessChange, type WantedGrant } from "../src/model/rights/access.ts";
+import { formatPermission, type AccessChange, type GrantRequest } from "../src/model/rights/access.ts";
 import { defined } from "../src/model/assert.ts";
 import { roles, type Caller } from "../src/model/rights/caller.ts";
 import { caughtUpWithinMs } from "../src/node/fleet/fleet-record.ts";
@@ -25,7 +25,7 @@ async function fleet(nodes: number, seed = 1): Promise<void> {
 
 const ann: Caller = { name: "ann", role: "editor", namespaces: ["blog", "shop"] };
 const accessAt = ({ agent }: SimulatedNode) => defined(agent, "an agent").access;
-const tryToAdd = (node: SimulatedNode, wanted: WantedGrant) =>
+const tryToAdd = (node: SimulatedNode, wanted: GrantRequest) =>
   world.settle(accessAt(node).add(wanted, { by: "root" }), 10_000);
 const tryToRemove = (node: SimulatedNode, name: string) => world.settle(accessAt(node).remove(name), 10_000);
 
@@ -34,7 +34,7 @@ function done(outcome: Awaited<ReturnType<typeof tryToAdd>>): AccessChange {
   return outcome.value;
 }
 
-const add = async (node: SimulatedNode, wanted: WantedGrant) => done(await tryToAdd(node, wanted));
+const add = async (node: SimulatedNode, wanted: GrantRequest) => done(await tryToAdd(node, wanted));
 const remove = async (node: SimulatedNode, name: string) => done(await tryToRemove(node, name));
 
 const wordsAt = (node: SimulatedNode): string =>
@@ -189,7 +189,7 @@ test.each(seeds(2, 40))(
 test("a concurrent change across a partition does not restore a replaced or revoked token", async () => {
   await fleet(3);
   const [here, there] = [world.node(1), world.node(3)];
-  const editor = (name: string): WantedGrant => ({ name, role: "editor" });
+  const editor = (name: string): GrantRequest => ({ name, role: "editor" });
   for (const name of ["replaced", "removed", "stays"]) await add(here, { ...editor(name), token: true });
   cutOff([there]);
   await add(here, { ...editor("replaced"), token: true });

@@ -1,7 +1,7 @@
 /** Checks that the fleet keeps every write that it acknowledged. */
 import { charterWithDeclaration } from "../../src/core/cohort/charter.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
-import { compareCharters, declaredIn, type Charter } from "../../src/model/charter.ts";
+import { compareCharters, creationEpochOf, type Charter } from "../../src/model/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/spec.ts";
 import { CohortCreations } from "./beginnings.ts";
@@ -286,7 +286,7 @@ export class WriteLedger {
     );
     // A cohort that was recovered from a lineage deleted elsewhere is gone as well.
     const declared = ({ state: { group, relations } }: Seen): number =>
-      declaredIn({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
+      creationEpochOf({ group, ...(relations === undefined ? {} : { ancestry: relations }) });
     const newest = Math.max(...groups.map(declared));
     const isDeleted = groups.some((one) => declared(one) === newest && one.state.status !== "active");
     if (!isDeleted)

@@ -1,7 +1,7 @@
 /** The API for access grants. */
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
-import type { AccessChange, Grant, WantedGrant } from "../model/rights/access.ts";
+import type { AccessChange, Grant, GrantRequest } from "../model/rights/access.ts";
 
 export interface AccessApi {
   /** Returns the grants known to the directory nodes and to this node, sorted by name. */
@@ -9,7 +9,7 @@ export interface AccessApi {
   /** Returns the names whose access this node knows to be revoked. */
   revokedNames(): readonly string[];
   /** Replaces the user's grant. `by` is the caller's name. */
-  add(wanted: WantedGrant, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
+  add(wanted: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
   remove(name: string): Promise<Outcome<AccessChange, Problem>>;
   /**
    * Returns the grants that this node enforces, sorted by name, without expired tokens. After a start, the

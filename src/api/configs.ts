@@ -1,5 +1,5 @@
 /** The API for configs and secrets. */
-import type { ConfigAnswer, ConfigKind, ConfigVersion, ConfigView } from "../model/config.ts";
+import type { ConfigWriteResponse, ConfigKind, ConfigVersion, ConfigView } from "../model/config.ts";
 import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
@@ -29,9 +29,13 @@ export interface ConfigsApi {
     key: KindedKey,
     given: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
-  ): ConfigResult<ConfigAnswer>;
+  ): ConfigResult<ConfigWriteResponse>;
   /** Creates a new version with the content of version `to`, which defaults to `versionToUndoTo`. */
-  undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): ConfigResult<ConfigAnswer>;
+  undo(
+    key: KindedKey,
+    to: number | undefined,
+    options: ConfigWriteOptions,
+  ): ConfigResult<ConfigWriteResponse>;
   remove(key: KindedKey, confinement?: Confinement): ConfigResult<undefined>;
 }
 

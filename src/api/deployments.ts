@@ -1,6 +1,6 @@
 /** The API for deployments and jobs. */
 import type { HistoryEvent } from "../model/event.ts";
-import type { Pin, TagAnswer } from "../model/images/pin.ts";
+import type { Pin, ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView, RunChange } from "../model/jobs/job.ts";
 import type { ListedDeployment } from "../model/listed-deployment.ts";
 import type { Outcome } from "../model/outcome.ts";
@@ -67,7 +67,7 @@ export interface DeploymentsApi {
    * Resolves image tags to digests at their registries, within two seconds. Fails while no write could carry
    * the digests.
    */
-  tags(references: readonly string[]): Promise<Outcome<readonly TagAnswer[], Problem>>;
+  tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>>;
   /** Pauses, resumes or rolls back an update. */
   steer(
     key: DeploymentKey,

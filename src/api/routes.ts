@@ -2,11 +2,11 @@
  * The request and response types of every route. The client's calls are checked against this table, and so are the server's
  * endpoints (`server/routes.ts`).
  */
-import type { ConfigVersion, ConfigView, ConfigAnswer } from "../model/config.ts";
+import type { ConfigVersion, ConfigView, ConfigWriteResponse } from "../model/config.ts";
 import type { FileContent } from "../model/container/file-content.ts";
 import type { HistoryEvent } from "../model/event.ts";
 import type { StoredImage, ImageDetails, PruneReport } from "../model/images/image.ts";
-import type { TagAnswer } from "../model/images/pin.ts";
+import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
 import type { LockLine } from "../model/lock.ts";
 import type { Availability } from "../model/member.ts";
@@ -33,7 +33,7 @@ import type {
   RecoveryConsent,
   SavedStore,
 } from "../model/store.ts";
-import type { JudgedDeployment } from "../model/trouble.ts";
+import type { DiagnosedDeployment } from "../model/trouble.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
 import type { PastUsageView, PastUsageQuery } from "../model/usage/past-usage.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
@@ -139,7 +139,7 @@ interface ImageRoutes {
   "GET /v1/images/ports": WithQuery<Reference, Pick<ImageDetails, "exposedPorts">>;
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
-  "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly TagAnswer[]>;
+  "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly ResolvedTag[]>;
   "POST /v1/images/load": WithBody<{ path: string; name?: string }, ImageEvents>;
   "POST /v1/images/upload": WithArchive<{ name?: string }, ImageEvents>;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
@@ -178,8 +178,8 @@ interface StoreRoutes {
 }
 
 type Named = { name: string };
-type SetConfig = WithBody<Named & FileContent & DiscardOption & { again?: boolean }, ConfigAnswer>;
-type UndoConfig = WithBody<Named & DiscardOption & { to?: number }, ConfigAnswer>;
+type SetConfig = WithBody<Named & FileContent & DiscardOption & { again?: boolean }, ConfigWriteResponse>;
+type UndoConfig = WithBody<Named & DiscardOption & { to?: number }, ConfigWriteResponse>;
 
 interface ConfigRoutes {
   "GET /v1/secrets/:namespace": Bare<readonly ConfigView[]>;
@@ -199,8 +199,8 @@ interface ConfigRoutes {
 }
 
 interface DeploymentRoutes {
-  "GET /v1/deployments": WithQuery<{ namespace?: string }, readonly JudgedDeployment[]>;
-  "GET /v1/deployments/:namespace/:name": Bare<JudgedDeployment>;
+  "GET /v1/deployments": WithQuery<{ namespace?: string }, readonly DiagnosedDeployment[]>;
+  "GET /v1/deployments/:namespace/:name": Bare<DiagnosedDeployment>;
   "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteResponse>;
   "DELETE /v1/deployments/:namespace/:name": Bare<WriteResponse>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;

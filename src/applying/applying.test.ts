@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { existsSync, mkdirSync, renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
-import { tagsAskedMax } from "../model/images/pin.ts";
+import { tagsPerRequestMax } from "../model/images/pin.ts";
 import { deploymentName } from "../model/spec.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { apply } from "./apply.ts";
@@ -107,12 +107,12 @@ test("all tags are resolved when they exceed the limit of one request", async ()
       image: `lacking:${deployment}-${at}`,
       pull: "always",
     }));
-  const documents = Array.from({ length: tagsAskedMax / 8 + 1 }, (_, at) =>
+  const documents = Array.from({ length: tagsPerRequestMax / 8 + 1 }, (_, at) =>
     JSON.stringify({ name: `d${at}`, containers: containersOf(at) }),
   );
   const { changes } = await plan(client, await read(...documents));
   const unknown = changes.flatMap(({ notes }) => notes).filter(({ kind }) => kind === "tag-not-known");
-  expect(unknown).toHaveLength(tagsAskedMax + 8);
+  expect(unknown).toHaveLength(tagsPerRequestMax + 8);
 });
 
 test("a checkout is read in place with the given variables, and notes are returned as data", async () => {

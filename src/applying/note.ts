@@ -1,6 +1,6 @@
 /** Warnings and information about a change. A note never prevents an apply. */
 import type { Blocked } from "../model/entrance/owners.ts";
-import type { PortPlace } from "../model/network/port-place.ts";
+import type { HostPort } from "../model/network/port-place.ts";
 import type { DeploymentProblem } from "../model/trouble.ts";
 
 /** A tag whose digest changed. The digests are abbreviated. */
@@ -14,7 +14,7 @@ export type Note =
   /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */
-  | { readonly kind: "port-nowhere"; readonly place: PortPlace }
+  | { readonly kind: "port-nowhere"; readonly place: HostPort }
   | { readonly kind: "firewall"; readonly trouble: DeploymentProblem }
   /** The `metrics` label yields no scrape targets. */
   | { readonly kind: "not-scraped"; readonly reason: string }

@@ -8,7 +8,7 @@ import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { socketForUser } from "../client/own-socket.ts";
 import { withEscapes } from "../manifest/plain-text.ts";
-import { withoutUnseen } from "../model/unseen.ts";
+import { withoutControlChars } from "../model/unseen.ts";
 import type { AgentFlags } from "./remote/destination.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
@@ -148,6 +148,6 @@ export async function show<T>(
   await context.console.write(
     flags.json === true
       ? `${withEscapes(JSON.stringify(value, undefined, 2))}\n`
-      : withoutUnseen(aimed(format(value))),
+      : withoutControlChars(aimed(format(value))),
   );
 }

@@ -1,7 +1,7 @@
 /** Finds the current user's API socket, and explains failures to connect to it. */
 import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { accountFault } from "../model/rights/access.ts";
+import { accountNameError } from "../model/rights/access.ts";
 import { rootCaller } from "../model/rights/caller.ts";
 import { usersDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
@@ -35,7 +35,7 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   const name = basename(path, socketEnding);
   const socket = found(path);
   const help =
-    accountFault(name) === undefined
+    accountNameError(name) === undefined
       ? `an operator can run: muster access add ${name} --role viewer`
       : "ask an operator for an account that can be given access";
   if (socket === undefined)

@@ -7,7 +7,7 @@ import {
   problemTtlMs,
   type ProgramProblem,
 } from "../model/reported-problems.ts";
-import { harmless } from "../model/unseen.ts";
+import { sanitize } from "../model/unseen.ts";
 import type { MusterClient } from "./muster-client.ts";
 
 export type { ProgramProblem };
@@ -94,6 +94,6 @@ function fitted(problem: ProgramProblem): ProgramProblem {
 }
 
 function cut(text: string, lengthMax: number): string {
-  const line = harmless(text).trim();
+  const line = sanitize(text).trim();
   return line.length <= lengthMax ? line : `${line.slice(0, lengthMax - 3).toWellFormed()}...`;
 }

@@ -2,7 +2,7 @@
  * Messages about overlay connectivity: which nodes cannot reach each other, in which direction, and how to
  * fix it.
  */
-import type { NodeNetworkView, SilentPeerView } from "../model/network/network-views.ts";
+import type { NodeNetworkView, UnresponsivePeerView } from "../model/network/network-views.ts";
 
 const namedMax = 5;
 
@@ -18,7 +18,7 @@ export function brokenWays(
   nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
 ): readonly string[] {
   const byNode = new Map(nodes.map((one) => [one.node, one]));
-  const closed = new Map<string, { readonly peer: SilentPeerView; readonly senders: string[] }>();
+  const closed = new Map<string, { readonly peer: UnresponsivePeerView; readonly senders: string[] }>();
   const unclear = new Map<string, Pair>();
   for (const { node, nodeName, silent = [] } of nodes)
     for (const peer of silent) {

@@ -6,7 +6,7 @@ import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { isHealthCheck } from "../model/container/health-check.ts";
 import { devicePartsOf } from "../model/container/device.ts";
-import { areOne, placeOf, type PortPlace } from "../model/network/port-place.ts";
+import { portsConflict, placeOf, type HostPort } from "../model/network/port-place.ts";
 import { bytesOfContent, isBase64 } from "../model/container/file-content.ts";
 import { isSealed, secretBytesMax } from "../model/container/secret-file.ts";
 import {
@@ -167,7 +167,7 @@ function portConflicts(
   ports: readonly { readonly port: PortSpec; readonly container: number; readonly path: Path }[],
 ): readonly Conflict[] {
   const conflicts: Conflict[] = [];
-  const published: { readonly place: PortPlace; readonly path: Path }[] = [];
+  const published: { readonly place: HostPort; readonly path: Path }[] = [];
   const inside = new Map<string, { readonly container: number; readonly path: Path }>();
   const seen = new Set<string>();
   for (const { port, container, path } of ports) {
@@ -188,7 +188,7 @@ function portConflicts(
     conflicts.push(...placeConflicts(port).map((message) => ({ path, message })));
     if (port.published === undefined || port.published === anyPort) continue;
     const place = placeOf(port);
-    const first = published.find((other) => areOne(other.place, place));
+    const first = published.find((other) => portsConflict(other.place, place));
     if (first === undefined) published.push({ place, path });
     else conflicts.push({ path, message: `publishes the same port as ${formatConflictPath(first.path)}` });
   }

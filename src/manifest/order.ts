@@ -1,12 +1,6 @@
 /** Parses and validates `after`, and detects dependencies that can never be satisfied. */
 import type { DeploymentName } from "../model/ids.ts";
-import {
-  circleThrough,
-  formatCycle,
-  milestones,
-  type Milestone,
-  type Prerequisites,
-} from "../model/order.ts";
+import { cycleThrough, formatCycle, milestones, type Milestone, type Prerequisites } from "../model/order.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace } from "../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
@@ -109,7 +103,7 @@ export function orderFaults(
           ...placeOf(name, other),
           message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
         });
-    const circle = reported.has(name) || begun.has(name) ? undefined : circleThrough(name, awaitedBy);
+    const circle = reported.has(name) || begun.has(name) ? undefined : cycleThrough(name, awaitedBy);
     if (circle === undefined) continue;
     for (const member of circle) reported.add(member);
     faults.push({

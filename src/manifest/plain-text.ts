@@ -1,12 +1,12 @@
 /** Decodes a file as text, and locates the first byte that is not valid text. */
-import { unseenPattern } from "../model/unseen.ts";
+import { controlCharPattern } from "../model/unseen.ts";
 
 /**
  * Escapes invisible characters. The result means the same in YAML or JSON, provided that they occur inside
  * double quotes.
  */
 export function withEscapes(text: string): string {
-  return text.replace(unseenPattern, (char) => (char === "\n" || char === "\t" ? char : escapeOf(char)));
+  return text.replace(controlCharPattern, (char) => (char === "\n" || char === "\t" ? char : escapeOf(char)));
 }
 
 /** Returns the JSON and YAML escape sequence for a character, one `\u` escape per UTF-16 unit. */

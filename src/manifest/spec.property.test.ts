@@ -10,10 +10,10 @@ import { capabilityNames } from "../model/container/capability.ts";
 import { configNamePattern } from "../model/config.ts";
 import { milestones } from "../model/order.ts";
 import type { Place } from "../model/place.ts";
-import { cpuPercentMax, followsLoad } from "../model/scale.ts";
+import { cpuPercentMax, isAutoscaled } from "../model/scale.ts";
 import { rounds } from "../../test/rounds.ts";
 import type { Probe, ProbeAction } from "../model/container/probe.ts";
-import { sealedPrefix, toldContent, withFiles } from "../model/container/secret-file.ts";
+import { sealedPrefix, visibleContent, withFiles } from "../model/container/secret-file.ts";
 import { signalNames } from "../model/container/signal.ts";
 import {
   anyPort,
@@ -407,10 +407,10 @@ describe("every spec", () => {
 function asTold(one: DeploymentSpec): DeploymentSpec {
   const template = withFiles(one.template, (file) => {
     const { content: _content, ...rest } = file;
-    const content = toldContent(file);
+    const content = visibleContent(file);
     return content === undefined ? rest : { ...rest, content };
   });
-  return { ...one, template, ...(followsLoad(one) ? { replicas: one.scale.min } : {}) };
+  return { ...one, template, ...(isAutoscaled(one) ? { replicas: one.scale.min } : {}) };
 }
 
 /** Returns a copy with one nested value replaced. */

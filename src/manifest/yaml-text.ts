@@ -1,7 +1,7 @@
 /** Writes strings, lists and maps as YAML that means the same in YAML 1.1 and 1.2. */
 import { Document, isPair, isScalar, isSeq, visit } from "yaml";
 import { escapeOf, withEscapes } from "./plain-text.ts";
-import { unseenPattern } from "../model/unseen.ts";
+import { controlCharPattern } from "../model/unseen.ts";
 import type { Written } from "./schemas/text-schemas.ts";
 
 /** Maximum length of a list of strings that is written on one line. */
@@ -62,7 +62,7 @@ export function yamlText(value: Written, isUnquoted: (key: string, around: strin
 }
 
 function hasInvisible(text: string): boolean {
-  return text.search(unseenPattern) >= 0 || text.search(noCharacters) >= 0;
+  return text.search(controlCharPattern) >= 0 || text.search(noCharacters) >= 0;
 }
 
 /**

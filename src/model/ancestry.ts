@@ -2,7 +2,7 @@
  * Relations between the lineages of one deployment that were recovered from one another. The spec version
  * keeps counting across a recovery, so comparing two versions shows on which side a change was made.
  */
-import { declaredIn, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
+import { creationEpochOf, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
 import type { GroupId } from "./ids.ts";
 import type { InstanceReport } from "./promise.ts";
 
@@ -84,7 +84,7 @@ type Descent = Pick<Charter, "group" | "ancestry">;
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   const theirs = new Set(groupsOf(holding));
   const hasCommonGroup = [...groupsOf(one), ...before].some((group) => theirs.has(group));
-  return hasCommonGroup || declaredIn(one) >= declaredIn(holding);
+  return hasCommonGroup || creationEpochOf(one) >= creationEpochOf(holding);
 }
 
 function groupsOf({ group, ancestry }: Descent): readonly GroupId[] {

@@ -144,7 +144,7 @@ export function firstOf(charter: Charter): Lineage {
  * Returns the epoch in which a user created the lineage. The record's own epoch also grows when a cohort wins
  * against others.
  */
-export function declaredIn(one: Pick<Charter, "group" | "ancestry">): number {
+export function creationEpochOf(one: Pick<Charter, "group" | "ancestry">): number {
   const { first, line = [] } = one.ancestry ?? {};
   return first?.epoch ?? epochOf(line[0]?.group ?? one.group);
 }

@@ -97,16 +97,18 @@ export function variableFrom(template: ReplicaTemplate, name: string): string | 
 }
 
 /** Returns whether the version is newer than both the adopted and the declined version. */
-export function isNews(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
+export function isNewerVersion(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
   return setMs > Math.max(held.setMs, held.declined?.setMs ?? 0);
 }
 
 /** Returns the copies in `offered` that the template uses and has not adopted yet. */
-export function newsFor(
+export function newerCopiesFor(
   { configs = [] }: ReplicaTemplate,
   offered: readonly ConfigCopy[],
 ): readonly ConfigCopy[] {
-  return offered.filter((copy) => configs.some((held) => held.name === copy.name && isNews(held, copy)));
+  return offered.filter((copy) =>
+    configs.some((held) => held.name === copy.name && isNewerVersion(held, copy)),
+  );
 }
 
 /** Returns the template with its copies replaced by the given copies of the same name. */
@@ -181,13 +183,13 @@ export interface ConfigView extends ConfigVersion {
  */
 export const configEffects = ["update", "reload", "next-run", "none", "untold"] as const;
 
-export interface ConfigAnswer {
+export interface ConfigWriteResponse {
   readonly version: number;
   readonly changed: boolean;
-  readonly users: readonly ToldUser[];
+  readonly users: readonly NotifiedUser[];
 }
 
-export interface ToldUser {
+export interface NotifiedUser {
   readonly name: string;
   readonly effect: (typeof configEffects)[number];
   /** The log entry that adopted the version, and the resulting template hash. Absent for `untold`. */

@@ -1,7 +1,7 @@
 /** The events of a deployment's immutable history. Every event comes from an entry of the cohort's log. */
 import type { Advice } from "./advice.ts";
 import type { DeploymentName, NodeId, PromiseId } from "./ids.ts";
-import type { Told } from "./told.ts";
+import type { OpenEnum } from "./told.ts";
 
 export const historyKinds = [
   "declared",
@@ -51,7 +51,7 @@ export interface HistoryEvent {
   readonly epoch: number;
   /** Wall-clock time of the leader that proposed the entry, in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  readonly kind: Told<HistoryKind>;
+  readonly kind: OpenEnum<HistoryKind>;
   /** The originator: a node, or "user". */
   readonly actor: NodeId | "user";
   /** The caller behind "user". Absent for root, and in events from a fleet that had a machine of 0.1.0. */

@@ -40,7 +40,7 @@ export interface Locks {
 }
 
 /** The leader's response to a claim. `over` means that the client has left or the store is deleted. */
-export type ClaimAnswer =
+export type ClaimResponse =
   | { readonly kind: "held"; readonly fence: number }
   | { readonly kind: "waiting"; readonly by?: string }
   | { readonly kind: "full"; readonly of: "locks" | "waiters" }

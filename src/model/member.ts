@@ -31,7 +31,7 @@ export type Availability = (typeof availabilities)[number];
  */
 export const usualBlocks = 2_048;
 /** Maximum number of its networks that a node gossips. */
-export const toldNetworksMax = 8;
+export const gossipedNetworksMax = 8;
 
 /**
  * Coarse hints by which the scheduler filters nodes before it requests offers. Keep this small, because it is
@@ -90,7 +90,7 @@ export interface MemberMeta {
 }
 
 /** The fields that describe a node's host network. */
-export type ToldSurroundings = Pick<MemberMeta, "hasFirewall" | "networks">;
+export type HostNetworkMeta = Pick<MemberMeta, "hasFirewall" | "networks">;
 
 /** One member as gossiped. */
 export interface MemberRecord {
@@ -111,7 +111,7 @@ export function isSameName(a: string, b: string): boolean {
 }
 
 /** Returns the nodes that match a name. An exact match takes precedence over a case-insensitive one. */
-export function calledSo<Node extends { readonly name: string }>(
+export function nodesNamed<Node extends { readonly name: string }>(
   nodes: readonly Node[],
   wanted: string,
 ): readonly Node[] {

@@ -1,7 +1,7 @@
 /** Types for moving volumes from one node to another (docs/internals/protocols/moving.md). */
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { SharedVolume } from "./template.ts";
-import type { Told } from "./told.ts";
+import type { OpenEnum } from "./told.ts";
 import type { DiscardOption } from "./unnamed-data.ts";
 
 /** A user's request for a move. Either `name` or `volume` identifies the data. */
@@ -86,7 +86,7 @@ export interface MoveView {
   readonly fromName: string;
   readonly to: NodeId;
   readonly toName: string;
-  readonly stage: Told<MoveStage>;
+  readonly stage: OpenEnum<MoveStage>;
   /** The volumes' size on disk. Absent if measuring it takes too long. */
   readonly bytes?: number;
   readonly sentBytes: number;

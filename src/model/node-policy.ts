@@ -4,13 +4,13 @@ import { pulledName, splitRegistry, splitVersion } from "./images/image-name.ts"
 import { machineAccesses, type MachineAccess } from "./rights/machine-access.ts";
 
 export const accessKinds = ["privileged", "paths", "api"] as const;
-export type AccessWord = (typeof accessKinds)[number];
+export type AccessKind = (typeof accessKinds)[number];
 
 export interface NodePolicy {
   /** Image name patterns, where `*` matches any text: `docker.io/*`, `*:latest`. */
   readonly refuseImages: readonly string[];
   readonly refuseNamespaces: readonly string[];
-  readonly refuseAccess: readonly AccessWord[];
+  readonly refuseAccess: readonly AccessKind[];
 }
 
 /**
@@ -18,7 +18,7 @@ export interface NodePolicy {
  * container. `paths`: host files. `api`: a socket to the agent.
  */
 export const accessRules: Readonly<
-  Record<MachineAccess, { readonly by: readonly AccessWord[]; readonly what: string }>
+  Record<MachineAccess, { readonly by: readonly AccessKind[]; readonly what: string }>
 > = {
   program: { by: ["privileged", "paths"], what: "program of the machine" },
   runtime: { by: ["privileged", "paths"], what: "runtime but runc, crun and runsc" },
@@ -33,7 +33,7 @@ export const accessRules: Readonly<
   api: { by: ["api"], what: "replica with api" },
 };
 
-interface Asked {
+interface Workload {
   readonly images: readonly string[];
   readonly namespace: string;
   readonly access?: readonly string[] | undefined;
@@ -42,7 +42,7 @@ interface Asked {
 /** Returns the human-readable reason why the policy refuses the workload, or undefined if it allows it. */
 export function policyRefusal(
   { refuseImages, refuseNamespaces, refuseAccess }: NodePolicy,
-  { images, namespace, access = [] }: Asked,
+  { images, namespace, access = [] }: Workload,
 ): string | undefined {
   if (refuseNamespaces.includes(namespace)) return `takes nothing of the namespace ${namespace}`;
   const rule = machineAccesses

@@ -6,11 +6,11 @@ import { advise } from "./advice-words.ts";
 import type { Advised } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
 import type { Refusal } from "./placement.ts";
-import type { Told } from "./told.ts";
+import type { OpenEnum } from "./told.ts";
 
 /** A refusal that several nodes gave to the same request for offers. */
 export interface CommonRefusal {
-  readonly reason: Told<Refusal["reason"]>;
+  readonly reason: OpenEnum<Refusal["reason"]>;
   /** The sorted names of the first `refusersMax` nodes. */
   readonly nodes: readonly string[];
   /** What one replica needs: millicores for `cpu`, bytes for `memory`. */
@@ -57,7 +57,7 @@ export const obstacleKinds = ["data-away", "data-refused", "no-image", "no-place
 export interface Why extends Omit<CommonRefusal, "reason"> {
   /** The number of replicas that it affects. 0 if an update is waiting while all replicas run. */
   readonly replicas: number;
-  readonly reason: Told<Refusal["reason"] | Obstacle["kind"]>;
+  readonly reason: OpenEnum<Refusal["reason"] | Obstacle["kind"]>;
   /** The suggested fix. */
   readonly next?: string;
 }

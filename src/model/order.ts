@@ -98,21 +98,21 @@ export function formatReached(name: DeploymentName, milestone: Milestone): strin
 }
 
 /** Returns the shortest dependency cycle through a deployment, or undefined if there is none. */
-export function circleThrough(
+export function cycleThrough(
   start: DeploymentName,
   awaitedBy: (name: DeploymentName) => readonly DeploymentName[],
 ): readonly DeploymentName[] | undefined {
   const waiting = new Map<DeploymentName, DeploymentName | undefined>([[start, undefined]]);
   for (const name of waiting.keys())
     for (const awaited of awaitedBy(name)) {
-      if (awaited === start) return wayTo(name, waiting);
+      if (awaited === start) return pathTo(name, waiting);
       if (!waiting.has(awaited)) waiting.set(awaited, name);
     }
   return undefined;
 }
 
 /** `waiting` maps each visited deployment to its predecessor in the search. */
-function wayTo(
+function pathTo(
   end: DeploymentName,
   waiting: ReadonlyMap<DeploymentName, DeploymentName | undefined>,
 ): readonly DeploymentName[] {

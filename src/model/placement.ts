@@ -101,5 +101,5 @@ export function closedRefusalOf(node: NodeId): Refusal {
   };
 }
 
-export type CallAnswer =
+export type OfferResponse =
   { readonly kind: "offer"; readonly offer: Offer } | { readonly kind: "refusal"; readonly refusal: Refusal };

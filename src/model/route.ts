@@ -11,7 +11,7 @@ import type { PortSpec } from "./spec.ts";
  * How long a replica's stop waits for a program's ack. A proxy on a busy node needs seconds, and requests
  * fail if it is skipped. A hung proxy causes this delay only once.
  */
-export const tookMs = 10_000;
+export const ackTimeoutMs = 10_000;
 
 export interface RouteReplica {
   readonly replica: number;

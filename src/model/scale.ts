@@ -36,7 +36,7 @@ export function withinRange({ min, max }: Scale, replicas: number): number {
 }
 
 /** Returns whether the deployment is autoscaled: it has `scale`, and is not stopped. */
-export function followsLoad<Spec extends Sized>(spec: Spec): spec is Spec & { readonly scale: Scale } {
+export function isAutoscaled<Spec extends Sized>(spec: Spec): spec is Spec & { readonly scale: Scale } {
   return spec.scale !== undefined && spec.replicas > 0;
 }
 
@@ -45,7 +45,7 @@ export function followsLoad<Spec extends Sized>(spec: Spec): spec is Spec & { re
  * only if nothing is running.
  */
 export function keepingNumber<Spec extends Sized>(before: Sized | undefined, spec: Spec): Spec {
-  if (!followsLoad(spec)) return spec;
+  if (!isAutoscaled(spec)) return spec;
   const running = before?.replicas ?? 0;
   return { ...spec, replicas: withinRange(spec.scale, running > 0 ? running : spec.replicas) };
 }

@@ -10,7 +10,7 @@ import { problemsOfRuns, type RunSymptom } from "./jobs/job-trouble.ts";
 import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
 import type { NetworkView, NodeNetworkView } from "./network/network-views.ts";
 import type { Obstacle } from "./obstacle.ts";
-import { circleThrough } from "./order.ts";
+import { cycleThrough } from "./order.ts";
 import { absentPlaces, placeOf } from "./network/port-place.ts";
 import { outlineOf, type Outline } from "./outline.ts";
 import { anyPort, deploymentName, type PortSpec } from "./spec.ts";
@@ -28,7 +28,7 @@ export const needs = ["time", "attention", "person"] as const;
 export type Need = (typeof needs)[number];
 
 /** A suggested fix that is not a single command. */
-export type Chore =
+export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
   | { readonly kind: "apply-again" }
   /** The `next` of a problem that a program reports. */
@@ -36,7 +36,7 @@ export type Chore =
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
   | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
 
-export type Help = Advice | Chore;
+export type Help = Advice | ManualStep;
 
 interface OfReplica {
   readonly replica: number;
@@ -55,7 +55,7 @@ interface OfPort {
 }
 
 /** The deployment's traffic that a node's firewall blocks. */
-interface Walled {
+interface FirewallBlock {
   readonly nodeName: string;
   readonly chains: readonly string[];
   /** Whether inbound traffic to its published ports is blocked. */
@@ -92,7 +92,7 @@ export type Symptom =
   | (OfReplica & { readonly kind: "restarted"; readonly agoMs: number })
   | (OfReplica & LimitCounts & { readonly kind: "limited"; readonly agoMs: number })
   | (OfPort & { readonly kind: "port-taken"; readonly nodeName: string; readonly holder: string })
-  | (Walled & { readonly kind: "firewall" })
+  | (FirewallBlock & { readonly kind: "firewall" })
   | (OfPort & { readonly kind: "port-nowhere" })
   | { readonly kind: "cut-off"; readonly nodeName: string; readonly from: readonly string[] };
 
@@ -101,11 +101,11 @@ export type DeploymentProblem = Symptom & { readonly needs: Need; readonly helps
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
  */
-export interface JudgedDeployment extends DeploymentView {
+export interface DiagnosedDeployment extends DeploymentView {
   readonly troubles: readonly DeploymentProblem[];
 }
 
-export function withProblems(view: DeploymentView, around: Circumstances): JudgedDeployment {
+export function withProblems(view: DeploymentView, around: Circumstances): DiagnosedDeployment {
   return { ...view, troubles: problemsOf(view, around) };
 }
 
@@ -115,16 +115,16 @@ export interface Circumstances {
   readonly nowMs: number;
   readonly network?: NetworkView | undefined;
   /** Other deployments that this one may wait for. */
-  readonly others?: readonly Pick<Judged, "namespace" | "name" | "awaits">[];
+  readonly others?: readonly Pick<Diagnosed, "namespace" | "name" | "awaits">[];
 }
 
 /** A transitional state needs only time for this long, and attention afterwards. */
-export const patienceMs = 15_000;
+export const transitionGraceMs = 15_000;
 /**
  * A restarted container is healthy again once it has run this long per restart, counting at most
  * `restartsCountedMax` restarts.
  */
-export const wellAgainMs = 60_000;
+export const healthyAgainMs = 60_000;
 const restartsCountedMax = 10;
 /**
  * How long a scheduled job may wait for other deployments before it needs attention. It has no due times
@@ -132,7 +132,7 @@ const restartsCountedMax = 10;
  */
 const scheduleWaitMs = 15 * 60_000;
 
-type Judged = Omit<WatchedDeployment, "images" | "labels">;
+type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
 /** Returns the problems, most severe first. The list is empty for a healthy deployment. */
 export function problemsOf(view: DeploymentView, around: Circumstances): readonly DeploymentProblem[] {
@@ -146,7 +146,7 @@ export function problemsOf(view: DeploymentView, around: Circumstances): readonl
 
 /** Like `problemsOf`, for a deployment without its spec. `source` says where the state came from. */
 export function problemsOfWatched(
-  view: Judged,
+  view: Diagnosed,
   source: Freshness["source"],
   around: Circumstances,
 ): readonly DeploymentProblem[] {
@@ -198,7 +198,7 @@ function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): Deplo
 }
 
 /** Returns whether the replica is being removed, and so does not count towards its deployment. */
-function isGoing({ phase }: ReplicaView): boolean {
+function isBeingRemoved({ phase }: ReplicaView): boolean {
   return phase === "releasing" || phase === "stopping" || phase === "stopped";
 }
 
@@ -207,15 +207,15 @@ function isGoing({ phase }: ReplicaView): boolean {
  * unreachable.
  */
 function mayReport(replica: ReplicaView): boolean {
-  return !isGoing(replica) && replica.phase !== "broken" && replica.phase !== "completed";
+  return !isBeingRemoved(replica) && replica.phase !== "broken" && replica.phase !== "completed";
 }
 
 /** Returns whether the deployment has exactly the desired number of replicas. */
-function isComplete({ replicas, desired }: Judged): boolean {
-  return replicas.length === desired && !replicas.some(isGoing);
+function isComplete({ replicas, desired }: Diagnosed): boolean {
+  return replicas.length === desired && !replicas.some(isBeingRemoved);
 }
 
-function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
+function ofPlaces(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
   const { awaits, unplaced: reasons } = view;
   if (awaits === undefined) {
     const untold: readonly Obstacle[] =
@@ -223,7 +223,7 @@ function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly
     return (view.obstacles ?? untold).map((obstacle) => ofObstacle(view, obstacle));
   }
   const awaited = new Map([...others, view].map((one) => [deploymentName(one), one.awaits ?? {}]));
-  const circle = circleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
+  const circle = cycleThrough(deploymentName(view), (name) => Object.keys(awaited.get(name) ?? {}));
   if (circle !== undefined) return [problem({ kind: "circle", circle }, "person", { kind: "declare-anew" })];
   const waitedMs = nowMs - (view.rollout?.declaredMs ?? nowMs);
   const isOverdue = view.job?.schedule !== undefined && waitedMs > scheduleWaitMs;
@@ -234,7 +234,7 @@ function ofPlaces(view: Judged, { others = [], nowMs }: Circumstances): readonly
   ];
 }
 
-function ofObstacle(view: Judged, obstacle: Obstacle): DeploymentProblem {
+function ofObstacle(view: Diagnosed, obstacle: Obstacle): DeploymentProblem {
   if (obstacle.kind === "no-place")
     return problem(obstacle, obstacle.isLasting ? "person" : "attention", { kind: "make-room" });
   if (obstacle.kind === "no-image")
@@ -258,17 +258,17 @@ function ofObstacle(view: Judged, obstacle: Obstacle): DeploymentProblem {
  * Suggests loading the image, except with `pull: always` or for a digest. `docker save` writes the latter
  * without its name.
  */
-function loading({ outline: { images } }: Judged, image: string | undefined): readonly Help[] {
+function loading({ outline: { images } }: Diagnosed, image: string | undefined): readonly Help[] {
   if (image === undefined || image.includes("@") || images.length === 0) return [];
   return images.some((one) => one.image === image && one.isAlwaysPulled)
     ? []
     : [{ kind: "load-image", image }];
 }
 
-function ofVersions(view: Judged): readonly DeploymentProblem[] {
+function ofVersions(view: Diagnosed): readonly DeploymentProblem[] {
   const { rollout, replicas, templateHash, desired } = view;
   const deployment = deploymentName(view);
-  const staying = replicas.filter((one) => !isGoing(one) && one.phase !== "broken");
+  const staying = replicas.filter((one) => !isBeingRemoved(one) && one.phase !== "broken");
   const fresh = staying.filter((one) => one.templateHash === templateHash);
   const isMixed = fresh.length < staying.length;
   const updated = fresh.filter(isReadyOrDone).length;
@@ -299,16 +299,16 @@ function ofVersions(view: Judged): readonly DeploymentProblem[] {
 
 /** `isSurplus` means that the deployment has more replicas than desired. */
 function ofReplica(
-  view: Judged,
+  view: Diagnosed,
   replica: ReplicaView,
   { nowMs, isSurplus }: { readonly nowMs: number; readonly isSurplus: boolean },
 ): DeploymentProblem | undefined {
-  if (isGoing(replica)) return undefined;
+  if (isBeingRemoved(replica)) return undefined;
   const { phase, containers, nodeName } = replica;
   const deployment = deploymentName(view);
   // Use the absolute value, so that a clock that is hours ahead does not keep a past problem alive for hours.
   const agoMs = Math.abs(nowMs - replica.sinceMs);
-  const need = agoMs < patienceMs ? "time" : "attention";
+  const need = agoMs < transitionGraceMs ? "time" : "attention";
   const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
   if (phase === "broken" && isAwaited === true) return undefined;
   if (phase === "broken")
@@ -347,7 +347,7 @@ function ofReplica(
     const symptom = { kind: "not-ready", ...about(replica) } as const;
     return problem(symptom, ended === undefined ? need : "attention", logsOf(deployment, replica));
   }
-  if (ended !== undefined && agoMs < wellAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
+  if (ended !== undefined && agoMs < healthyAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
     const end = ended.lastEnd === undefined ? {} : { message: ended.lastEnd };
     const symptom = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
     return problem(symptom, "attention", logsOf(deployment, replica, ended));
@@ -366,7 +366,7 @@ function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly D
 
 /** Returns the recent limit hits of containers that are still running. */
 function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProblem[] {
-  if (isGoing(replica) || replica.phase === "broken") return [];
+  if (isBeingRemoved(replica) || replica.phase === "broken") return [];
   return replica.containers.flatMap((container) => {
     if (container.limitHits === undefined) return [];
     const { atMs, ...counts } = container.limitHits;
@@ -377,7 +377,7 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly DeploymentProbl
 }
 
 /** A replica that cannot briefly run twice stays on its node. Other replicas move automatically. */
-function ofMisfit(view: Judged, replica: ReplicaView): DeploymentProblem | undefined {
+function ofMisfit(view: Diagnosed, replica: ReplicaView): DeploymentProblem | undefined {
   const { outline, homes = [] } = view;
   const { misfit, nodeName, wantedOn } = replica;
   if (misfit === undefined) return undefined;
@@ -435,7 +435,7 @@ export function pullsOf({ images }: Outline, replica: ReplicaView): readonly str
 }
 
 function ofNetwork(
-  { namespace, name, ports, outline, replicas }: Judged,
+  { namespace, name, ports, outline, replicas }: Diagnosed,
   { nodes }: NetworkView,
 ): readonly DeploymentProblem[] {
   const look = { kind: "look-at-network" } as const;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { harmless } from "./unseen.ts";
+import { sanitize } from "./unseen.ts";
 
 test.each([
   ["markup is text", "<b>&amp;</b>", "<b>&amp;</b>"],
@@ -16,5 +16,5 @@ test.each([
   ],
   ["each run has its own marks", "خطأ in ملف", "\u200eخطأ\u200e in \u200eملف\u200e"],
 ])("%s", (_what, text, shown) => {
-  expect([harmless(text), harmless(shown)]).toEqual([shown, shown]);
+  expect([sanitize(text), sanitize(shown)]).toEqual([shown, shown]);
 });

@@ -4,11 +4,11 @@
  * Characters that a terminal or editor interprets instead of displaying: control characters, line separators
  * and bidi controls.
  */
-export const unseenPattern = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\ufeff]/gu;
+export const controlCharPattern = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\ufeff]/gu;
 
 /** Replaces control characters with spaces, but keeps newlines and tabs. */
-export function withoutUnseen(text: string): string {
-  return text.replace(unseenPattern, (char) => (char === "\n" || char === "\t" ? char : " "));
+export function withoutControlChars(text: string): string {
+  return text.replace(controlCharPattern, (char) => (char === "\n" || char === "\t" ? char : " "));
 }
 
 // oxlint-disable-next-line no-control-regex
@@ -24,12 +24,12 @@ const leftToRightMark = "\u200e";
  * and replaces other control characters with spaces. Right-to-left text is wrapped in zero-width
  * left-to-right marks, so that it cannot reorder adjacent numbers and columns. The function is idempotent.
  */
-export function harmless(text: string): string {
+export function sanitize(text: string): string {
   if (/^[ -~]*$/.test(text)) return text;
   return text
     .toWellFormed()
     .replace(colours, "")
     .replace(/\p{Bidi_Control}/gu, "")
-    .replace(unseenPattern, " ")
+    .replace(controlCharPattern, " ")
     .replace(leftwardRun, `${leftToRightMark}$&${leftToRightMark}`);
 }

@@ -74,7 +74,7 @@ export interface ListedVersion {
 }
 
 /** The part of an endpoint list that matters to deployments waiting for a version. */
-export interface HeardVersion {
+export interface ReportedVersion {
   readonly epoch: number;
   readonly index: number;
   /** Undefined if the leader runs an earlier release. */
@@ -87,7 +87,7 @@ export type Verdict =
   /** `words` is a phrase whose subject is the prerequisite. It is stored in histories. */
   | { readonly kind: "failed"; readonly words: string; readonly cause?: string };
 
-function isNoOlder({ epoch, index }: HeardVersion, awaited: AwaitedVersion): boolean {
+function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
   return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
 }
 
@@ -95,7 +95,7 @@ function isNoOlder({ epoch, index }: HeardVersion, awaited: AwaitedVersion): boo
 export function verdictOn(
   awaited: AwaitedVersion,
   milestone: Milestone,
-  heard: HeardVersion | "missing" | undefined,
+  heard: ReportedVersion | "missing" | undefined,
 ): Verdict {
   if (heard === "missing" || awaited.templateHash === "") return { kind: "missing" };
   if (heard === undefined || !isNoOlder(heard, awaited)) return { kind: "waiting" };
@@ -118,7 +118,7 @@ export function verdictOn(
  * Evaluates a prerequisite of a first start. With nothing to roll back to, it also accepts a later version
  * that fixes the awaited one.
  */
-export function standingSince(awaited: AwaitedVersion, heard: HeardVersion | "missing"): Standing {
+export function standingSince(awaited: AwaitedVersion, heard: ReportedVersion | "missing"): Standing {
   if (heard === "missing" || awaited.templateHash === "") return "missing";
   const { version } = heard;
   if (version === undefined || !isNoOlder(heard, awaited) || version.heldHash !== undefined) return "idle";

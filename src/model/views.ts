@@ -12,7 +12,7 @@ import type { Prerequisites } from "./order.ts";
 import type { ReplicaLimits } from "./quota/quota.ts";
 import type { ReportedProblem } from "./reported-problems.ts";
 import type { DeploymentSpec, PortSpec, Resources } from "./spec.ts";
-import type { Told } from "./told.ts";
+import type { OpenEnum } from "./told.ts";
 import type { ScaleView } from "./scale.ts";
 
 export interface NodeView {
@@ -81,7 +81,7 @@ export interface StatusView {
 
 /** A container's status, as its node reported it. */
 export interface ContainerView extends Omit<ContainerReport, "phase"> {
-  readonly phase: Told<ContainerPhase>;
+  readonly phase: OpenEnum<ContainerPhase>;
 }
 
 export interface ReplicaView {
@@ -89,7 +89,7 @@ export interface ReplicaView {
   readonly promise: PromiseId;
   readonly node: NodeId;
   readonly nodeName: string;
-  readonly phase: Told<InstancePhase | "awarded" | "broken" | "releasing">;
+  readonly phase: OpenEnum<InstancePhase | "awarded" | "broken" | "releasing">;
   /**
    * Whether the replica is running and all its containers are healthy. Only then does it count as running.
    */
@@ -126,7 +126,7 @@ export interface DeploymentView {
   readonly templateHash: string;
   /** The digests of the spec's tags for this version. Absent until one is resolved. */
   readonly pins?: readonly Pin[];
-  readonly status: Told<"active" | "deleting" | "deleted">;
+  readonly status: OpenEnum<"active" | "deleting" | "deleted">;
   readonly running: number;
   readonly desired: number;
   readonly steward?: NodeId;
@@ -180,7 +180,7 @@ export interface HeldUpdateView {
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
   /** The update's host access. Absent if it has none. */
-  readonly machineAccess?: readonly Told<MachineAccess>[];
+  readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The configs and secrets that it uses; absent when there are none. */
   readonly configNames?: readonly string[];
   /** The prerequisites in `after` that have not been met yet. */
@@ -206,7 +206,7 @@ export interface RolloutView {
    * `done` means that it has run in all replicas for a while or, for the first version, that a replica has
    * started.
    */
-  readonly status: Told<(typeof rolloutStatuses)[number]>;
+  readonly status: OpenEnum<(typeof rolloutStatuses)[number]>;
   /**
    * The failure that paused this version, or that caused the rollback to it. The latter is kept until this
    * version is applied again.
@@ -230,7 +230,7 @@ export interface FormerVersionView {
   /** `images` plus the versions of its configs and secrets. Absent if it uses none. */
   readonly contents?: string;
   /** The version's host access. Absent if it has none. */
-  readonly machineAccess?: readonly Told<MachineAccess>[];
+  readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
   /** The resources that one replica reserves; absent under a leader of 0.2.0. */
@@ -240,7 +240,7 @@ export interface FormerVersionView {
   /** Its published ports; absent when there are none. */
   readonly ports?: readonly PortSpec[];
   readonly pins?: readonly Pin[];
-  readonly outcome: Told<VersionOutcome>;
+  readonly outcome: OpenEnum<VersionOutcome>;
   readonly cause?: string;
 }
 
@@ -249,7 +249,7 @@ export interface FormerVersionView {
  * directory node (`charter`).
  */
 export interface Freshness {
-  readonly source: Told<"steward" | "member" | "charter">;
+  readonly source: OpenEnum<"steward" | "member" | "charter">;
   readonly node: NodeId;
   /** The log index that the response reflects. */
   readonly index: number;
@@ -267,8 +267,8 @@ export interface CohortView {
   readonly members: readonly {
     readonly node: NodeId;
     readonly name: string;
-    readonly roles: readonly Told<"steward" | "voter" | "learner" | "holder" | "witness">[];
-    readonly status: Told<MemberStatus | "unknown">;
+    readonly roles: readonly OpenEnum<"steward" | "voter" | "learner" | "holder" | "witness">[];
+    readonly status: OpenEnum<MemberStatus | "unknown">;
     /** The last log index known to be on that voter. Present only if the leader responds and knows it. */
     readonly match?: number;
   }[];
@@ -287,8 +287,8 @@ export interface PromiseView {
   readonly replica: number;
   readonly node: NodeId;
   readonly nodeName: string;
-  readonly phase: Told<InstancePhase>;
-  readonly assessment: Told<"kept" | "late" | "broken">;
+  readonly phase: OpenEnum<InstancePhase>;
+  readonly assessment: OpenEnum<"kept" | "late" | "broken">;
   readonly restarts: number;
   readonly sinceMs: number;
   readonly message?: string;

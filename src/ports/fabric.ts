@@ -7,7 +7,7 @@
  * host. After the last `detach`, only kernel settings remain.
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
-import type { PortPlace } from "../model/network/port-place.ts";
+import type { HostPort } from "../model/network/port-place.ts";
 import type { NetworkMode, PortSpec, Protocol } from "../model/spec.ts";
 
 /**
@@ -76,7 +76,7 @@ export interface Fabric {
    * publish. Ignores the processes of the endpoint `except`, which are recognised by cgroup names that begin
    * with its ID.
    */
-  portHolder(place: PortPlace, except?: string): Promise<string | undefined>;
+  portHolder(place: HostPort, except?: string): Promise<string | undefined>;
   /**
    * Returns the listening sockets in an endpoint's network. UDP sockets may be omitted if the endpoint
    * declares no UDP port, because any process that has sent a datagram has one. Empty if the endpoint does

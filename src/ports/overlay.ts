@@ -11,7 +11,7 @@
  */
 import type { Advice } from "../model/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
-import type { PacketPlace, StoppingChain, PacketPort } from "../model/network/network-views.ts";
+import type { PacketPlace, BlockingChain, PacketPort } from "../model/network/network-views.ts";
 import type { Caller } from "../model/network/reach.ts";
 import type { PortSpec } from "../model/spec.ts";
 import type { Endpoint } from "./fabric.ts";
@@ -144,7 +144,7 @@ export interface OverlayView {
    */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
   /** The firewall chains of other software that drop forwarded packets. */
-  readonly firewall?: readonly StoppingChain[];
+  readonly firewall?: readonly BlockingChain[];
 }
 
 /**

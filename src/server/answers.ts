@@ -27,10 +27,10 @@ import { roles, type SelfView } from "../model/rights/caller.ts";
 import { historyKinds, type HistoryEvent } from "../model/event.ts";
 import { availabilities, memberConditions, memberStatuses } from "../model/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../model/network/network-views.ts";
-import type { TagAnswer } from "../model/images/pin.ts";
+import type { ResolvedTag } from "../model/images/pin.ts";
 import { problemCodes, type Problem } from "../model/problem.ts";
 import { protocols } from "../model/spec.ts";
-import type { JudgedDeployment } from "../model/trouble.ts";
+import type { DiagnosedDeployment } from "../model/trouble.ts";
 import type { UsageView } from "../model/usage/usage.ts";
 import type { InvitesView, NodeView, StatusView } from "../model/views.ts";
 import { adviceOf } from "../wire/advice.ts";
@@ -115,7 +115,7 @@ const write: Checked<WriteResponse> = strictObject({
   helps: exactOptional(helps),
 });
 
-const deployment: Checked<JudgedDeployment> = strictObject({
+const deployment: Checked<DiagnosedDeployment> = strictObject({
   ...deploymentFieldsOf(rules),
   troubles: described(
     array(problemSchema),
@@ -308,7 +308,7 @@ export const responses = {
   restart: of<WriteResponse | Readonly<Record<never, never>>>(union([write, empty])),
   spec: specSchema,
   deployment,
-  deployments: of<readonly JudgedDeployment[]>(array(deployment)),
+  deployments: of<readonly DiagnosedDeployment[]>(array(deployment)),
   cohort: cohortViewOf(rules),
   event,
   usage,
@@ -376,7 +376,7 @@ export const responses = {
   name: nameViewOf(rules),
   trace: traceViewOf(rules),
   images: of<readonly StoredImage[]>(array(strictObject(stored))),
-  tags: of<readonly TagAnswer[]>(
+  tags: of<readonly ResolvedTag[]>(
     array(
       strictObject({ image: string(), digest: exactOptional(string()), message: exactOptional(string()) }),
     ),

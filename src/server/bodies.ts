@@ -5,7 +5,7 @@ import { pastSteps } from "../model/usage/past-usage.ts";
 import { availabilities } from "../model/member.ts";
 import { milestones, prerequisitesMax, type Prerequisites } from "../model/order.ts";
 import { canonicalGuarantee, guarantees } from "../model/lease.ts";
-import { tagsAskedMax } from "../model/images/pin.ts";
+import { tagsPerRequestMax } from "../model/images/pin.ts";
 import { constraintsMax, priorities } from "../model/place.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { Demand, Intent } from "../model/quota/quota.ts";
@@ -317,7 +317,7 @@ export const saveSchema = closedObject({
 export const tagsSchema = closedObject({
   references: v.pipe(
     v.array(text, expected("a list of strings")),
-    v.maxLength(tagsAskedMax, `expected ${tagsAskedMax} images at most`),
+    v.maxLength(tagsPerRequestMax, `expected ${tagsPerRequestMax} images at most`),
   ),
 });
 export const pushSchema = closedObject({ reference: text, destination: v.exactOptional(text) });

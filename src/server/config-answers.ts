@@ -1,6 +1,11 @@
 /** Response schemas of the config and secret endpoints. */
 import * as v from "valibot";
-import { configEffects, type ConfigAnswer, type ConfigVersion, type ConfigView } from "../model/config.ts";
+import {
+  configEffects,
+  type ConfigWriteResponse,
+  type ConfigVersion,
+  type ConfigView,
+} from "../model/config.ts";
 import { countSchema as count, millisSchema } from "../wire/scalars.ts";
 import { declinedSchema, type Checked } from "../wire/template.ts";
 
@@ -18,7 +23,7 @@ const configs: Checked<readonly ConfigView[]> = v.array(
   }),
 );
 const configHistory: Checked<readonly ConfigVersion[]> = v.array(v.strictObject(version));
-const configWrite: Checked<ConfigAnswer> = v.strictObject({
+const configWrite: Checked<ConfigWriteResponse> = v.strictObject({
   version: count,
   changed: v.boolean(),
   users: v.array(

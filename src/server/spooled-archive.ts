@@ -6,7 +6,7 @@ import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes } from "../format/bytes.ts";
-import { packingOf } from "../model/images/packing.ts";
+import { compressionOf } from "../model/images/packing.ts";
 import { ProblemError } from "../model/problem.ts";
 
 const spoolBytesMax = 64_000_000_000;
@@ -81,7 +81,7 @@ export async function* checked(
 /** Every kind of tar header has its checksum in octal digits at byte 148. */
 function beginsArchive(first: Buffer): boolean {
   return (
-    packingOf(first) !== undefined ||
+    compressionOf(first) !== undefined ||
     /^ *[0-7]+ +$/.test(first.toString("latin1", 148, 156).replaceAll("\0", " "))
   );
 }

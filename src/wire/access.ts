@@ -1,12 +1,12 @@
 /** Schemas for access grants from peers, the disk and backups. */
 import * as v from "valibot";
-import { accountFault } from "../model/rights/access.ts";
+import { accountNameError } from "../model/rights/access.ts";
 import { roles } from "../model/rights/caller.ts";
 import { countSchema, nameSchema } from "./scalars.ts";
 
 export const accountSchema = v.pipe(
   v.string(),
-  v.check((name) => accountFault(name) === undefined, "expected the name of an account"),
+  v.check((name) => accountNameError(name) === undefined, "expected the name of an account"),
 );
 
 /** A grant without its name. */

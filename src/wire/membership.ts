@@ -1,6 +1,6 @@
 /** Schemas of the membership datagrams and full-state messages from peers. */
 import * as v from "valibot";
-import { availabilities, memberConditions, memberStatuses, toldNetworksMax } from "../model/member.ts";
+import { availabilities, memberConditions, memberStatuses, gossipedNetworksMax } from "../model/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "./scalars.ts";
 
 const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));
@@ -44,7 +44,7 @@ export const memberMetaSchema = v.object({
   block: v.exactOptional(blockSchema),
   farBlock: v.exactOptional(blockSchema),
   networks: v.exactOptional(
-    v.pipe(v.array(v.pipe(v.string(), v.maxLength(18))), v.maxLength(toldNetworksMax)),
+    v.pipe(v.array(v.pipe(v.string(), v.maxLength(18))), v.maxLength(gossipedNetworksMax)),
   ),
   wireguard: v.exactOptional(wireguardSchema),
   hasFirewall: v.exactOptional(v.literal(true)),

@@ -3,14 +3,19 @@
  * machines.
  */
 import * as v from "valibot";
-import { pastSteps, type OwnPast, type PastQuestion, type PastUsageView } from "../model/usage/past-usage.ts";
+import {
+  pastSteps,
+  type OwnPast,
+  type PastUsageRequest,
+  type PastUsageView,
+} from "../model/usage/past-usage.ts";
 import { countSchema } from "./scalars.ts";
 import type { Checked } from "./template.ts";
 import { peerViewRules, type ViewRules } from "./views.ts";
 
 const text = v.string();
 
-export const pastUsageRequestSchema: Checked<PastQuestion> = v.object({
+export const pastUsageRequestSchema: Checked<PastUsageRequest> = v.object({
   namespaces: v.exactOptional(v.array(v.string())),
   name: v.exactOptional(v.string()),
   steps: countSchema,

@@ -8,7 +8,7 @@
 import * as v from "valibot";
 import { milestones, prerequisitesMax } from "../model/order.ts";
 import { priorities } from "../model/place.ts";
-import type { Told } from "../model/told.ts";
+import type { OpenEnum } from "../model/told.ts";
 import { storePrefix } from "../model/store.ts";
 
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
@@ -63,7 +63,7 @@ const enumValueSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expec
  */
 export function openEnumSchema<const Words extends readonly string[]>(
   _words: Words,
-): v.GenericSchema<unknown, Told<Words[number]>> {
+): v.GenericSchema<unknown, OpenEnum<Words[number]>> {
   return enumValueSchema;
 }
 

@@ -13,7 +13,7 @@ import { obstacleKinds, type Obstacle, type Why } from "../model/obstacle.ts";
 import { refusalReasons } from "../model/placement.ts";
 import type { Prerequisites } from "../model/order.ts";
 import type { DeploymentSpec, PortSpec } from "../model/spec.ts";
-import type { Told } from "../model/told.ts";
+import type { OpenEnum } from "../model/told.ts";
 import type { NodeUsageView } from "../model/usage/usage.ts";
 import {
   rolloutStatuses,
@@ -39,7 +39,7 @@ import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } fr
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
-  word<const Words extends readonly string[]>(words: Words): Checked<Told<Words[number]>>;
+  word<const Words extends readonly string[]>(words: Words): Checked<OpenEnum<Words[number]>>;
   /** A non-negative count. */
   readonly count: Checked<number>;
   readonly spec: Checked<DeploymentSpec>;

@@ -1,7 +1,7 @@
 /** An in-memory fake of the fabric, for the simulator and tests. */
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import type { MemoryRoutes } from "./memory-overlay.ts";
-import { areOne, placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import { portsConflict, placeOf, type HostPort } from "../../model/network/port-place.ts";
 import { anyPort, type PortSpec } from "../../model/spec.ts";
 import {
   FabricError,
@@ -90,7 +90,7 @@ export class MemoryFabric implements Fabric {
     return [...this.#network.attachments.values()].map((one) => this.#placed(one));
   }
 
-  async portHolder(place: PortPlace): Promise<string | undefined> {
+  async portHolder(place: HostPort): Promise<string | undefined> {
     return this.#holderOf(place);
   }
 
@@ -104,11 +104,11 @@ export class MemoryFabric implements Fabric {
 
   async close(): Promise<void> {}
 
-  #holderOf(place: PortPlace, isRival: (ipv6: string) => boolean = () => true): string | undefined {
+  #holderOf(place: HostPort, isRival: (ipv6: string) => boolean = () => true): string | undefined {
     for (const { spec } of this.#network.attachments.values())
       if (isRival(spec.ipv6))
         for (const own of spec.ports)
-          if (own.published !== undefined && areOne(placeOf(own), place)) return spec.owner;
+          if (own.published !== undefined && portsConflict(placeOf(own), place)) return spec.owner;
     return this.#network.foreignPorts.get(`${place.port}/${place.protocol}`);
   }
 

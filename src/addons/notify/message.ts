@@ -1,6 +1,6 @@
 /** Combines items into one notification that is small enough for every service. No I/O. */
 import { withheld } from "../../model/rights/withheld.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 
 export interface Item {
   readonly about: "machine" | "deployment" | "fleet";
@@ -42,7 +42,7 @@ const withheldQuote = new RegExp(`:? ?${withheld}`, "g");
 
 /** Sanitizes user-controlled text into one line of at most `maxBytes`. */
 function toLine(text: string, maxBytes: number): string {
-  const sanitized = harmless(text).replace(withheldQuote, "");
+  const sanitized = sanitize(text).replace(withheldQuote, "");
   if (sizeOf(sanitized) <= maxBytes) return sanitized;
   let kept = "";
   for (const char of sanitized) {

@@ -2,7 +2,7 @@
  * Handover from a pruned deployment to one that needs its published port, volume or quota. The new deployment
  * is created with zero replicas, the old one is deleted, and then the new one is scaled up.
  */
-import { tagsToAsk } from "../../model/images/pin.ts";
+import { tagsToResolve } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/template.ts";
@@ -127,7 +127,7 @@ async function missingImages(
   const staying = blockers.map(deploymentName).join(", ");
   const refusals: Error[] = [];
   for (const spec of [...successors, ...last]) {
-    const tags = tagsToAsk(spec.template, false).filter((tag) => !known.has(tag));
+    const tags = tagsToResolve(spec.template, false).filter((tag) => !known.has(tag));
     for (const { image, digest, message = "its registry does not respond" } of tags.length === 0
       ? []
       : await client.tags(tags)) {

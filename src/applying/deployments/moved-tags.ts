@@ -5,10 +5,10 @@
 import {
   pinFor,
   shortDigest,
-  tagsAskedMax,
-  tagsToAsk,
+  tagsPerRequestMax,
+  tagsToResolve,
   type Pin,
-  type TagAnswer,
+  type ResolvedTag,
 } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -33,7 +33,7 @@ export async function tagsOfSpecs(
   specs: readonly DeploymentSpec[],
   options: PullOptions,
 ): Promise<(spec: DeploymentSpec) => MovedTags> {
-  const tagged = specs.filter(({ template }) => tagsToAsk(template, false).length > 0);
+  const tagged = specs.filter(({ template }) => tagsToResolve(template, false).length > 0);
   const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(unlessRefused)));
   const held = new Map(
     views.flatMap((view) =>
@@ -43,7 +43,9 @@ export async function tagsOfSpecs(
   const heldBy = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
   // Images loaded from an archive are never looked up in a registry.
   const running = (spec: DeploymentSpec): readonly string[] =>
-    tagsToAsk(spec.template, false).filter((tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node");
+    tagsToResolve(spec.template, false).filter(
+      (tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node",
+    );
   const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
   const answers = await ask(client, tagged.flatMap(asked), options);
   return (spec) => {
@@ -94,7 +96,7 @@ export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
 }
 
 function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly string[] {
-  return tagsToAsk(template, pull === undefined);
+  return tagsToResolve(template, pull === undefined);
 }
 
 /** Resolves the tags at their registries. A refused request fails only with `pull`, and then before anything changes. */
@@ -102,18 +104,18 @@ async function ask(
   client: MusterClient,
   tags: readonly string[],
   { pull }: PullOptions,
-): Promise<readonly TagAnswer[]> {
+): Promise<readonly ResolvedTag[]> {
   const distinct = [...new Set(tags)];
-  const answers: TagAnswer[] = [];
+  const answers: ResolvedTag[] = [];
   // Batches are sent sequentially, because the node resolves all tags of a batch concurrently.
-  for (let from = 0; from < distinct.length; from += tagsAskedMax) {
-    const asking = client.tags(distinct.slice(from, from + tagsAskedMax));
+  for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {
+    const asking = client.tags(distinct.slice(from, from + tagsPerRequestMax));
     answers.push(...((await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? []));
   }
   return answers;
 }
 
-function judged(answers: readonly TagAnswer[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
+function judged(answers: readonly ResolvedTag[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];

@@ -2,7 +2,7 @@
  * Warnings about valid but unreachable published ports: no node has their address, or a firewall drops their
  * traffic.
  */
-import { absentPlaces, placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import { absentPlaces, placeOf, type HostPort } from "../../model/network/port-place.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
@@ -31,7 +31,7 @@ export function portNotes(spec: Publisher, network: NetworkView | undefined): re
   ];
 }
 
-function placesOf({ template }: Publisher): readonly PortPlace[] {
+function placesOf({ template }: Publisher): readonly HostPort[] {
   return portsOf(template)
     .map(placeOf)
     .filter(({ address }) => address !== undefined);

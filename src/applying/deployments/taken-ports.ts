@@ -1,7 +1,7 @@
 /** Published ports that another deployment has claimed. A fixed port is open on all machines, so the later claim is refused. */
 import { ProblemError } from "../../model/problem.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
-import { areOne, formatHostPort, type PortPlace } from "../../model/network/port-place.ts";
+import { portsConflict, formatHostPort, type HostPort } from "../../model/network/port-place.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
 import type { NodeNetworkView } from "../../model/network/network-views.ts";
@@ -34,13 +34,13 @@ export function portsInTheWay(
         (other) =>
           deploymentName(other) !== deploymentName(spec) &&
           other.status === "active" &&
-          publishedBy(other.spec).some((one) => areOne(one, port)),
+          publishedBy(other.spec).some((one) => portsConflict(one, port)),
       );
       return holder === undefined ? [] : [{ port: formatHostPort(port), holder: deploymentName(holder) }];
     });
 }
 
-export function publishedBy({ template }: DeploymentSpec): readonly PortPlace[] {
+export function publishedBy({ template }: DeploymentSpec): readonly HostPort[] {
   return claimedPlaces(portsOf(template));
 }
 

@@ -1,7 +1,7 @@
 import { ProblemError } from "../../model/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { Instance } from "../../addons/shipped.ts";
 import { addonTable } from "../../addons/table.ts";
 import { apply } from "../../applying/apply.ts";
@@ -68,7 +68,7 @@ export function registerAdd(program: Program, context: CliContext): void {
       const quota = await quotaOf(client, self).catch(withoutAgent);
       const { declarations, declaring, kept } = buildAddonDeclaration(addon, self, typed, before, quota);
       const printNote = async (line: string): Promise<void> => {
-        if (flags.json !== true) await context.console.writeError(withoutUnseen(`${line}\n`));
+        if (flags.json !== true) await context.console.writeError(withoutControlChars(`${line}\n`));
       };
       if (kept.length > 0)
         await printNote(`note: kept as before: ${kept.join(", ")}; KEY= unsets a parameter`);

@@ -2,7 +2,7 @@
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { pauseKey } from "../../model/store.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { readPause } from "../../addons/gitops/pause.ts";
 import { readStatus, statusLines } from "../../addons/gitops/status.ts";
 import type { Instance } from "../../addons/shipped.ts";
@@ -99,7 +99,7 @@ async function describe(client: MusterClient, self: Instance, stale: boolean) {
 function textOf(lines: readonly string[]): string {
   return lines.length === 0
     ? "no commit has been seen yet\n"
-    : lines.map((line) => `${harmless(line)}\n`).join("");
+    : lines.map((line) => `${sanitize(line)}\n`).join("");
 }
 
 interface PauseResult extends Instance {

@@ -1,6 +1,6 @@
 /** The entry point of an add-on's container. */
 import { join } from "node:path";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { Addon, Values } from "../../addons/shipped.ts";
 import { addonTable } from "../../addons/table.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -14,7 +14,9 @@ export async function programMain(words: readonly string[], context: CliContext)
   const { console } = context;
   let pendingWrite = Promise.resolve();
   const log = (line: string): void => {
-    pendingWrite = pendingWrite.then(() => console.write(withoutUnseen(`${line}\n`))).catch(() => undefined);
+    pendingWrite = pendingWrite
+      .then(() => console.write(withoutControlChars(`${line}\n`)))
+      .catch(() => undefined);
   };
   try {
     const launch = parseLaunchCommand([launchSubcommand, ...words]);

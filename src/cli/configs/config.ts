@@ -8,11 +8,11 @@ import {
   configNameRule,
   copyOf,
   formatDeclinedCopies,
-  type ConfigAnswer,
+  type ConfigWriteResponse,
   type ConfigKind,
   type ConfigVersion,
   type ConfigView,
-  type ToldUser,
+  type NotifiedUser,
 } from "../../model/config.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { stopsFirstWarning } from "../../model/stop-first.ts";
@@ -121,7 +121,7 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
   const finish = async (
     flags: Parameters<typeof show>[1] & { readonly wait?: true; readonly timeout: number },
     { client, key }: { readonly client: MusterClient; readonly key: DeploymentKey },
-    answer: ConfigAnswer,
+    answer: ConfigWriteResponse,
   ): Promise<void> => {
     await show(context, flags, { ...key, ...answer }, () => formatSetResult(kind, key, answer));
     if (flags.json !== true)
@@ -217,7 +217,11 @@ const declinedHint = "set a working value, or retry this value with --again";
  */
 async function waitForConsumer(
   client: MusterClient,
-  { key, user, version }: { readonly key: DeploymentKey; readonly user: ToldUser; readonly version: number },
+  {
+    key,
+    user,
+    version,
+  }: { readonly key: DeploymentKey; readonly user: NotifiedUser; readonly version: number },
   options: WaitOptions,
 ): Promise<readonly string[]> {
   const own = { namespace: key.namespace, name: user.name };
@@ -267,7 +271,7 @@ async function waitForConsumer(
   return [`${name}: runs with version ${version}\n`];
 }
 
-const effectMessages: Readonly<Record<ToldUser["effect"], string | undefined>> = {
+const effectMessages: Readonly<Record<NotifiedUser["effect"], string | undefined>> = {
   update: "its replicas are replaced",
   reload: "its files are rewritten and its containers are signalled",
   "next-run": "uses it from its next run",
@@ -278,7 +282,7 @@ const effectMessages: Readonly<Record<ToldUser["effect"], string | undefined>> =
 function formatSetResult(
   kind: ConfigKind,
   { namespace, name }: DeploymentKey,
-  { version, changed, users }: ConfigAnswer,
+  { version, changed, users }: ConfigWriteResponse,
 ): string {
   const lines = users.flatMap((user) => {
     const words = effectMessages[user.effect];

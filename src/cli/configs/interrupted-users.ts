@@ -1,6 +1,6 @@
 /** Finds the deployments that are briefly unavailable when a new version of a secret or config rolls out. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { ConfigAnswer } from "../../model/config.ts";
+import type { ConfigWriteResponse } from "../../model/config.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { updateStopsFirst } from "../../model/stop-first.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -12,7 +12,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 export async function interruptedDeployments(
   client: MusterClient,
   { namespace }: DeploymentKey,
-  { users }: ConfigAnswer,
+  { users }: ConfigWriteResponse,
 ): Promise<readonly string[]> {
   const updated = users.filter(({ effect }) => effect === "update");
   const views = await Promise.all(

@@ -5,7 +5,7 @@ import { readDeclarations, usualComposeFiles } from "../../applying/files.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { formatPlace } from "../../manifest/manifest.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
@@ -100,7 +100,7 @@ export async function readFiles(
   const declared = await readDeclarations(sources, options);
   if (flags.json !== true)
     for (const { message, ...place } of declared.composed?.notes ?? [])
-      await console.writeError(withoutUnseen(`note: ${formatPlace(place)}: ${message}\n`));
+      await console.writeError(withoutControlChars(`note: ${formatPlace(place)}: ${message}\n`));
   return flags.application === undefined ? declared : asApplication(declared, flags.application);
 }
 

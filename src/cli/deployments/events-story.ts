@@ -3,7 +3,7 @@ import { formatOffset, formatElapsed } from "../../format/duration.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Incident, NodeNames } from "../../format/story/episode.ts";
 import { incidentsOf } from "../../format/story/episodes.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 
 /** Returns the incidents of all deployments in `events`, ordered by time. */
 export function timelineOf(events: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
@@ -19,7 +19,7 @@ export function formatIncident(
 ): string {
   const columns = [
     new Date(atMs).toISOString(),
-    ...(isNamed ? [harmless(deployment).padEnd(16)] : []),
+    ...(isNamed ? [sanitize(deployment).padEnd(16)] : []),
     `${isBad ? "! " : ""}${headline}`,
     ...(tookMs === undefined ? [] : [formatElapsed(tookMs)]),
   ];

@@ -7,7 +7,7 @@ import { problemsOf } from "../../model/trouble.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { problemFacts } from "../../format/trouble-words.ts";
 import { withEscapes } from "../../manifest/plain-text.ts";
-import { unseenPattern, withoutUnseen } from "../../model/unseen.ts";
+import { controlCharPattern, withoutControlChars } from "../../model/unseen.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatAge } from "../../format/duration.ts";
@@ -116,7 +116,7 @@ async function showAll(
   try {
     for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
       if (one.kind === "event") await printEvent(one.event);
-      else if (one.kind !== "node") await console.writeError(withoutUnseen(`${formatGap(one)}\n`));
+      else if (one.kind !== "node") await console.writeError(withoutControlChars(`${formatGap(one)}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
@@ -148,7 +148,7 @@ function retryPolicy(console: CliContext["console"]): Resuming {
   let hasConnected = false;
   let brokenAt: number | undefined;
   const printNote = (words: string): void =>
-    void console.writeError(withoutUnseen(`${words}\n`)).catch(() => {});
+    void console.writeError(withoutControlChars(`${words}\n`)).catch(() => {});
   return {
     signal: console.interrupted,
     onHeard() {
@@ -191,7 +191,7 @@ async function printProblems(
   if (view === undefined) return;
   const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
   for (const [name, words] of problemFacts(view, problems))
-    await console.writeError(`${name}: ${words.replace(unseenPattern, " ")}\n`);
+    await console.writeError(`${name}: ${words.replace(controlCharPattern, " ")}\n`);
 }
 
 /** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */
@@ -232,5 +232,5 @@ function formatNodeEvent({ atMs, nodeName, kind, cause }: NodeEvent): string {
 }
 
 function lineOf(columns: readonly string[]): string {
-  return `${columns.join("  ").trimEnd().replace(unseenPattern, " ")}\n`;
+  return `${columns.join("  ").trimEnd().replace(controlCharPattern, " ")}\n`;
 }

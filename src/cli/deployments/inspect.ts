@@ -7,7 +7,7 @@ import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
 import { formatPrerequisites } from "../../model/order.ts";
 import { formatUpdatePolicy } from "../../model/update.ts";
 import { formatPlace } from "../../model/place.ts";
-import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type DiagnosedDeployment } from "../../model/trouble.ts";
 import type { ContainerView, DeploymentView, ReplicaView } from "../../model/views.ts";
 import { writtenPort } from "../../manifest/fields.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -61,7 +61,7 @@ export function registerInspect(program: Program, context: CliContext): void {
     });
 }
 
-function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
+function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   const { template } = view.spec;
   const facts: [string, string][] = [
     ["name", `${view.namespace}/${view.name}`],
@@ -147,7 +147,7 @@ function limitFacts({ containers }: ReplicaTemplate): readonly [string, string][
   });
 }
 
-function formatReplicas(view: JudgedDeployment): string {
+function formatReplicas(view: DiagnosedDeployment): string {
   const nowMs = Date.now();
   const hasChosen = view.replicas.some(({ chosenPorts }) => chosenPorts !== undefined);
   const hasIpv4 = view.replicas.some(({ ipv4 }) => ipv4 !== undefined);
@@ -173,7 +173,7 @@ function formatReplicas(view: JudgedDeployment): string {
 }
 
 function formatPhase(
-  { troubles: problems }: JudgedDeployment,
+  { troubles: problems }: DiagnosedDeployment,
   { replica, phase, ready }: ReplicaView,
 ): string {
   if (phase === "running" && !ready) return "running, not ready";

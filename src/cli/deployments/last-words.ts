@@ -9,7 +9,7 @@ import type { JobView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 const linesMax = 5;
@@ -126,7 +126,7 @@ async function excerpt(
   try {
     for await (const line of client.logs({ namespace, name }, { ...which, tail: linesMax, follow: false }))
       if (line.isNote !== true)
-        text += `  ${withoutUnseen(stripVTControlCharacters(line.text).slice(0, lineLengthMax))}\n`;
+        text += `  ${withoutControlChars(stripVTControlCharacters(line.text).slice(0, lineLengthMax))}\n`;
   } catch {
     // The caller reports the failure even without its output.
   }

@@ -1,10 +1,10 @@
 /** `muster manifest`, and the manifest output that other commands share. */
 import { deploymentsIn, type Declaration } from "../../model/declaration.ts";
-import { hasSecrets, toldContent } from "../../model/container/secret-file.ts";
+import { hasSecrets, visibleContent } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { kindOf } from "../../applying/kinds.ts";
 import { manifestText } from "../../manifest/manifest-text.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
@@ -55,7 +55,7 @@ export async function writeManifests(
   for (const spec of deploymentsIn(declarations))
     for (const path of omittedSecretPaths(spec))
       await context.console.writeError(
-        withoutUnseen(
+        withoutControlChars(
           `note: ${deploymentName(spec)}: the content of ${path} is secret and is omitted; applying this manifest keeps the current content, and muster manifest --seal includes it encrypted\n`,
         ),
       );
@@ -63,6 +63,6 @@ export async function writeManifests(
 
 function omittedSecretPaths({ template }: DeploymentSpec): readonly string[] {
   return [...template.initContainers, ...template.containers].flatMap(({ files }) =>
-    files.filter((file) => file.content !== toldContent(file)).map(({ path }) => path),
+    files.filter((file) => file.content !== visibleContent(file)).map(({ path }) => path),
   );
 }

@@ -1,6 +1,6 @@
 import { formatPublishedPorts } from "../../format/published-words.ts";
 import { formatImages, portsOf } from "../../model/template.ts";
-import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type DiagnosedDeployment } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
@@ -54,7 +54,7 @@ async function printOtherNamespaces(
   );
 }
 
-function formatDeployments(views: readonly JudgedDeployment[]): string {
+function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const ports = views.map(({ spec, replicas }) =>
     formatPublishedPorts(portsOf(spec.template), replicas).join(","),
   );
@@ -93,7 +93,7 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
  * Formats the STATUS cell. If it already reports a failed version, a declined config shows only the version
  * in use, without the cause.
  */
-function statusCell(view: JudgedDeployment): string {
+function statusCell(view: DiagnosedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
   const stays = formatDeclinedCopies(view.spec.template, formatReason).map((words) =>
     isFailureShown ? words.replace(/:.*/s, "") : words,

@@ -3,7 +3,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { allKnown, isKnown } from "../../model/listed-deployment.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { uncheckedDataProblem, unnamedDataProblem, type DiscardOption } from "../../model/unnamed-data.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import {
   tagNotes,
   tagsOfRestart,
@@ -87,7 +87,7 @@ async function warnOfUnnamedData(
       promises.filter((one) => names.has(deploymentName(one))),
     ) ?? uncheckedDataProblem("the restart", await unresponsiveHosts(client, keys, unreachable));
   if (loss === undefined) return;
-  const warning = harmless(`${loss.message}; muster restart NAME/REPLICA keeps them`);
+  const warning = sanitize(`${loss.message}; muster restart NAME/REPLICA keeps them`);
   if (console.terminal === undefined) await console.writeError(`note: ${warning}\n`);
   else await confirm(console, warning, discardOption[0]);
 }

@@ -5,7 +5,7 @@ import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/several-writes.ts";
 import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";
@@ -37,7 +37,9 @@ export async function showWrites(
   if (flags.json !== true)
     for (const write of writes)
       for (const note of write.end === undefined ? notesOf(write) : [])
-        await context.console.writeError(withoutUnseen(`note: ${deploymentName(write.key)}: ${note}\n`));
+        await context.console.writeError(
+          withoutControlChars(`note: ${deploymentName(write.key)}: ${note}\n`),
+        );
   const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
   const { arrived, missed }: Waited =
     flags.wait === true && !isCutOff
@@ -52,9 +54,9 @@ export async function showWrites(
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
     for (const { write } of arrived.filter(isUpdated))
-      await context.console.writeError(withoutUnseen(`note: ${formatKeptUpdate(write)}\n`));
+      await context.console.writeError(withoutControlChars(`note: ${formatKeptUpdate(write)}\n`));
   if (flags.json !== true && untried.length > 0)
-    await context.console.writeError(withoutUnseen(`note: skipped: ${someOf(untried)}\n`));
+    await context.console.writeError(withoutControlChars(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
   if (failures.length === 1) throw failures[0];
 }

@@ -5,7 +5,7 @@
 import { parseHost } from "../../model/entrance/site-values.ts";
 import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { lacksIssuer, readPair, type ReadPair } from "../../addons/entrance/certificates/pem.ts";
 import {
   namesCovering,
@@ -38,7 +38,7 @@ export function registerCertificate(ingress: ReturnType<typeof ingressParent>, c
     .action(async (typed, options, command) => {
       const flags = command.optsWithGlobals();
       const read = parseHost(typed);
-      if (!read.ok) throw usageFailure(`${harmless(typed)} ${read.error}`);
+      if (!read.ok) throw usageFailure(`${sanitize(typed)} ${read.error}`);
       const host = read.value;
       if (options.renew === true) {
         if (options.remove === true) throw usageFailure("--renew and --remove cannot be used together");

@@ -8,7 +8,7 @@ import { parseHost } from "../../model/entrance/site-values.ts";
 import { ingressKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { releaseCommand } from "../../client/entrance/blocked-names.ts";
 import { OwnersStore } from "../../client/entrance/owners-store.ts";
@@ -37,14 +37,14 @@ export function registerRelease(ingress: ReturnType<typeof ingressParent>, conte
         return new Map([...owners].filter(([host]) => !hosts.includes(host)));
       });
       await show(context, flags, { released }, () =>
-        released.map(({ host, namespace }) => `${host}: released from ${harmless(namespace)}\n`).join(""),
+        released.map(({ host, namespace }) => `${host}: released from ${sanitize(namespace)}\n`).join(""),
       );
     });
 }
 
 function hostOf(typed: string): string {
   const host = parseHost(typed.trim());
-  if (!host.ok) throw usageFailure(`${harmless(typed)} ${host.error}`);
+  if (!host.ok) throw usageFailure(`${sanitize(typed)} ${host.error}`);
   return host.value;
 }
 

@@ -1,7 +1,12 @@
 /**
  * `muster access ...`: manages the permissions of users with an account on the machines, and of API tokens.
  */
-import { isSameRight, formatPermission, type AccessChange, type Grant } from "../../model/rights/access.ts";
+import {
+  isSamePermission,
+  formatPermission,
+  type AccessChange,
+  type Grant,
+} from "../../model/rights/access.ts";
 import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -113,7 +118,7 @@ function formatGrantChange({ name, grant, before }: AccessChange): string {
       : `${name} no longer has access (was ${formatPermission(before)})`;
   const now = `${name} is ${formatPermission(grant)}`;
   if (before === undefined) return now;
-  return isSameRight(before, grant) ? `${now} already` : `${now} (was ${formatPermission(before)})`;
+  return isSamePermission(before, grant) ? `${now} already` : `${now} (was ${formatPermission(before)})`;
 }
 
 function formatTokenChange({ grant, before, token }: AccessChange): string {

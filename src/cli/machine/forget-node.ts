@@ -1,6 +1,6 @@
 /** `muster node forget`: permanently removes a machine from the fleet. */
 import type { ForgottenView } from "../../api/fleet.ts";
-import { calledSo } from "../../model/member.ts";
+import { nodesNamed } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import { connect, show } from "../root.ts";
 import { storesNeeding, formatStores } from "../../client/stores-needing.ts";
@@ -21,7 +21,7 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const nodes = await client.nodes();
-      const found = calledSo(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
+      const found = nodesNamed(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
       const stores = found === undefined ? [] : await storesNeeding(client, found.name);
       if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });
       const answer = await client.forgetNode(wanted, options.force === true);

@@ -3,7 +3,7 @@ import { formatCpu } from "../../format/cpu.ts";
 import { shortId } from "../../model/ids.ts";
 import { isOutdated, formatOutdated } from "../../model/protocol.ts";
 import type { NodeView } from "../../model/views.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
@@ -14,7 +14,7 @@ export function registerNodes(program: Program, context: CliContext): void {
     const nodes = await connect(flags, context).nodes();
     await show(context, flags, nodes, formatNodes);
     for (const { name } of nodes.filter(needsUpgrade))
-      await context.console.writeError(withoutUnseen(`note: ${formatOutdated(name)}\n`));
+      await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
   });
 }
 

@@ -9,7 +9,7 @@ import { SshConnector } from "../../client/ssh/ssh-ways.ts";
 import { openForwarding } from "../../client/ssh/forwarding.ts";
 import { runRemoteMuster } from "../../client/ssh/far-muster.ts";
 import { logIn } from "../../client/ssh/login.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { isHttps, type AnyHost } from "./any-host.ts";
@@ -94,7 +94,9 @@ function sshRemote(
   let hasTerminal = true;
   const tell = (line: string): void => {
     if (!hasTerminal) return;
-    pendingNotes = pendingNotes.then(() => console.writeError(withoutUnseen(`${line}\n`))).catch(() => {});
+    pendingNotes = pendingNotes
+      .then(() => console.writeError(withoutControlChars(`${line}\n`)))
+      .catch(() => {});
   };
   const note = isQuiet ? () => {} : tell;
   const hasOthers = hosts.length > 1;

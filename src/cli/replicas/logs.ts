@@ -1,6 +1,6 @@
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
@@ -88,7 +88,7 @@ async function showOne(
     for await (const line of connect(flags, context).logs(key, which))
       if (line.isNote === true && flags.json !== true) {
         await output.end();
-        await context.console.writeError(`note: ${withoutUnseen(line.text)}\n`);
+        await context.console.writeError(`note: ${withoutControlChars(line.text)}\n`);
       } else
         await output.add(
           flags.json === true

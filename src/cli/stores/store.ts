@@ -12,7 +12,7 @@ import {
   type ValueConditions,
   type ValuesView,
 } from "../../model/store.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { namePattern } from "../../manifest/fields.ts";
@@ -138,7 +138,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
           `${what} is not text, and this is a terminal`,
           "pipe the output to another command or to a file",
         );
-      await console.write(withoutUnseen(Buffer.from(bytes).toString().replace(/\n?$/, "\n")));
+      await console.write(withoutControlChars(Buffer.from(bytes).toString().replace(/\n?$/, "\n")));
     });
 }
 

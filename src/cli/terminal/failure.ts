@@ -1,7 +1,7 @@
 /** Maps errors to exit codes and formats them for the user. */
 import { ProblemError } from "../../model/problem.ts";
 import { OpenQuestion } from "../../applying/failures.ts";
-import { withoutUnseen } from "../../model/unseen.ts";
+import { withoutControlChars } from "../../model/unseen.ts";
 import {
   AgentUnreachable,
   CommandFailure,
@@ -145,5 +145,5 @@ export function formatProblem(problem: ReportedProblem): string {
     lines.push(`  ${[...parts, place.message].join(": ")}`);
   }
   if (problem.next !== undefined) lines.push(`next: ${problem.next}`);
-  return withoutUnseen(`${lines.join("\n")}\n`);
+  return withoutControlChars(`${lines.join("\n")}\n`);
 }

@@ -2,7 +2,7 @@
  * Parsers for flag values. An invalid value becomes a usage failure, to which Commander adds the flag's name.
  */
 import { InvalidArgumentError } from "commander";
-import { accessKinds, type AccessWord } from "../../model/node-policy.ts";
+import { accessKinds, type AccessKind } from "../../model/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 
@@ -49,7 +49,7 @@ export function parseImagePattern(text: string): Outcome<string, string> {
     : { ok: false, error: "is not an image pattern such as docker.io/* or registry.example.com/shop" };
 }
 
-export function parseAccessWord(text: string): Outcome<AccessWord, string> {
+export function parseAccessWord(text: string): Outcome<AccessKind, string> {
   const word = accessKinds.find((known) => known === text);
   return word === undefined
     ? { ok: false, error: `is not one of ${accessKinds.join(", ")}` }

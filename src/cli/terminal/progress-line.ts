@@ -1,5 +1,5 @@
 /** A single terminal line that shows the progress of a long operation. Prints nothing without a terminal. */
-import { unseenPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/unseen.ts";
 import type { CliContext } from "./console.ts";
 
 const clearToEnd = "\u001b[K";
@@ -16,7 +16,7 @@ export class ProgressLine {
     const { terminal } = this.#context.console;
     if (terminal === undefined) return;
     this.#isShown = true;
-    const line = text.replace(unseenPattern, " ").slice(0, terminal.size().columns - 1);
+    const line = text.replace(controlCharPattern, " ").slice(0, terminal.size().columns - 1);
     await this.#context.console.writeError(`\r${line}${clearToEnd}`);
   }
 

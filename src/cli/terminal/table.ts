@@ -1,4 +1,4 @@
-import { unseenPattern } from "../../model/unseen.ts";
+import { controlCharPattern } from "../../model/unseen.ts";
 
 /** Formats aligned columns. Widths are measured in terminal cells, so wide characters count twice. */
 export function formatTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -24,7 +24,7 @@ export function formatTable(headings: readonly string[], rows: readonly (readonl
  * becomes `-`.
  */
 function printable(cell: string): string {
-  return cell === "" ? "-" : cell.replace(unseenPattern, " ");
+  return cell === "" ? "-" : cell.replace(controlCharPattern, " ");
 }
 
 /** Formats aligned `name: value` lines. */

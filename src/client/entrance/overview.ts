@@ -19,7 +19,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import type { Json } from "../../model/programs.ts";
 import { withheld } from "../../model/rights/withheld.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";
 import { formatAge } from "../../format/duration.ts";
 
@@ -112,7 +112,7 @@ export function nameRows(
   reading: IngressReading | undefined,
 ): readonly NameRow[] {
   const ingressControllers = responsesOf(reading).map(({ node, status }) => ({
-    node: harmless(node),
+    node: sanitize(node),
     status,
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
@@ -128,7 +128,7 @@ export function nameRows(
       const reported = statusOfSite(site, names.get(`${deployment} ${host}`) ?? []);
       if (reported === undefined) return [];
       const { ready, down, counters, isExclusive } = reported;
-      const [takenBy, reserved] = [reported.takenBy, reported.reserved].map((text) => text && harmless(text));
+      const [takenBy, reserved] = [reported.takenBy, reported.reserved].map((text) => text && sanitize(text));
       const backends = reported.backends?.map(harmlessBackend);
       const one = hasCertificate ? certificates.get(host) : undefined;
       const certificate = one && certificateOf([{ node, one }]);
@@ -156,14 +156,14 @@ export function nameRows(
       kind === "tls" ? `${host}:${site.listen}` : `${host}${pathOf(site) === "/" ? "" : pathOf(site)}`;
     const leads = kind === "web" || kind === "tls";
     return present({
-      name: harmless(name),
+      name: sanitize(name),
       host,
       kind,
       url:
-        kind === "tls" || host.startsWith("*") ? undefined : harmless(`https://${name.replace(/\*$/, "")}`),
-      deployment: harmless(deployment),
+        kind === "tls" || host.startsWith("*") ? undefined : sanitize(`https://${name.replace(/\*$/, "")}`),
+      deployment: sanitize(deployment),
       port: leads ? site.port : undefined,
-      redirectTo: kind === "redirect" ? harmless(site.to) : undefined,
+      redirectTo: kind === "redirect" ? sanitize(site.to) : undefined,
       replicas: leads ? { ready: running, desired } : undefined,
       takenBy,
       reserved,
@@ -188,9 +188,9 @@ export function nameRows(
 function harmlessBackend({ node, address, reason, ...rest }: BackendStatus): BackendStatus {
   return present({
     ...rest,
-    node: harmless(node),
-    address: harmless(address),
-    reason: reason && harmless(reason),
+    node: sanitize(node),
+    address: sanitize(address),
+    reason: reason && sanitize(reason),
   });
 }
 
@@ -229,8 +229,8 @@ function certificateOf(
     obstacle:
       obstacle &&
       present({
-        message: harmless(obstacle.message),
-        next: obstacle.next && harmless(obstacle.next),
+        message: sanitize(obstacle.message),
+        next: obstacle.next && sanitize(obstacle.next),
         retryAtMs: obstacle.retryAtMs,
       }),
     missingOn: served !== undefined && missingOn.length > 0 ? missingOn : undefined,
@@ -253,7 +253,7 @@ function sumOf(all: readonly Counters[]): Counters | undefined {
 /** Returns the footnotes of the table: which data is missing, and which period the counters cover. */
 export function notesOf(reading: IngressReading | undefined): readonly string[] {
   if (reading === undefined || reading.kind === "absent") return [];
-  if (reading.kind === "failed") return [harmless(`showing only the declared hosts: ${reading.message}`)];
+  if (reading.kind === "failed") return [sanitize(`showing only the declared hosts: ${reading.message}`)];
   if (reading.kind === "withheld")
     return [
       `showing only the declared hosts. Only operators can see ${reading.isSeen ? "certificates" : "whether the fleet has an ingress, certificates"}, requests, and the hosts of other namespaces`,
@@ -273,7 +273,7 @@ export function notesOf(reading: IngressReading | undefined): readonly string[] 
   return [
     ...(spans.length === 0 ? [] : [`${over}; a proxy resets its counters when it reloads or restarts`]),
     ...[...Map.groupBy(lacking, ({ why }) => why)].map(([why, all]) =>
-      harmless(`counters do not include ${joined(all.map(({ node }) => node))}: ${why}`),
+      sanitize(`counters do not include ${joined(all.map(({ node }) => node))}: ${why}`),
     ),
   ];
 }

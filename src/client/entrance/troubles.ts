@@ -5,7 +5,7 @@ import { joined } from "../../format/counting.ts";
 import { formatSiteError } from "../../model/entrance/site.ts";
 import { ingressName } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
 import { formatDay } from "./cells.ts";
@@ -61,7 +61,7 @@ export function ingressProblems(
     ...ofStore(reading),
     ...invalidItems(declarers, reading),
     ...names.flatMap((row) => [...ofTarget(row), ...ofBackends(row), ...ofCertificate(row, nowMs)]),
-  ].map((one) => ({ ...one, what: harmless(one.what), next: harmless(one.next) }));
+  ].map((one) => ({ ...one, what: sanitize(one.what), next: sanitize(one.next) }));
   // Remove duplicates, which arise because all paths of a host share one certificate.
   return [...new Map(all.map((one) => [`${one.deployment} ${one.what}`, one])).values()];
 }

@@ -29,7 +29,7 @@ import {
   waitingUpdate,
   type HeldUpdate,
 } from "./versions/held-update.ts";
-import { followsLoad, formatAutoscaled, keepingNumber } from "../../model/scale.ts";
+import { isAutoscaled, formatAutoscaled, keepingNumber } from "../../model/scale.ts";
 import { applyMove } from "./places/moved-homes.ts";
 import { storeKeyOf } from "../../model/store.ts";
 import { changeStore } from "./store/change.ts";
@@ -98,7 +98,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
         message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
         next: "say by job.parallel how many work at a time",
       });
-    if (followsLoad(draft.spec) && change.replicas > 0)
+    if (isAutoscaled(draft.spec) && change.replicas > 0)
       return refused({
         code: "invalid-request",
         message: formatAutoscaled(name, draft.spec.scale),

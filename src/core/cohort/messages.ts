@@ -1,5 +1,5 @@
 /** The inputs and effects of a cohort's state machine. */
-import type { Claim, ClaimAnswer, Leaving } from "../../model/lock.ts";
+import type { Claim, ClaimResponse, Leaving } from "../../model/lock.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
@@ -8,14 +8,14 @@ import type { Standing } from "../../model/order.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Place } from "../../model/place.ts";
-import type { CallAnswer, PlacementRequest, Refusal } from "../../model/placement.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../model/placement.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/promise.ts";
 import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
 import type { SharedVolume } from "../../model/template.ts";
 import type { CohortCommand, UserChange } from "./commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
-import type { HeardVersion } from "../../model/version-order.ts";
+import type { ReportedVersion } from "../../model/version-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { ConfigCopy } from "../../model/config.ts";
 
@@ -127,7 +127,7 @@ export type CohortInput =
       readonly kind: "call-answer";
       readonly callId: number;
       readonly node: NodeId;
-      readonly answer: CallAnswer;
+      readonly answer: OfferResponse;
     }
   | {
       readonly kind: "prepare-answer";
@@ -143,7 +143,7 @@ export type CohortInput =
       readonly kind: "other";
       readonly deployment: DeploymentName;
       readonly standing: Standing;
-      readonly heard?: HeardVersion;
+      readonly heard?: ReportedVersion;
     }
   /** The response to `ask-unnamed-data`. A failed call produces no input. */
   | { readonly kind: "unnamed-data-answer"; readonly promise: PromiseId; readonly hasData: boolean }
@@ -319,7 +319,7 @@ export type CohortEffect =
     }
   /** The leader of a job asks each voter, including itself, for the time. */
   | { readonly kind: "ask-clock"; readonly to: NodeId; readonly ask: number }
-  | { readonly kind: "lock-answered"; readonly ask: number; readonly answer: ClaimAnswer }
+  | { readonly kind: "lock-answered"; readonly ask: number; readonly answer: ClaimResponse }
   /** These promises may run for one lease period, counted from when their node sent the request. */
   | { readonly kind: "leases-granted"; readonly ask: number; readonly promises: readonly PromiseId[] }
   | {

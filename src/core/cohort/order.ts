@@ -21,7 +21,7 @@ import {
   isSameAwaited,
   standingSince,
   type AwaitedVersions,
-  type HeardVersion,
+  type ReportedVersion,
 } from "../../model/version-order.ts";
 import type { CohortInput } from "./messages.ts";
 
@@ -113,7 +113,7 @@ export class DependencyTracker {
   readonly #standings = new Map<DeploymentName, Standing>();
   readonly #missingSince = new Map<DeploymentName, Instant>();
   /** The dependencies' versions according to their endpoint lists. Held updates use this too. */
-  readonly versions = new Map<DeploymentName, HeardVersion | "missing">();
+  readonly versions = new Map<DeploymentName, ReportedVersion | "missing">();
 
   heard(
     { deployment, standing, heard }: Extract<CohortInput, { readonly kind: "other" }>,

@@ -1,7 +1,7 @@
 /** The age of a deployment's claims on its published ports, derived from the versions that it keeps. */
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
-import { placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import { placeOf, type HostPort } from "../../model/network/port-place.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
 import type { CohortState } from "./state.ts";
@@ -17,7 +17,7 @@ export function portsClaimedField(state: Versions): Pick<DeploymentEndpoints, "p
 }
 
 /** Returns the time since which every version has published the port. */
-function claimedMs({ declaredMs, rollout, promises, templates }: Versions, place: PortPlace): number {
+function claimedMs({ declaredMs, rollout, promises, templates }: Versions, place: HostPort): number {
   if (rollout === undefined) return declaredMs;
   const publishes = (template: ReplicaTemplate | undefined): boolean =>
     template !== undefined && isCovered(claimedPlaces(portsOf(template)), place);

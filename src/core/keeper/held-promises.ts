@@ -30,7 +30,7 @@ import { freshEntries } from "./part.ts";
 import { noteReported, resend, stoppedReport } from "./report.ts";
 import { Tombstones } from "./tombstones.ts";
 import { canOverlap, portNeedsOf, requestOf } from "../../model/template.ts";
-import { newsFor, withCopies } from "../../model/config.ts";
+import { newerCopiesFor, withCopies } from "../../model/config.ts";
 
 export class PromiseTable {
   readonly #options: SupervisorOptions;
@@ -258,7 +258,7 @@ export class PromiseTable {
     if (instance === undefined) return;
     const { terms } = instance.entry;
     updateEntry(instance, {
-      terms: { ...terms, template: withCopies(terms.template, newsFor(terms.template, copies)) },
+      terms: { ...terms, template: withCopies(terms.template, newerCopiesFor(terms.template, copies)) },
     });
     instance.isDirty = true;
   }

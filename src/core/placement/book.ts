@@ -5,12 +5,12 @@
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Place, Site } from "../../model/place.ts";
 import type { NodePolicy } from "../../model/node-policy.ts";
-import { placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import { placeOf, type HostPort } from "../../model/network/port-place.ts";
 import { anyPort, type Resources } from "../../model/spec.ts";
 import type { PortNeeds } from "../../model/template.ts";
 
 /** A host port that is in use, with a readable name of its user. */
-export interface TakenPort extends PortPlace {
+export interface TakenPort extends HostPort {
   readonly holder: string;
 }
 

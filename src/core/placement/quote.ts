@@ -18,12 +18,12 @@ import {
 } from "../../model/place.ts";
 import {
   closedRefusalOf,
-  type CallAnswer,
+  type OfferResponse,
   type PlacementRequest,
   type Refusal,
 } from "../../model/placement.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { areOne, placeOf, formatHostPort } from "../../model/network/port-place.ts";
+import { portsConflict, placeOf, formatHostPort } from "../../model/network/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/spec.ts";
 import { displacedBy } from "./displacement.ts";
@@ -60,7 +60,11 @@ interface Need extends PortNeeds {
  * Returns the response to a request for offers. `hasImages` is passed in because the promise table does not
  * track images.
  */
-export function quote(table: PromiseTableSummary, request: PlacementRequest, hasImages: boolean): CallAnswer {
+export function quote(
+  table: PromiseTableSummary,
+  request: PlacementRequest,
+  hasImages: boolean,
+): OfferResponse {
   const free = freeOf(table);
   const refusal =
     closedRefusal(table) ?? unableRefusal(table, request.deployment) ?? refusalOf(table, free, request);
@@ -202,7 +206,7 @@ export function resourceRefusal(node: NodeId, free: Resources, needs: Resources)
 function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
   const inUse = portsInUse(table, need);
   for (const port of need.ports) {
-    const taken = inUse.find((used) => areOne(used, placeOf(port)));
+    const taken = inUse.find((used) => portsConflict(used, placeOf(port)));
     if (taken !== undefined)
       return {
         node: table.node,

@@ -1,6 +1,6 @@
 /** Turns a deployment's history into incidents: the timeline that the CLI and both dashboards show. */
 import type { HistoryEvent } from "../../model/event.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { isDeath } from "./causes.ts";
 import type { Incident, NodeNames } from "./episode.ts";
 import { headlineOf } from "./headline.ts";
@@ -20,7 +20,7 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
     const { atMs, first, moments } = scene;
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });
-    const headline = harmless(words);
+    const headline = sanitize(words);
     const repeated = incidents.at(-1)?.headline === headline ? incidents.pop() : undefined;
     // The key uses the time, because events that a lineage inherited share one index.
     const own = `${first.epoch}.${first.atMs}`;

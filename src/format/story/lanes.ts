@@ -1,5 +1,5 @@
 /** Computes each replica's states over the course of an incident. */
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Stretch } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
@@ -54,7 +54,7 @@ function stretchesOf(moments: readonly Moment[], names: NodeNames, spanMs: numbe
     // A replica with probes produces both `running` and `unready` from a single report.
     if (moment.kind === "unready" && begun.at(-1)?.index === moment.index) begun.pop();
     const last = begun.at(-1);
-    const nodeName = moment.node === undefined ? "" : harmless(names(moment.node));
+    const nodeName = moment.node === undefined ? "" : sanitize(names(moment.node));
     if (last?.state === state && last.nodeName === nodeName) continue;
     const fromMs = Math.max(last?.fromMs ?? 0, heardAfterMs(moment) ?? moment.afterMs);
     begun.push({ state, nodeName, fromMs, index: moment.index });

@@ -1,6 +1,6 @@
 /** Formats each event of an incident as a sentence. */
 import type { HistoryEvent } from "../../model/event.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import { endBefore, formatExit, isDeath, newsIn } from "./causes.ts";
 import type { NodeNames, Step } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
@@ -17,8 +17,8 @@ export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly 
     const { node, kind, afterMs } = moment;
     const heardMs = heardAfterMs(moment);
     if (node !== undefined && heardMs !== undefined && !heard.has(node))
-      heard.set(node, { afterMs: heardMs, kind: "heard", words: harmless(`${names(node)} was last heard`) });
-    const words = harmless(formatStep(moment, names));
+      heard.set(node, { afterMs: heardMs, kind: "heard", words: sanitize(`${names(node)} was last heard`) });
+    const words = sanitize(formatStep(moment, names));
     const times = (told.get(words)?.times ?? 0) + 1;
     told.delete(words);
     told.set(words, { afterMs, kind, times });

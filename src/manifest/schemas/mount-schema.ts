@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok } from "../../model/outcome.ts";
-import { toldContent } from "../../model/container/secret-file.ts";
+import { visibleContent } from "../../model/container/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/spec.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../check.ts";
@@ -259,7 +259,7 @@ export const filesForm: Form<readonly FileSpec[]> = {
   write: (files) =>
     files.map((file) => ({
       path: file.path,
-      content: toldContent(file),
+      content: visibleContent(file),
       binary: file.binary === true ? "true" : undefined,
       from: file.from,
       reload: file.reload,

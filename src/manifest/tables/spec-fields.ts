@@ -7,7 +7,7 @@ import { containerFields } from "./container-fields.ts";
 import { deploymentFields, type DeploymentFields } from "./deployment-fields.ts";
 import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type WrittenFields } from "./field.ts";
 import { replicaFields } from "./replica-fields.ts";
-import { followsLoad, keepingNumber } from "../../model/scale.ts";
+import { isAutoscaled, keepingNumber } from "../../model/scale.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -47,7 +47,7 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   const { template } = spec;
   return {
     ...writtenFields(deploymentFields, extractHosts({ ...spec, after: writtenPrerequisites(spec) })),
-    ...(followsLoad(spec) ? { replicas: undefined } : {}),
+    ...(isAutoscaled(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),
     // A job's restart policy is derived from `job.tries`.
     ...(spec.job === undefined ? {} : { restart: undefined }),

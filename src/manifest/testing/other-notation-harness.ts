@@ -2,7 +2,7 @@
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { formatSpan } from "../../format/duration.ts";
-import { followsLoad } from "../../model/scale.ts";
+import { isAutoscaled } from "../../model/scale.ts";
 import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../../model/spec.ts";
 import { reservationOf } from "../../model/template.ts";
 import { writtenPort } from "../fields.ts";
@@ -149,7 +149,7 @@ export function equivalentManifest(
   );
   const replica = {
     ...written,
-    replicas: followsLoad(one) ? undefined : unless(one.replicas === 1, `${one.replicas}`),
+    replicas: isAutoscaled(one) ? undefined : unless(one.replicas === 1, `${one.replicas}`),
     allow: unless(one.allow === undefined, mixed([...(one.allow ?? []), ...(one.allow ?? [])])),
     after: lines(one.after ?? {}),
     labels: lines(one.template.labels),

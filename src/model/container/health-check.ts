@@ -11,7 +11,7 @@ export interface HealthCheck {
   readonly retries?: number;
 }
 
-const spanMsDefault = 30_000;
+const durationMsDefault = 30_000;
 const retriesDefault = 3;
 /**
  * Maximum delay before the first check. A container is usually healthy long before the first interval has
@@ -23,12 +23,12 @@ const firstMsMax = 1_000;
  * As in Docker, an unhealthy container gets no traffic and is not restarted. Docker's start period needs no
  * equivalent, because failures before the first success have no effect.
  */
-export function probeOf({ command, intervalMs = spanMsDefault, timeoutMs, retries }: HealthCheck): Probe {
+export function probeOf({ command, intervalMs = durationMsDefault, timeoutMs, retries }: HealthCheck): Probe {
   return {
     action: { kind: "exec", command },
     initialDelayMs: Math.min(intervalMs, firstMsMax),
     periodMs: intervalMs,
-    timeoutMs: timeoutMs ?? spanMsDefault,
+    timeoutMs: timeoutMs ?? durationMsDefault,
     successThreshold: 1,
     failureThreshold: retries ?? retriesDefault,
   };

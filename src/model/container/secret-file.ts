@@ -16,7 +16,7 @@ export function isSealed(content: string): boolean {
 }
 
 /** Returns the content if it is safe to show, which excludes a secret that is not sealed yet. */
-export function toldContent({ secret, content }: FileSpec): string | undefined {
+export function visibleContent({ secret, content }: FileSpec): string | undefined {
   return secret === true && content !== undefined && !isSealed(content) ? undefined : content;
 }
 

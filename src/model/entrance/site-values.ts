@@ -124,7 +124,7 @@ const flag = scalar("true or false", (text) =>
 const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const spanMsMax = 86_400_000;
 
-function parseSpan(text: string): Read<number> | undefined {
+function parseDuration(text: string): Read<number> | undefined {
   if (!/^(?:\d{1,9}(?:ms|[smhd])){1,4}$/.test(text)) return undefined;
   const parts = [...text.matchAll(/(\d+)(ms|[smhd])/g)];
   const spanMs = parts.reduce((sum, [, count, unit = ""]) => sum + Number(count) * (unitMs[unit] ?? 0), 0);
@@ -143,7 +143,7 @@ function parseBytes(text: string): Read<number> | undefined {
 
 function parseRate(text: string): Read<RateLimit> | undefined {
   const [, requests, period = ""] = /^([1-9]\d{0,6}) ?\/ ?(\w+)$/.exec(text) ?? [];
-  const span = requests === undefined ? undefined : parseSpan(/^\d/.test(period) ? period : `1${period}`);
+  const span = requests === undefined ? undefined : parseDuration(/^\d/.test(period) ? period : `1${period}`);
   if (span === undefined) return undefined;
   return span.ok && span.value % 1000 === 0
     ? ok({ requests: Number(requests), periodMs: span.value })
@@ -256,7 +256,7 @@ export const siteValues = {
   }),
   sticky: flag,
   maxBody: scalar("a size such as 10Mi", parseBytes),
-  timeout: scalar("a duration such as 60s or 5m", parseSpan),
+  timeout: scalar("a duration such as 60s or 5m", parseDuration),
   headers,
   requestHeaders: headers,
   redirect: (given: Json) => {

@@ -21,7 +21,7 @@ interface Named {
   readonly host: string;
 }
 
-interface Guarded {
+interface AddressFilter {
   /**
    * Allowed client networks, such as `192.0.2.0/24` and `2001:db8::/32`, or single addresses. An empty list
    * allows all.
@@ -29,7 +29,7 @@ interface Guarded {
   readonly addresses: readonly string[];
 }
 
-interface Answering extends Named, SitePath, Guarded {
+interface HttpSettings extends Named, SitePath, AddressFilter {
   /** Whether plain HTTP is redirected to HTTPS. If false, the site is served on both. */
   readonly redirect: boolean;
   /** Headers to set in each response. An empty value removes the header. */
@@ -40,7 +40,7 @@ interface Answering extends Named, SitePath, Guarded {
   readonly rateLimit?: RateLimit;
 }
 
-interface Leading {
+interface BackendSettings {
   /** The replicas' port. */
   readonly port: number;
   /** How long the replica may send nothing. */
@@ -50,7 +50,7 @@ interface Leading {
 }
 
 /** A site whose requests are proxied to the replicas. */
-export interface WebSite extends Answering, Leading {
+export interface WebSite extends HttpSettings, BackendSettings {
   readonly kind: "web";
   readonly protocol: "http" | "h2c" | "https";
   /** Always false for the path `/`. */
@@ -62,7 +62,7 @@ export interface WebSite extends Answering, Leading {
 }
 
 /** A site that responds with a permanent redirect. */
-export interface RedirectSite extends Answering {
+export interface RedirectSite extends HttpSettings {
   readonly kind: "redirect";
   /**
    * `https://example.org` or `https://example.org:8443/shop`, without a trailing slash. The request's path
@@ -74,7 +74,7 @@ export interface RedirectSite extends Answering {
 /**
  * TLS passthrough: connections are routed by SNI and forwarded unchanged. The ingress needs no certificate.
  */
-export interface TlsSite extends Named, Guarded, Leading {
+export interface TlsSite extends Named, AddressFilter, BackendSettings {
   readonly kind: "tls";
   /** The port on which the ingress listens. Never 80. */
   readonly listen: number;
@@ -91,7 +91,7 @@ export interface ClosedSite extends Named, SitePath {
 
 export type Site = WebSite | RedirectSite | TlsSite | ClosedSite;
 
-export interface SiteFault {
+export interface SiteError {
   /** The item's index, then its field. Empty for an error in the list as a whole. */
   readonly at: readonly (string | number)[];
   /** Never contains a password hash. */
@@ -101,7 +101,7 @@ export interface SiteFault {
 export interface Sites {
   /** No two have the same host and prefix, or the same host and `listen`. */
   readonly sites: readonly Site[];
-  readonly faults: readonly SiteFault[];
+  readonly faults: readonly SiteError[];
 }
 
 export type SiteField = keyof typeof siteValues;
@@ -133,7 +133,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
       : `expected a list such as [{host: shop.example.org}], found ${shown(settings)}`;
     return { sites: [], faults: [{ at: [], message }] };
   }
-  const faults: SiteFault[] = [];
+  const faults: SiteError[] = [];
   const sites = new Map<string, Site>();
   const closedHosts = new Map<string, ClosedSite>();
   for (const [index, written] of settings.entries()) {
@@ -159,7 +159,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
 }
 
 /** Formats an error as `item 2, port: ...`, or as `port: ...` within one item. */
-export function formatSiteError({ at, message }: SiteFault): string {
+export function formatSiteError({ at, message }: SiteError): string {
   const place = at.map((key) => (typeof key === "number" ? `item ${key + 1}` : key)).join(", ");
   return place === "" ? message : `${place}: ${message}`;
 }
@@ -169,7 +169,7 @@ export function placeOfSite(site: Site): string {
   return site.kind === "tls" ? `${site.host}:${site.listen}` : `${site.host}${site.prefix}`;
 }
 
-function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly SiteFault[] {
+function clashesOf(site: Site, earlier: ReadonlyMap<string, Site>): readonly SiteError[] {
   if (earlier.has(placeOfSite(site)))
     return [{ at: [], message: `${placeOfSite(site)} is named a second time` }];
   const isPassed = (one: Site): boolean => one.kind === "tls" && one.listen === httpsPort;
@@ -189,11 +189,11 @@ function isField(key: string): key is SiteField {
   return Object.hasOwn(siteValues, key);
 }
 
-function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonly SiteFault[]> {
+function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonly SiteError[]> {
   if (!isMap(item))
     return refused([{ at: [], message: `expected a name, or a map with host, found ${shown(item)}` }]);
   const kind = item["protocol"] === "tls" ? "tls" : item["redirectTo"] === undefined ? "web" : "redirect";
-  const faults: SiteFault[] = [];
+  const faults: SiteError[] = [];
   const values: Values = {};
   for (const [key, given] of Object.entries(item)) {
     if (!isField(key)) {
@@ -213,7 +213,7 @@ function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonl
   return site.ok ? site : refused([site.error]);
 }
 
-function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outcome<Site, SiteFault> {
+function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outcome<Site, SiteError> {
   const { path = root, addresses = [], redirect = true, headers = [], users = [], rateLimit } = values;
   const answers = { host, ...path, addresses, redirect, headers, users, ...(rateLimit && { rateLimit }) };
   if (values.redirectTo !== undefined) {

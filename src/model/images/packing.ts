@@ -1,9 +1,9 @@
 /** Detects a file's compression from its magic bytes, because file names and media types are often wrong. */
 
-export type Packing = "gzip" | "zstd" | "xz" | "bzip2" | "lz4" | "lzip" | "compress" | "zip";
+export type Compression = "gzip" | "zstd" | "xz" | "bzip2" | "lz4" | "lzip" | "compress" | "zip";
 
 /** Magic bytes in hexadecimal. */
-const marks: readonly (readonly [RegExp, Packing])[] = [
+const magicBytes: readonly (readonly [RegExp, Compression])[] = [
   [/^1f8b/, "gzip"],
   // The second alternative is a skippable frame (RFC 8878, 3.1.2), with which some encoders start.
   [/^(28b52ffd|5.2a4d18)/, "zstd"],
@@ -15,13 +15,13 @@ const marks: readonly (readonly [RegExp, Packing])[] = [
   [/^504b0304/, "zip"],
 ];
 
-/** The number of leading bytes that `packingOf` needs. */
-export const markBytes = 6;
+/** The number of leading bytes that `compressionOf` needs. */
+export const magicByteCount = 6;
 
 /** Returns undefined if the data is uncompressed or the format is unknown. */
-export function packingOf(first: Uint8Array): Packing | undefined {
-  const digits = Array.from(first.subarray(0, markBytes), (byte) => byte.toString(16).padStart(2, "0")).join(
-    "",
-  );
-  return marks.find(([mark]) => mark.test(digits))?.[1];
+export function compressionOf(first: Uint8Array): Compression | undefined {
+  const digits = Array.from(first.subarray(0, magicByteCount), (byte) =>
+    byte.toString(16).padStart(2, "0"),
+  ).join("");
+  return magicBytes.find(([mark]) => mark.test(digits))?.[1];
 }

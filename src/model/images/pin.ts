@@ -21,7 +21,7 @@ export interface Pin {
 }
 
 /** The result of resolving a tag at its registry. */
-export interface TagAnswer {
+export interface ResolvedTag {
   readonly image: string;
   /** Undefined if the tag was not resolved. */
   readonly digest?: string;
@@ -40,13 +40,13 @@ export function taggedOf(template: ReplicaTemplate): readonly ContainerTemplate[
 }
 
 /** Maximum number of tags in one request to a node. */
-export const tagsAskedMax = 1_024;
+export const tagsPerRequestMax = 1_024;
 
 /**
  * Returns the tags that may be resolved at their registry. With `isAlways`, returns only those with `pull:
  * always`.
  */
-export function tagsToAsk(template: ReplicaTemplate, isAlways: boolean): readonly string[] {
+export function tagsToResolve(template: ReplicaTemplate, isAlways: boolean): readonly string[] {
   const asked = taggedOf(template).filter(({ pull }) => (isAlways ? pull === "always" : pull !== "never"));
   return [...new Set(asked.map(({ image }) => image))];
 }

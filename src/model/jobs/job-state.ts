@@ -25,7 +25,7 @@ export interface Task {
 }
 
 /** The active run. It keeps the settings and the template with which it started. */
-export interface Work {
+export interface ActiveRun {
   readonly number: number;
   readonly settings: JobSpec;
   readonly templateHash: string;
@@ -39,7 +39,7 @@ export interface JobState {
   readonly nextNumber: number;
   /** Oldest first. */
   readonly runs: readonly KeptRun[];
-  readonly work?: Work;
+  readonly work?: ActiveRun;
   /** The hash of the template whose declaration needs no further run. */
   readonly servedHash?: string;
   /** Absent until a leader has evaluated this schedule. Without `nextMs`, the schedule is never due. */

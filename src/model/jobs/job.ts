@@ -3,7 +3,7 @@
  * docs/internals/protocols/jobs.md has the rules.
  */
 import type { NodeId } from "../ids.ts";
-import type { Told } from "../told.ts";
+import type { OpenEnum } from "../told.ts";
 
 /**
  * What happens to a run that is due while another is active: it is skipped, waits (one at most), or replaces
@@ -169,7 +169,7 @@ export type RunResult = (typeof runResults)[number];
 export interface Run {
   /** Counted from 1. */
   readonly number: number;
-  readonly cause: Told<RunCause>;
+  readonly cause: OpenEnum<RunCause>;
   /** The user who started the run, unless that was root. */
   readonly by?: string;
   /** The due time or, for an unscheduled run, the time of the request. */
@@ -179,7 +179,7 @@ export interface Run {
   /** When the first try started. */
   readonly begunMs?: number;
   readonly endedMs?: number;
-  readonly result: Told<RunResult>;
+  readonly result: OpenEnum<RunResult>;
   /**
    * The human-readable reason, without the result: `exited with 7`, `run 38 was at work`. For an active run:
    * why its last try failed.

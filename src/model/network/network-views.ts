@@ -3,13 +3,13 @@ import { helpsField, type Advice, type Advised } from "../advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
 import type { Caller } from "./reach.ts";
 import type { Protocol } from "../spec.ts";
-import type { Told } from "../told.ts";
+import type { OpenEnum } from "../told.ts";
 import type { NamespaceUse, Quota } from "../quota/quota.ts";
 
 /** A published port that is not routed to its deployment on a node. */
 export interface HeldPortView {
   readonly port: number;
-  readonly protocol: Told<Protocol>;
+  readonly protocol: OpenEnum<Protocol>;
   /** Absent if the port is published on every address. */
   readonly address?: string;
   readonly namespace: string;
@@ -19,7 +19,7 @@ export interface HeldPortView {
 }
 
 /** A peer that does not respond through the tunnel. */
-export interface SilentPeerView {
+export interface UnresponsivePeerView {
   readonly node: NodeId;
   readonly nodeName: string;
   readonly address: string;
@@ -30,7 +30,7 @@ export interface SilentPeerView {
 }
 
 /** A host firewall chain that drops or rejects traffic that is forwarded for replicas. */
-export interface StoppingChain {
+export interface BlockingChain {
   /** Family, table and chain, such as `ip filter FORWARD`. */
   readonly chain: string;
   /** Whether it blocks inbound traffic to published ports. */
@@ -50,7 +50,7 @@ export interface NodeNetworkView {
    */
   readonly block?: string;
   /** Whether traffic to peers is encrypted. `partly` means to some of them. */
-  readonly encryption: Told<"none" | "partly" | "wireguard">;
+  readonly encryption: OpenEnum<"none" | "partly" | "wireguard">;
   /** The peers with unencrypted traffic, and why. An entry without `peer` applies to all of them. */
   readonly plain?: readonly { readonly peer?: string; readonly reason: string }[];
   /** The largest packet that a replica can send to a replica on another node. */
@@ -61,7 +61,7 @@ export interface NodeNetworkView {
    */
   readonly roundTripMs?: number;
   /** Peers that do not respond to this node through the tunnel. */
-  readonly silent?: readonly SilentPeerView[];
+  readonly silent?: readonly UnresponsivePeerView[];
   /** Human-readable problems: why the node is not in the network, or which peers it cannot reach and why. */
   readonly problems: readonly string[];
   /** The commands that `problems` name, as data. */
@@ -70,7 +70,7 @@ export interface NodeNetworkView {
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
   readonly heldPorts: readonly HeldPortView[];
   /** Absent if no blocking chain was found. */
-  readonly firewall?: readonly StoppingChain[];
+  readonly firewall?: readonly BlockingChain[];
   /** All host addresses at which the node may be reached. Absent if the node does not report them. */
   readonly addresses?: readonly string[];
 }
@@ -171,7 +171,7 @@ export type PacketPlace = (typeof packetPlaces)[number];
 export interface TraceStepView {
   readonly nodeName: string;
   /** `agent` means that the node gave no report. */
-  readonly at: Told<PacketPlace | "agent">;
+  readonly at: OpenEnum<PacketPlace | "agent">;
   readonly passes: boolean;
   readonly detail: string;
   /** The suggested fix if the packet does not pass. */

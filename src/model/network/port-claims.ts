@@ -2,15 +2,15 @@
 import { advise } from "../advice-words.ts";
 import type { Problem } from "../problem.ts";
 import { anyPort, deploymentName, type PortSpec } from "../spec.ts";
-import { placeOf, type PortPlace } from "./port-place.ts";
+import { placeOf, type HostPort } from "./port-place.ts";
 
 /** Returns the places of the ports that are published under a fixed number. */
-export function claimedPlaces(ports: readonly PortSpec[]): readonly PortPlace[] {
+export function claimedPlaces(ports: readonly PortSpec[]): readonly HostPort[] {
   return ports.filter(({ published = anyPort }) => published !== anyPort).map(placeOf);
 }
 
 /** Returns whether one of `held` includes all of `place`. A port on one address does not include the same port on all addresses. */
-export function isCovered(held: readonly PortPlace[], place: PortPlace): boolean {
+export function isCovered(held: readonly HostPort[], place: HostPort): boolean {
   return held.some(
     ({ port, protocol, address, local }) =>
       port === place.port &&

@@ -1,7 +1,7 @@
 /** The host address and port of a published port. */
 import type { PortSpec, Protocol } from "../spec.ts";
 
-export interface PortPlace {
+export interface HostPort {
   readonly port: number;
   readonly protocol: Protocol;
   /** If undefined, the port is on every host address. */
@@ -10,7 +10,7 @@ export interface PortPlace {
   readonly local?: true;
 }
 
-export function placeOf({ published = 0, protocol, address, local }: PortSpec): PortPlace {
+export function placeOf({ published = 0, protocol, address, local }: PortSpec): HostPort {
   return {
     port: published,
     protocol,
@@ -20,7 +20,7 @@ export function placeOf({ published = 0, protocol, address, local }: PortSpec): 
 }
 
 /** Returns whether the two conflict, so that no node can publish both. */
-export function areOne(a: PortPlace, b: PortPlace): boolean {
+export function portsConflict(a: HostPort, b: HostPort): boolean {
   if (a.port !== b.port || a.protocol !== b.protocol) return false;
   if ((a.local === true && b.address !== undefined) || (b.local === true && a.address !== undefined))
     return false;
@@ -31,7 +31,7 @@ export function areOne(a: PortPlace, b: PortPlace): boolean {
  * Returns the ports whose address none of these nodes has. A node that does not report its addresses may have
  * any.
  */
-export function absentPlaces<Place extends PortPlace>(
+export function absentPlaces<Place extends HostPort>(
   places: readonly Place[],
   machines: readonly { readonly addresses?: readonly string[] }[],
 ): readonly (Place & { readonly address: string })[] {
@@ -48,7 +48,7 @@ export function formatHostPort({
   port,
   protocol,
   address,
-}: Omit<PortPlace, "protocol"> & { readonly protocol: string }): string {
+}: Omit<HostPort, "protocol"> & { readonly protocol: string }): string {
   return `${address === undefined ? "" : `${formatHostAddress(address)}:`}${port}/${protocol}`;
 }
 

@@ -6,7 +6,7 @@ import { replicasAtOnce } from "../jobs/job.ts";
 import type { Place } from "../place.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } from "../spec.ts";
 import { reservationOf } from "../template.ts";
-import { followsLoad } from "../scale.ts";
+import { isAutoscaled } from "../scale.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
@@ -114,7 +114,7 @@ export function limitsOf({ containers, initContainers }: ReplicaTemplate): Repli
  */
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template, place } = spec;
-  const replicas = followsLoad(spec) ? spec.scale.max : replicasAtOnce(spec);
+  const replicas = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
   return { name, replicas, limits: limitsOf(template), ...(place === undefined ? {} : { place }) };
 }
 

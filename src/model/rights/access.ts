@@ -13,7 +13,7 @@ export interface Grant extends Omit<Caller, "program" | "through"> {
 }
 
 /** An operator's request for a grant. */
-export interface WantedGrant extends Pick<Grant, "name" | "role" | "namespaces"> {
+export interface GrantRequest extends Pick<Grant, "name" | "role" | "namespaces"> {
   /** Creates a new token that replaces any previous one. If unset, an existing token is kept. */
   readonly token?: boolean;
   /** The token's lifetime. */
@@ -56,7 +56,7 @@ export const grantNamespacesMax = 32;
 export const accountPattern = /^[A-Za-z_][A-Za-z0-9_.@-]{0,31}$/;
 
 /** Returns why this name cannot be granted access, or undefined if it is valid. */
-export function accountFault(name: string): string | undefined {
+export function accountNameError(name: string): string | undefined {
   if (name === "root") return "root may always do everything";
   return accountPattern.test(name)
     ? undefined
@@ -64,7 +64,7 @@ export function accountFault(name: string): string | undefined {
 }
 
 /** Returns whether both have the same permissions. Namespaces must be sorted. */
-export function isSameRight(a: Caller, b: Caller): boolean {
+export function isSamePermission(a: Caller, b: Caller): boolean {
   return a.role === b.role && a.namespaces?.join() === b.namespaces?.join();
 }
 

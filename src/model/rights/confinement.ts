@@ -9,11 +9,11 @@ import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
 import { accessRules } from "../node-policy.ts";
 import { priorities, rankOf } from "../place.ts";
-import { placeOf, formatHostPort, type PortPlace } from "../network/port-place.ts";
+import { placeOf, formatHostPort, type HostPort } from "../network/port-place.ts";
 import type { Problem } from "../problem.ts";
 import { anyPort, deploymentName, type DeploymentSpec } from "../spec.ts";
 import { portsOf } from "../template.ts";
-import type { Told } from "../told.ts";
+import type { OpenEnum } from "../told.ts";
 import type { DeploymentView } from "../views.ts";
 
 export interface Confinement {
@@ -36,7 +36,7 @@ const schedulingLimits = ["rtprio", "nice"];
  */
 export function machineProblem(
   subject: string,
-  accesses: readonly Told<MachineAccess>[],
+  accesses: readonly OpenEnum<MachineAccess>[],
 ): Problem | undefined {
   if (accesses.length === 0) return undefined;
   const known = machineAccesses.find((access) => accesses.includes(access));
@@ -95,7 +95,7 @@ export function privilegeProblem(spec: DeploymentSpec, before?: DeploymentSpec):
   };
 }
 
-export function isPrivilegedPort({ port }: PortPlace): boolean {
+export function isPrivilegedPort({ port }: HostPort): boolean {
   return port !== anyPort && port < freePortMin && !webPorts.includes(port);
 }
 

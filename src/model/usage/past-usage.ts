@@ -71,7 +71,7 @@ export interface PastUsageQuery {
 }
 
 /** The request to one node. */
-export interface PastQuestion {
+export interface PastUsageRequest {
   /** Defaults to all namespaces. */
   readonly namespaces?: readonly string[];
   readonly name?: string;

@@ -6,7 +6,7 @@ import { jsonAs } from "../../wire/codec.ts";
 import { promiseViewsSchema } from "../../wire/views.ts";
 import type { PendingCall, Group } from "./group.ts";
 import type { Peers } from "../peers/peers.ts";
-import { tookMs } from "../../model/route.ts";
+import { ackTimeoutMs } from "../../model/route.ts";
 import { replicasMax } from "../../model/spec.ts";
 
 export interface PendingCallPorts {
@@ -84,7 +84,7 @@ async function execute(
     }
     case "release": {
       const { cohort, promises, reason } = pendingCall;
-      await settled(group, group.state?.spec.programs === undefined ? settledTimeoutMs : tookMs);
+      await settled(group, group.state?.spec.programs === undefined ? settledTimeoutMs : ackTimeoutMs);
       const answer = await peers.call(node, methods.release, { cohort, promises, reason }, callTimeoutMs);
       group.feed({ kind: "release-answer", node, ...answer });
       return;

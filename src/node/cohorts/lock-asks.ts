@@ -2,7 +2,7 @@
  * Lock claims sent to a leader. As with leases, a quorum confirms the leadership before the cohort decides.
  */
 import type { CohortInput } from "../../core/cohort/messages.ts";
-import { lockBeatMs, waitersMax, type Claim, type ClaimAnswer, type Locks } from "../../model/lock.ts";
+import { lockBeatMs, waitersMax, type Claim, type ClaimResponse, type Locks } from "../../model/lock.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 
 interface Deciders {
@@ -16,7 +16,10 @@ const contextPrefix = "lock ";
 export class LockClaims {
   readonly #clock: Clock;
   readonly #deciders: Deciders;
-  readonly #pending = new Map<number, { claim: Claim; resolve: (answer: ClaimAnswer | undefined) => void }>();
+  readonly #pending = new Map<
+    number,
+    { claim: Claim; resolve: (answer: ClaimResponse | undefined) => void }
+  >();
   /** Waiting claims, keyed by claim ID. */
   readonly #waiting = new Map<string, AbortController>();
   #locks: Locks | undefined;
@@ -28,10 +31,10 @@ export class LockClaims {
   }
 
   /** Resolves to undefined if no quorum has confirmed that this member leads. */
-  async ask(claim: Claim, isWaiting: boolean): Promise<ClaimAnswer | undefined> {
+  async ask(claim: Claim, isWaiting: boolean): Promise<ClaimResponse | undefined> {
     if (isWaiting) await this.#waitForLock(claim);
     const ask = this.#next++;
-    const { promise, resolve } = Promise.withResolvers<ClaimAnswer | undefined>();
+    const { promise, resolve } = Promise.withResolvers<ClaimResponse | undefined>();
     const cancel = this.#clock.at(this.#clock.now() + requestTimeoutMs, () => this.answered({ ask }));
     this.#pending.set(ask, { claim, resolve });
     this.#deciders.confirm(`${contextPrefix}${ask}`);
@@ -54,7 +57,7 @@ export class LockClaims {
     return true;
   }
 
-  answered({ ask, answer }: { readonly ask: number; readonly answer?: ClaimAnswer }): void {
+  answered({ ask, answer }: { readonly ask: number; readonly answer?: ClaimResponse }): void {
     this.#pending.get(ask)?.resolve(answer);
     this.#pending.delete(ask);
   }

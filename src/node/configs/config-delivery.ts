@@ -1,6 +1,6 @@
 /** Delivery of a new version of a config or secret to the deployments that use it, with retries for leaders that did not respond. */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { copyOf, isReloaded, isSameContent, type ConfigCopy, type ToldUser } from "../../model/config.ts";
+import { copyOf, isReloaded, isSameContent, type ConfigCopy, type NotifiedUser } from "../../model/config.ts";
 import { byField } from "../../model/event.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -38,7 +38,7 @@ export class ConfigDelivery {
    * it, and is reported as `untold`. Call this after the write: a deployment that is declared later reads the
    * store itself.
    */
-  async deliver(namespace: string, delivery: Delivery): Promise<readonly ToldUser[]> {
+  async deliver(namespace: string, delivery: Delivery): Promise<readonly NotifiedUser[]> {
     const { deployments, clock } = this.#ports;
     const results = (await deployments.listAwaitingLeaders(namespace)).map(async (listed) => {
       const user = await this.#send(listed, delivery);
@@ -57,7 +57,7 @@ export class ConfigDelivery {
   }
 
   /** Returns undefined for a deployment that does not use the config. */
-  async #send(view: ListedDeployment, { copy, by }: Delivery): Promise<ToldUser | undefined> {
+  async #send(view: ListedDeployment, { copy, by }: Delivery): Promise<NotifiedUser | undefined> {
     const { name, status, freshness } = view;
     if (status !== "active") return undefined;
     if (!isKnown(view)) return { name, effect: "untold" };

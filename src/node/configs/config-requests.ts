@@ -20,7 +20,7 @@ import {
   isSameContent,
   kindOf,
   withCopies,
-  type ConfigAnswer,
+  type ConfigWriteResponse,
   type ConfigKind,
   type ConfigUser,
   type ConfigVersion,
@@ -108,7 +108,7 @@ export class ConfigRequests implements ConfigsApi {
     key: KindedKey,
     { again, ...given }: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
-  ): ConfigResult<ConfigAnswer> {
+  ): ConfigResult<ConfigWriteResponse> {
     const fault = contentError(given);
     if (fault !== undefined)
       return refused({ code: "invalid-request", message: `the ${formatKey(key)} ${fault}` });
@@ -121,7 +121,7 @@ export class ConfigRequests implements ConfigsApi {
     key: KindedKey,
     to: number | undefined,
     options: ConfigWriteOptions,
-  ): ConfigResult<ConfigAnswer> {
+  ): ConfigResult<ConfigWriteResponse> {
     const versions = await this.#versions(key, false);
     if (!versions.ok) return versions;
     const views = to === undefined ? await this.#ports.deployments.listAwaitingLeaders(key.namespace) : [];
@@ -176,7 +176,7 @@ export class ConfigRequests implements ConfigsApi {
     given: Content,
     again: boolean,
     options: ConfigWriteOptions,
-  ): ConfigResult<ConfigAnswer> {
+  ): ConfigResult<ConfigWriteResponse> {
     const { repository: store, clock, deployments, delivery, fleet } = this.#ports;
     const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([given]));
     if (behind.length > 0) {

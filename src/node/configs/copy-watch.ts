@@ -3,7 +3,7 @@
  * the deployment, and every ten minutes. A config version whose delivery failed is therefore still rolled
  * out.
  */
-import { newsFor } from "../../model/config.ts";
+import { newerCopiesFor } from "../../model/config.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -78,7 +78,7 @@ export class ConfigPoller {
     const names = (spec.template.configs ?? []).map(({ name }) => name);
     const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
-    const copies = newsFor(spec.template, newest.value.map(copyFrom));
+    const copies = newerCopiesFor(spec.template, newest.value.map(copyFrom));
     if (copies.length === 0) return undefined;
     const requestId = sha256Hex(`look ${index} ${copies.map(({ setMs }) => setMs).join()}`);
     const answer = await group.change(requestId, { kind: "configs", copies }, undefined);

@@ -9,7 +9,7 @@ import {
   pastSteps,
   type NodePastView,
   type OwnPast,
-  type PastQuestion,
+  type PastUsageRequest,
   type PastUsageQuery,
   type PastUsageView,
 } from "../../model/usage/past-usage.ts";
@@ -89,7 +89,7 @@ export class PastUsage {
     };
   }
 
-  #own(request: PastQuestion): OwnPast {
+  #own(request: PastUsageRequest): OwnPast {
     const sinceMs = this.#ports.clock.now() - this.#origin;
     // An overdue step is reported as a gap, so that old samples do not appear to be current.
     const until = Math.max(this.#lastStep, Math.round(sinceMs / pastStepMs) - 1);
@@ -119,7 +119,7 @@ function requestOf(
   { namespace, name, steps = pastSteps, containers = true }: PastUsageQuery,
   within: readonly string[] | undefined,
   machines: number,
-): PastQuestion {
+): PastUsageRequest {
   if (!containers) return { namespaces: [], steps, containersMax: 0 };
   const namespaces = namespace === undefined ? within : [namespace];
   // The lower bound of 30 accounts for the space that a container's names take in the response.

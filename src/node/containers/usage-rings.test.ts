@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { pastSteps, type PastQuestion } from "../../model/usage/past-usage.ts";
+import { pastSteps, type PastUsageRequest } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView } from "../../model/usage/usage.ts";
 import { ringsMax, UsageRings } from "./usage-rings.ts";
 
@@ -23,7 +23,7 @@ function harness() {
       const machine = { cpuMicros: step * 5e6, cpuCount: 2, memoryBytes: 8_192, memoryTotalBytes: 16_384 };
       rings.record(step, { atMs: step * 10_000, machine, containers });
     },
-    read: (until: number, question: Partial<PastQuestion> = {}) =>
+    read: (until: number, question: Partial<PastUsageRequest> = {}) =>
       rings.read(until, { steps: pastSteps, containersMax: 10_000, ...question }),
   };
 }

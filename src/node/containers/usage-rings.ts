@@ -7,7 +7,7 @@ import {
   type ContainerPast,
   type OwnPast,
   type PastFigures,
-  type PastQuestion,
+  type PastUsageRequest,
 } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
 
@@ -92,7 +92,7 @@ export class UsageRings {
    * Returns the samples up to step `until`, which must not precede the last recorded step. If there are more
    * than `containersMax` containers, the most recently running ones are returned.
    */
-  read(until: number, { namespaces, name, steps, containersMax }: PastQuestion): Omit<OwnPast, "ageMs"> {
+  read(until: number, { namespaces, name, steps, containersMax }: PastUsageRequest): Omit<OwnPast, "ageMs"> {
     const from = until - Math.min(steps, pastSteps) + 1;
     const matches = (place: ContainerKey): boolean =>
       (name === undefined || place.name === name) && namespaces?.includes(place.namespace) !== false;

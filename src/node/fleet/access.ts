@@ -6,15 +6,15 @@ import type { AccessApi } from "../../api/access.ts";
 import { changedAccess, grantOf, type AccessEntry, type Given } from "../../core/directory/kinds/access.ts";
 import {
   accessNamesMax,
-  accountFault,
+  accountNameError,
   grantNamespacesMax,
-  isSameRight,
+  isSamePermission,
   usersMax,
   formatPermission,
   type AccessChange,
   type AccessView,
   type Grant,
-  type WantedGrant,
+  type GrantRequest,
 } from "../../model/rights/access.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../model/rights/token.ts";
@@ -107,7 +107,7 @@ export class Access implements AccessApi {
     await this.#record.save();
   }
 
-  async add(given: WantedGrant, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
+  async add(given: GrantRequest, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
     const { name, role } = given;
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
@@ -123,11 +123,11 @@ export class Access implements AccessApi {
       given.token === true ? tokenPrefix + this.#ports.entropy.bytes(tokenBytes).toHex() : undefined;
     const kept = made === undefined ? before?.token : { sha256: sha256Hex(made) };
     const token = kept && given.ttlMs !== undefined ? { ...kept, expiresMs: nowMs + given.ttlMs } : kept;
-    const isSame = before !== undefined && isSameRight(before, wanted) && token === before.token;
+    const isSame = before !== undefined && isSamePermission(before, wanted) && token === before.token;
     const { sinceMs, by } = isSame ? before : { sinceMs: nowMs, by: options.by };
     const change = await this.#change(name, { ...right, sinceMs, by, ...(token && { token }) });
     const { grant } = change;
-    if (grant !== undefined && isSameRight(grant, wanted) && grant.token?.sha256 === token?.sha256)
+    if (grant !== undefined && isSamePermission(grant, wanted) && grant.token?.sha256 === token?.sha256)
       return ok({ ...change, changed: !isSame, ...(made === undefined ? {} : { token: made }) });
     return refused({
       code: "conflict",
@@ -216,7 +216,7 @@ export class Access implements AccessApi {
 }
 
 function nameProblem(name: string): Problem | undefined {
-  const fault = accountFault(name);
+  const fault = accountNameError(name);
   if (fault === undefined) return undefined;
   return {
     code: "invalid-request",
@@ -229,7 +229,7 @@ function nameProblem(name: string): Problem | undefined {
  * flag cannot let a user in or lock one out.
  */
 function tokenProblem(
-  { name, token, ttlMs }: WantedGrant,
+  { name, token, ttlMs }: GrantRequest,
   before: Grant | undefined,
   nowMs: number,
 ): Problem | undefined {

@@ -7,7 +7,7 @@ import {
   usualBlocks,
   type MemberCondition,
   type MemberMeta,
-  type ToldSurroundings,
+  type HostNetworkMeta,
 } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -38,7 +38,7 @@ export class MetaGossip {
   #condition: MemberCondition | undefined;
   #block: number | undefined;
   #wireguard: string | undefined;
-  #surroundings: ToldSurroundings = {};
+  #surroundings: HostNetworkMeta = {};
   #keys: string | undefined;
   /** A random boot ID that identifies this agent run. */
   readonly #bootId: number;
@@ -86,7 +86,7 @@ export class MetaGossip {
     this.#gossip();
   }
 
-  setSurroundings(surroundings: ToldSurroundings): void {
+  setSurroundings(surroundings: HostNetworkMeta): void {
     if (Bun.deepEquals(surroundings, this.#surroundings) || this.#isClosed) return;
     this.#surroundings = surroundings;
     this.#gossip();

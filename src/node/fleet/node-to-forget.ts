@@ -1,7 +1,7 @@
 /** Resolves the machine that a user wants to forget, and checks that it may be forgotten. Pure. */
 import { advise } from "../../model/advice-words.ts";
 import { idPattern, shortId, type NodeId } from "../../model/ids.ts";
-import { calledSo, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 
@@ -59,6 +59,6 @@ export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, 
 }
 
 function matching(wanted: string, nodes: readonly Named[]): readonly Named[] {
-  const named = calledSo(nodes, wanted);
+  const named = nodesNamed(nodes, wanted);
   return named.length > 0 ? named : nodes.filter(({ id }) => id.startsWith(wanted));
 }

@@ -1,7 +1,7 @@
 /** Sends a user's change of a node setting to that node, which stores it itself. */
 import { advise } from "../../model/advice-words.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { calledSo, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -39,7 +39,7 @@ export async function runOnNode<Result>(
 
 function findMember(members: readonly MemberRecord[], wanted: string): Outcome<MemberRecord, Problem> {
   const present = members.filter(({ status }) => status !== "left");
-  const named = calledSo(present, wanted);
+  const named = nodesNamed(present, wanted);
   const found = named.length > 0 ? named : present.filter(({ id }) => id.startsWith(wanted));
   const [first, ...others] = found;
   if (first !== undefined && others.length === 0) return ok(first);

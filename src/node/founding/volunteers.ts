@@ -8,7 +8,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { misfit } from "../../model/place.ts";
-import type { CallAnswer, Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
+import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { callNeedsOf } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -59,7 +59,7 @@ export async function requestOffers(
   // Always include this node if the spec mounts a host directory, because the user usually means this
   // machine.
   const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
-  const answers = new Map<NodeId, CallAnswer>();
+  const answers = new Map<NodeId, OfferResponse>();
   let failure: string | undefined;
   const pending = first.map(async (node) => {
     try {

@@ -8,7 +8,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-trouble.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { withProblems, type JudgedDeployment } from "../../model/trouble.ts";
+import { withProblems, type DiagnosedDeployment } from "../../model/trouble.ts";
 import { deploymentView, type FleetView } from "../cohorts/views.ts";
 
 interface Cohort {
@@ -44,7 +44,7 @@ export function deploymentMetrics(
         value: Math.max(0, ...one.runs.filter(fits).map(({ endedMs = 0 }) => endedMs)) / 1_000,
       })),
   });
-  const gauge = (name: string, help: string, value: (one: JudgedDeployment) => number): MetricFamily => ({
+  const gauge = (name: string, help: string, value: (one: DiagnosedDeployment) => number): MetricFamily => ({
     type: "gauge",
     name,
     help,

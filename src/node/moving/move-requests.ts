@@ -6,7 +6,7 @@ import { joined } from "../../format/counting.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { byField } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { calledSo, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/member.ts";
 import {
   formatVolumeName,
   type MoveSet,
@@ -169,7 +169,7 @@ export class MoveRequests implements MovesApi {
 
   #findTarget(wanted: string): MemberRecord {
     const members = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
-    const findTarget = calledSo(members, wanted);
+    const findTarget = nodesNamed(members, wanted);
     const found =
       findTarget.length > 0
         ? findTarget

@@ -5,7 +5,7 @@ import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
-import { formatHostPort, type PortPlace } from "../../model/network/port-place.ts";
+import { formatHostPort, type HostPort } from "../../model/network/port-place.ts";
 import { isEverywhere } from "../../model/place.ts";
 import { portsOf, resolversOf } from "../../model/template.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
@@ -18,7 +18,7 @@ const keptMs = 60_000;
 
 interface SeenPort {
   readonly deployment: DeploymentId;
-  readonly place: PortPlace;
+  readonly place: HostPort;
   readonly seenAt: Instant;
 }
 
@@ -54,7 +54,7 @@ export class OwnReplicas {
   }
 
   /** The fixed ports that those replicas publish. */
-  get publishedPorts(): ReadonlyMap<DeploymentId, readonly PortPlace[]> {
+  get publishedPorts(): ReadonlyMap<DeploymentId, readonly HostPort[]> {
     const groups = Map.groupBy(this.#seenPorts.values(), ({ deployment }) => deployment);
     return new Map([...groups].map(([deployment, seen]) => [deployment, seen.map(({ place }) => place)]));
   }

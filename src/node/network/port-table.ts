@@ -7,7 +7,7 @@ import { isFixed, type TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { isCovered } from "../../model/network/port-claims.ts";
-import { areOne, placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import { portsConflict, placeOf, type HostPort } from "../../model/network/port-place.ts";
 import type { PortSpec } from "../../model/spec.ts";
 
 /** The fields of a deployment that determine port ownership. */
@@ -22,7 +22,7 @@ export interface HeldPort {
   readonly holder: PortClaimant;
 }
 
-export interface PublishedPort extends PortPlace {
+export interface PublishedPort extends HostPort {
   readonly namespace: string;
   readonly name: string;
   readonly holder?: string;
@@ -32,7 +32,7 @@ export class PortTable {
   readonly #claimants = new Map<DeploymentId, PortClaimant>();
   /** Claimants by port number and protocol, regardless of address. */
   readonly #byPort = new Map<string, Set<DeploymentId>>();
-  #runsHere: ReadonlyMap<DeploymentId, readonly PortPlace[]> = new Map();
+  #runsHere: ReadonlyMap<DeploymentId, readonly HostPort[]> = new Map();
 
   /**
    * Sets a deployment's claims, or removes them if `claimant` is undefined. Returns the other deployments
@@ -61,7 +61,7 @@ export class PortTable {
    * Sets the ports that this node's own replicas publish. Returns the deployments whose ports on this node
    * may have changed.
    */
-  runHere(places: ReadonlyMap<DeploymentId, readonly PortPlace[]>): ReadonlySet<DeploymentId> {
+  runHere(places: ReadonlyMap<DeploymentId, readonly HostPort[]>): ReadonlySet<DeploymentId> {
     const all = new Set([...places.keys(), ...this.#runsHere.keys()]);
     const changed = [...all].filter((id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id)));
     this.#runsHere = places;
@@ -128,7 +128,7 @@ export class PortTable {
     const place = placeOf(port);
     const claims = claimants.flatMap((claimant) =>
       claimant.ports.flatMap((other, index): Claim[] => {
-        if (!areOne(placeOf(other), place)) return [];
+        if (!portsConflict(placeOf(other), place)) return [];
         const sinceMs = claimant.portsClaimedMs?.[index] ?? claimant.declaredMs;
         const runsHere = isCovered(this.#runsHere.get(claimant.deployment) ?? [], placeOf(other));
         return [{ claimant, sinceMs, runsHere }];

@@ -12,7 +12,7 @@ import {
   parseIpv4Range,
   type Ipv4Range,
 } from "../../model/network/ipv4-range.ts";
-import { toldNetworksMax, type MemberRecord } from "../../model/member.ts";
+import { gossipedNetworksMax, type MemberRecord } from "../../model/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { OtherBlocks, Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
@@ -91,7 +91,7 @@ export class HostNetworkMonitor {
     const known = all.filter((network) => this.#gossiped.includes(formatIpv4Range(network)));
     const near = all.filter((network) => overlaps(network, this.#range) || overlaps(network, defaultRange));
     this.#gossiped = [...new Set([...claimed, ...known, ...near].map(formatIpv4Range))]
-      .slice(0, toldNetworksMax)
+      .slice(0, gossipedNetworksMax)
       .toSorted();
     this.#gossip();
   }

@@ -10,7 +10,7 @@ import { nodeAddress } from "../../model/network/address.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
 import type { Advised } from "../../model/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { calledSo, type MemberRecord } from "../../model/member.ts";
+import { nodesNamed, type MemberRecord } from "../../model/member.ts";
 import { labelOf } from "../../model/label.ts";
 import {
   stepAdvice,
@@ -110,7 +110,7 @@ export class Traces {
       });
     const found = await this.#ports.inspect({ namespace: labelOf(inNamespace), name: labelOf(name) });
     if (found.ok) return endsOf(found.value, isSingle ? Number(parts.at(-1)) : undefined);
-    const [node] = calledSo(this.#members(), text);
+    const [node] = nodesNamed(this.#members(), text);
     if (node === undefined)
       return parts.length > 1 || found.error.code !== "not-found"
         ? found

@@ -7,9 +7,9 @@ import type { DeploymentId, DeploymentName, PromiseId } from "../../model/ids.ts
 import { ownImage } from "../../model/images/own-image.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Place } from "../../model/place.ts";
-import type { CallAnswer, PlacementRequest, Refusal } from "../../model/placement.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../model/placement.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { areOne, placeOf, formatHostPort } from "../../model/network/port-place.ts";
+import { portsConflict, placeOf, formatHostPort } from "../../model/network/port-place.ts";
 import type { PortSpec, ReplicaTemplate } from "../../model/spec.ts";
 import { boundPathsOf, needsOf, type SharedVolume } from "../../model/template.ts";
 import type { Fabric } from "../../ports/fabric.ts";
@@ -40,7 +40,7 @@ export class Offers {
     this.#preparations = new Preparations(ports, ports.book.summary().node);
   }
 
-  async quote(request: PlacementRequest): Promise<CallAnswer> {
+  async quote(request: PlacementRequest): Promise<OfferResponse> {
     const { images } = this.#ports;
     const unfit = await this.#missingMount(request);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
@@ -121,7 +121,7 @@ export async function takenPorts(
   for (const port of ports) {
     const place = placeOf(port);
     const key = formatHostPort(place);
-    if (!isFixed(port.published) || own.some((one) => areOne(one, place)) || taken.has(key)) continue;
+    if (!isFixed(port.published) || own.some((one) => portsConflict(one, place)) || taken.has(key)) continue;
     const holder = await fabric.portHolder(place, except);
     if (holder !== undefined) taken.set(key, { ...place, holder });
   }

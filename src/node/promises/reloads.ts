@@ -6,7 +6,7 @@
 import { ownerOf } from "../../core/keeper/container-ids.ts";
 import type { PromiseEntryView } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
-import { copyOf, newsFor, reloadedCopies, withCopies, type ConfigCopy } from "../../model/config.ts";
+import { copyOf, newerCopiesFor, reloadedCopies, withCopies, type ConfigCopy } from "../../model/config.ts";
 import { signalNumberOf } from "../../model/container/signal.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -123,8 +123,11 @@ export class Reloads {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
     const replica = this.#replicaOf(promise);
-    const newer = newsFor(withCopies(template, replica.copies), offered);
-    const news = newsFor(template, reloadedCopies(withCopies(withCopies(template, replica.copies), newer)));
+    const newer = newerCopiesFor(withCopies(template, replica.copies), offered);
+    const news = newerCopiesFor(
+      template,
+      reloadedCopies(withCopies(withCopies(template, replica.copies), newer)),
+    );
     replica.copies = news;
     if (news.length === 0) return true;
     let isDone = true;

@@ -24,7 +24,7 @@ import {
 import type { Charter } from "../../model/charter.ts";
 import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
-import type { TagAnswer } from "../../model/images/pin.ts";
+import type { ResolvedTag } from "../../model/images/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
@@ -278,7 +278,7 @@ export class DeploymentRequests implements DeploymentsApi {
     );
   }
 
-  tags(references: readonly string[]): Promise<Outcome<readonly TagAnswer[], Problem>> {
+  tags(references: readonly string[]): Promise<Outcome<readonly ResolvedTag[], Problem>> {
     return resolveTags(this.#ports, references);
   }
 

@@ -4,7 +4,7 @@
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise, briefly, removeVolumeCommand } from "../../model/advice-words.ts";
-import { calledSo } from "../../model/member.ts";
+import { nodesNamed } from "../../model/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -55,7 +55,7 @@ export async function lostData(
   const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
   const entered = await dataPlaces.of(deployment);
   const members = membership.allKnownMembers();
-  const known = calledSo(members, node)[0] ?? members.find(({ id }) => id === node);
+  const known = nodesNamed(members, node)[0] ?? members.find(({ id }) => id === node);
   const named = [...entered, ...homes].find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,
   );

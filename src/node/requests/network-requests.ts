@@ -9,7 +9,7 @@ import type {
   NameView,
   NetworkView,
   NodeNetworkView,
-  SilentPeerView,
+  UnresponsivePeerView,
   TraceView,
 } from "../../model/network/network-views.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
@@ -154,7 +154,7 @@ export class NetworkRequests implements NetworkApi {
     };
   }
 
-  #unresponsivePeers(ways: readonly OverlayPath[]): readonly SilentPeerView[] {
+  #unresponsivePeers(ways: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
     const unresponsivePeers = ways.filter(({ roundTripMs }) => roundTripMs === undefined);
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;

@@ -5,7 +5,7 @@
 import type { CohortState } from "../../core/cohort/state.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
-import { distinctPins, pinsField, taggedOf, type Pin, type TagAnswer } from "../../model/images/pin.ts";
+import { distinctPins, pinsField, taggedOf, type Pin, type ResolvedTag } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problem.ts";
 import { hashAlone } from "../../model/spec-version.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
@@ -39,14 +39,14 @@ const registryTimeoutMs = 2_000;
 export async function resolveTags(
   ports: TagsPorts,
   tags: readonly string[],
-): Promise<Outcome<readonly TagAnswer[], Problem>> {
+): Promise<Outcome<readonly ResolvedTag[], Problem>> {
   const { clock, images } = ports;
   const abort = new AbortController();
-  const late = Promise.withResolvers<Omit<TagAnswer, "image">>();
+  const late = Promise.withResolvers<Omit<ResolvedTag, "image">>();
   const cancel = clock.at(clock.now() + registryTimeoutMs, () =>
     late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
-  const resolveTag = async (image: string): Promise<TagAnswer> => {
+  const resolveTag = async (image: string): Promise<ResolvedTag> => {
     const asked = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),

@@ -14,7 +14,7 @@ import {
   locksMax,
   waitersMax,
 } from "../../model/lock.ts";
-import type { Claim, ClaimAnswer, Holding, Leaving, LockLine } from "../../model/lock.ts";
+import type { Claim, ClaimResponse, Holding, Leaving, LockLine } from "../../model/lock.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { pause } from "../../ports/clock.ts";
@@ -159,7 +159,7 @@ export class LockRequests {
   async #claim(charter: Charter, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;
-    type ClaimResult = { readonly answer: ClaimAnswer; readonly askedAt: number };
+    type ClaimResult = { readonly answer: ClaimResponse; readonly askedAt: number };
     const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<ClaimResult>> => {
       const askedAt = clock.now();
       if (signal.aborted) return { kind: "done", value: { answer: { kind: "over" }, askedAt } };

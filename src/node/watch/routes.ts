@@ -8,7 +8,7 @@ import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
-import { tookMs, type RouteReplica } from "../../model/route.ts";
+import { ackTimeoutMs, type RouteReplica } from "../../model/route.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { watchBeatMs, type WatchLine } from "../../model/watch.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -209,7 +209,7 @@ export class Routes {
   async #waitForAck({ program, feed, waits }: Reader, n: number): Promise<void> {
     const { clock, logger } = this.#ports;
     await new Promise<void>((resolve) => {
-      const cancel = clock.at(clock.now() + tookMs, () => {
+      const cancel = clock.at(clock.now() + ackTimeoutMs, () => {
         logger.warn("route ack timed out; not waiting for this program until its next ack", { program });
         feed.missed(n);
         for (const { end } of waits) end();

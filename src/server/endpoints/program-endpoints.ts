@@ -4,7 +4,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { problemLimits, problemTtlMs } from "../../model/reported-problems.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import type { ProgramReplica } from "../../model/rights/program.ts";
-import { harmless } from "../../model/unseen.ts";
+import { sanitize } from "../../model/unseen.ts";
 import {
   gaugeLimits,
   gaugeNamePattern,
@@ -29,7 +29,7 @@ function line(lengthMax: number) {
  * output.
  */
 function toLine(text: string): string {
-  return harmless(text).trim();
+  return sanitize(text).trim();
 }
 
 const problemsBody = closedObject({
@@ -64,7 +64,7 @@ const gaugeLabels = v.pipe(
     ),
     v.pipe(
       line(gaugeLimits.labelValue),
-      v.check((text) => text === harmless(text), "expected one line of text"),
+      v.check((text) => text === sanitize(text), "expected one line of text"),
     ),
     expected("a map of labels"),
   ),

@@ -24,7 +24,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
-import type { PortPlace } from "../../../model/network/port-place.ts";
+import type { HostPort } from "../../../model/network/port-place.ts";
 import {
   FabricError,
   type Endpoint,
@@ -116,7 +116,7 @@ export class CniFabric implements Fabric {
     return endpoints;
   }
 
-  async portHolder(place: PortPlace, except?: string): Promise<string | undefined> {
+  async portHolder(place: HostPort, except?: string): Promise<string | undefined> {
     return this.#ports.fabric.portHolder(place, except);
   }
 

@@ -24,7 +24,7 @@
 import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
-import type { PortPlace } from "../../../model/network/port-place.ts";
+import type { HostPort } from "../../../model/network/port-place.ts";
 import type { Protocol } from "../../../model/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
@@ -163,7 +163,7 @@ export class HostFabric implements Fabric {
     return this.#records.all().map(endpointOf);
   }
 
-  async portHolder(place: PortPlace, except?: string): Promise<string | undefined> {
+  async portHolder(place: HostPort, except?: string): Promise<string | undefined> {
     return this.managed.kernel().claims.holder(place, this.#records.all(), except);
   }
 

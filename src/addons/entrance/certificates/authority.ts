@@ -7,7 +7,7 @@
  */
 import type { Client } from "acme-client";
 import { readAtMost } from "../../../client/bounded-input.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import { retryAfterMs } from "./decide.ts";
 import { codeOf } from "./dns.ts";
 import type { Settings } from "./parameters.ts";
@@ -54,7 +54,7 @@ export class AuthorityError extends Error {
 
 export function problemOf(problem: unknown): { readonly type: string; readonly detail: string } {
   const { type, detail } = Object(problem) as { type?: unknown; detail?: unknown };
-  const text = (value: unknown): string => (typeof value === "string" ? harmless(value).slice(0, 300) : "");
+  const text = (value: unknown): string => (typeof value === "string" ? sanitize(value).slice(0, 300) : "");
   return { type: text(type).replace(/^.*:/, ""), detail: text(detail) };
 }
 

@@ -2,7 +2,7 @@
  * Parses a user's PEM file into a key and certificate chain, normalized to the format that HAProxy accepts.
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import { namesCovering, formatUtcTime } from "./served.ts";
 
 export interface ReadPair {
@@ -55,7 +55,7 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
       };
     const more = names.length > 5 ? ` and ${names.length - 5} more` : "";
     return {
-      fault: `the certificate is for ${harmless(names.slice(0, 5).join(", "))}${more}, not for ${host}`,
+      fault: `the certificate is for ${sanitize(names.slice(0, 5).join(", "))}${more}, not for ${host}`,
     };
   }
   const weakness = weaknessOf(key);

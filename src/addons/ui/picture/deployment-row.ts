@@ -16,7 +16,7 @@ import {
   type Need,
   type DeploymentProblem,
 } from "../../../model/trouble.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
@@ -133,7 +133,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
   const is = state.deployments.get(name);
   const [namespace = "", own = ""] = name.split("/");
   const key = { namespace, name: own };
-  const label = harmless(namespace === "default" ? own : name);
+  const label = sanitize(namespace === "default" ? own : name);
   const isUnsure = state.unsure.has(name);
   const problems: readonly DeploymentProblem[] =
     is === undefined
@@ -144,7 +144,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     replicaRow(one, { deployment: name, label }, problems, context),
   );
   const steward = isUnsure ? undefined : is?.steward;
-  const nameOf = (node: NodeId): string => harmless(state.nodeName(node));
+  const nameOf = (node: NodeId): string => sanitize(state.nodeName(node));
   const leader = steward === undefined ? undefined : nameOf(steward);
   const voters = (is?.voters ?? []).map(nameOf).toSorted(byName);
   const deadVoters = context.machines.filter(
@@ -161,21 +161,21 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     needs: need,
     runs: formatRuns(is),
     job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
-    status: harmless(
+    status: sanitize(
       formatStatus(is ?? { ...key, desired: 0, running: 0 }, problems, context.nowMs, formatPlainSymptom),
     ),
     troubles: details(problems, formatPlainSymptom).map(({ trouble: problem, what }) => ({
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
       kind: problem.kind,
       needs: problem.needs,
-      what: harmless(what),
-      next: harmless(formatProblem(key, problem).next),
+      what: sanitize(what),
+      next: sanitize(formatProblem(key, problem).next),
       helps: problem.helps,
     })),
-    images: (is?.images ?? []).map(harmless),
-    ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(harmless),
+    images: (is?.images ?? []).map(sanitize),
+    ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(sanitize),
     names: [],
-    labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(harmless).join("=")),
+    labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(sanitize).join("=")),
     on: [...new Set(replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName)))].toSorted(
       byName,
     ),
@@ -231,7 +231,7 @@ function formatRuns(is: WatchedDeployment | undefined): string {
 function formatData({ homes = [], replicas }: WatchedDeployment): string | undefined {
   // Ignore unused slots. A slot keeps its data after a scale-down, but nothing depends on that data.
   const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
-  const names = (used.length > 0 ? used : homes).map(({ nodeName }) => harmless(nodeName));
+  const names = (used.length > 0 ? used : homes).map(({ nodeName }) => sanitize(nodeName));
   const [first, ...others] = [...new Set(names)].toSorted(byName);
   if (first === undefined) return undefined;
   return others.length === 0
@@ -260,14 +260,14 @@ function replicaRow(
     replica,
     promise,
     node,
-    nodeName: harmless(nodeName),
+    nodeName: sanitize(nodeName),
     mark: isLost || hasFailed ? "fails" : ready ? "runs" : isEnding ? "ends" : "starts",
     phase: isLost ? "lost" : formatPhase(view, hasFailed),
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
     age: formatAge(nowMs - view.sinceMs),
     restarts,
-    message: harmless(formatReason(view.message ?? "")),
-    containers: view.containers.map(({ name }) => harmless(name)),
+    message: sanitize(formatReason(view.message ?? "")),
+    containers: view.containers.map(({ name }) => sanitize(name)),
     ...usageOf(
       rates.filter((one) => one.replica === replica && one.node === nodeName),
       state,
@@ -278,7 +278,7 @@ function replicaRow(
 function formatPhase({ phase, ready }: ReplicaView, hasFailed: boolean): string {
   if (phase === "completed" && hasFailed) return "failed";
   if (phase === "backoff") return "restarting";
-  return phase === "running" && !ready ? "not ready" : harmless(phase);
+  return phase === "running" && !ready ? "not ready" : sanitize(phase);
 }
 
 function cellOf(
@@ -293,7 +293,7 @@ function cellOf(
     is?.obstacles?.some(
       (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,
     ) === true;
-  const cell = { nodeName: harmless(name), replicas, votes, leads, hasAwaitedData, words: "" };
+  const cell = { nodeName: sanitize(name), replicas, votes, leads, hasAwaitedData, words: "" };
   // Fast path: nearly all cells of a large fleet are empty.
   if (replicas.length === 0 && !votes && !leads && !hasAwaitedData) return cell;
   const words = [

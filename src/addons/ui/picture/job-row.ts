@@ -3,7 +3,7 @@ import { formatAge } from "../../../format/duration.ts";
 import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 
 export interface JobRow {
   /** A phrase that follows the job's name, such as `runs on a schedule` or `is stopped`. */
@@ -31,7 +31,7 @@ export function jobRow(job: JobView, nowMs: number): JobRow {
   const runs = [waiting, working, ...(job.recent ?? [last])].filter((run) => run !== undefined);
   return {
     state: stateOf(job),
-    schedule: schedule === undefined ? undefined : harmless(`${schedule} (${timeZone})`),
+    schedule: schedule === undefined ? undefined : sanitize(`${schedule} (${timeZone})`),
     next: nextDueMs === undefined ? undefined : `in ${formatAge(nextDueMs - nowMs)}`,
     runs: runs.toSorted((a, b) => b.number - a.number).map((run) => runRow(run, nowMs)),
   };
@@ -49,7 +49,7 @@ function runRow(run: RunView, nowMs: number): RunRow {
   return {
     number: run.number,
     due: `${formatAge(nowMs - run.dueMs)} ago`,
-    result: harmless(formatRunResult(run)),
+    result: sanitize(formatRunResult(run)),
     isBad: hasFailed(run) || run.result === "missed",
   };
 }

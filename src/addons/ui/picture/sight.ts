@@ -6,7 +6,7 @@ import { formatAge } from "../../../format/duration.ts";
 import { counted, joined } from "../../../format/counting.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { deploymentName, type Resources } from "../../../model/spec.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import type { NodeView } from "../../../model/views.ts";
 import {
   byName,
@@ -105,7 +105,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
   return {
     isSynced,
-    connectedNode: connectedNode === undefined ? undefined : harmless(connectedNode),
+    connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
     nowMs,
     headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
     runningText:
@@ -160,14 +160,14 @@ function nodeRow(
   const cells = rows.filter((row) => row.cells[at]?.words !== "").flatMap((row) => row.cells[at] ?? []);
   return {
     id,
-    name: harmless(name),
+    name: sanitize(name),
     is,
     isUnresponsive,
-    status: harmless(is.condition ?? status),
+    status: sanitize(is.condition ?? status),
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
-    zone: harmless(is.zone ?? ""),
-    version: harmless(is.version),
-    labels: Object.entries(is.labels).map((pair) => pair.map(harmless).join("=")),
+    zone: sanitize(is.zone ?? ""),
+    version: sanitize(is.version),
+    labels: Object.entries(is.labels).map((pair) => pair.map(sanitize).join("=")),
     capacity,
     promised,
     cpuMillis,

@@ -4,7 +4,7 @@
  * Styles are stored next to the text and never in it, and `span` sanitizes every text. User input therefore
  * cannot reach the terminal as an escape sequence. Widths are in columns, not characters.
  */
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 
 export type Style = "bold" | "dim" | "bad" | "chosen";
 
@@ -16,7 +16,7 @@ export interface Span {
 export type Line = readonly Span[];
 
 export function span(text: string, style?: Style): Span {
-  return { text: harmless(text), style };
+  return { text: sanitize(text), style };
 }
 
 export const dim = (text: string): Span => span(text, "dim");

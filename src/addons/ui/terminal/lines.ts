@@ -8,7 +8,7 @@ import { formatElapsed } from "../../../format/duration.ts";
 import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
 import { formatTimeOfDay } from "./clock-words.ts";
 import type { Fleet } from "./state.ts";
@@ -65,7 +65,7 @@ export class ChangeReporter {
     const wasDisconnected = this.#isDisconnected;
     this.#isDisconnected = fleet.silence !== undefined;
     if (fleet.silence !== undefined)
-      return wasDisconnected ? [] : [harmless(`No node responds: ${fleet.silence.reason}. Retrying.`)];
+      return wasDisconnected ? [] : [sanitize(`No node responds: ${fleet.silence.reason}. Retrying.`)];
     if (!fleet.viewModel.isSynced) return [];
     const previous = this.#previous;
     const facts = factsOf(fleet);
@@ -166,5 +166,5 @@ function jobFacts({ working, last, isStopped }: JobView, where: string): readonl
   if (working !== undefined) return [`run ${working.number} is in progress${where}`];
   if (isStopped === true) return ["a stopped job"];
   if (last === undefined) return ["a job that has not run yet"];
-  return hasFailed(last) ? [] : [`run ${last.number} ${harmless(formatRunResult(last))}`];
+  return hasFailed(last) ? [] : [`run ${last.number} ${sanitize(formatRunResult(last))}`];
 }

@@ -3,7 +3,7 @@
  * management.
  */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
@@ -88,7 +88,7 @@ function ConnectionStatus({
   const only = namespaces === undefined ? "" : ` for ${namespaces.join(", ")}`;
   return (
     <>
-      {harmless(
+      {sanitize(
         `connected to ${live.viewModel.connectedNode ?? node}${only}${mayChange ? "" : "; read-only"}`,
       )}
     </>

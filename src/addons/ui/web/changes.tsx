@@ -6,7 +6,7 @@ import type { DeploymentName } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { formatAutoscaled, keepingNumber } from "../../../model/scale.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
 import { callServer, problemOf } from "./connection.ts";
 import { Dialog } from "./dialog.tsx";
@@ -88,7 +88,7 @@ function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
         change.kind === "scale"
           ? `Scaling ${row.label} to ${counted(keepingNumber(undefined, { replicas, scale }).replicas, "replica")}.`
           : `Restarting ${row.label}.`;
-      onDone([done, ...notes.map(harmless)].join(" "));
+      onDone([done, ...notes.map(sanitize)].join(" "));
       onClose();
     } catch (error) {
       setProblem(problemOf(error));

@@ -1,6 +1,6 @@
 /** Turns CLI messages, which have no capital letter or full stop, into sentences for the page. */
 import type { Problem } from "../../../model/problem.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 
 /** Capitalizes text that does not begin with a name. A `muster` command stays in lower case. */
 export function capitalize(words: string): string {
@@ -8,7 +8,7 @@ export function capitalize(words: string): string {
 }
 
 export function sentence(words: string): string {
-  return withFullStop(capitalize(harmless(words)));
+  return withFullStop(capitalize(sanitize(words)));
 }
 
 function withFullStop(words: string): string {
@@ -22,6 +22,6 @@ function withFullStop(words: string): string {
 const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 
 export function formatProblemSentences({ message, next }: Problem): string {
-  const what = surelyNoName.test(message) ? sentence(message) : withFullStop(harmless(message));
+  const what = surelyNoName.test(message) ? sentence(message) : withFullStop(sanitize(message));
   return next === undefined ? what : `${what} ${sentence(next)}`;
 }

@@ -7,7 +7,7 @@ import { formatHelp } from "../../../format/trouble-words.ts";
 import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";
-import { harmless } from "../../../model/unseen.ts";
+import { sanitize } from "../../../model/unseen.ts";
 import type { DeploymentRow, ProblemRow } from "../picture/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
@@ -76,7 +76,7 @@ function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help:
     );
   return (
     <HintText
-      words={aimed(harmless(formatHelp(row.key, help)))}
+      words={aimed(sanitize(formatHelp(row.key, help)))}
       commands={commandsOf(row, help).map(aimed)}
     />
   );
@@ -93,7 +93,7 @@ function commandsOf(row: DeploymentRow, help: Help): readonly string[] {
   if (!isAdvice(help)) return [];
   const before: readonly Advice[] =
     help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];
-  return [...before, help].map((advice) => harmless(commandOf(advice)));
+  return [...before, help].map((advice) => sanitize(commandOf(advice)));
 }
 
 function withCommands(words: string, [command, ...later]: readonly string[]): ComponentChildren {

@@ -14,7 +14,7 @@ import { copyLogs } from "./logged-output.ts";
 import { exitCodeOf, progressOf } from "./progress.ts";
 import { waitForSourceVolumes } from "./source-volumes.ts";
 import type { OneOffRun } from "./spec.ts";
-import { withoutUnseen } from "../../../model/unseen.ts";
+import { withoutControlChars } from "../../../model/unseen.ts";
 
 const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
 /** Progress is printed only if the start takes longer than this. */
@@ -227,7 +227,9 @@ class OneOffRunner {
   }
 
   #note(words: string): Promise<void> {
-    return this.#context.console.writeError(`${withoutUnseen(`muster: ${this.#aim.name}: ${words}`)}\n`);
+    return this.#context.console.writeError(
+      `${withoutControlChars(`muster: ${this.#aim.name}: ${words}`)}\n`,
+    );
   }
 }
 

@@ -2,7 +2,7 @@
  * The leader's job controller. It proposes runs when they are due and schedules the tries of the active run.
  */
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
-import type { JobState, Task, Work } from "../../../model/jobs/job-state.ts";
+import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
 import type { Instant } from "../../machine.ts";
 import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leases.ts";
@@ -54,7 +54,7 @@ export class JobController {
       this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
-  #slotsToFill({ state, now }: StewardStep, { number, tasks }: Work): readonly number[] {
+  #slotsToFill({ state, now }: StewardStep, { number, tasks }: ActiveRun): readonly number[] {
     const keyOf = ({ completion, failed }: Task): string => `${number}/${completion}/${failed}`;
     const idle = tasks.filter(({ promise }) => promise === undefined);
     this.#pauses = new Map(

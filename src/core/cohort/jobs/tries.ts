@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
-import type { Task, Work } from "../../../model/jobs/job-state.ts";
+import type { Task, ActiveRun } from "../../../model/jobs/job-state.ts";
 import {
   sidecarStopCause,
   type ContainerReport,
@@ -31,7 +31,7 @@ export function followTries(draft: Draft, reports: readonly InstanceReport[]): v
   }
 }
 
-function follow(draft: Draft, work: Work, before: Task, reports: readonly InstanceReport[]): void {
+function follow(draft: Draft, work: ActiveRun, before: Task, reports: readonly InstanceReport[]): void {
   const id = before.promise ?? awardedTo(draft, work, before)?.id;
   if (id === undefined) return;
   const promise = draft.promises.get(id);
@@ -64,7 +64,7 @@ function follow(draft: Draft, work: Work, before: Task, reports: readonly Instan
  * Returns the promise for this task: a new award or, if a service has just become a job, one of its replicas,
  * whose work need not be repeated.
  */
-function awardedTo({ promises, base }: Draft, work: Work, { slot }: Task): PromiseRecord | undefined {
+function awardedTo({ promises, base }: Draft, work: ActiveRun, { slot }: Task): PromiseRecord | undefined {
   return promises
     .values()
     .find(
@@ -107,7 +107,7 @@ function hasSucceeded({ exitCode, lastEnd = "exited with 0" }: ContainerReport):
   return exitCode === 0 && (lastEnd === "exited with 0" || lastEnd === sidecarStopCause);
 }
 
-function countTry(draft: Draft, { number }: Work, node: NodeId | undefined): void {
+function countTry(draft: Draft, { number }: ActiveRun, node: NodeId | undefined): void {
   amendRun(draft, number, (run) => ({
     ...run,
     tries: run.tries + 1,
@@ -117,7 +117,7 @@ function countTry(draft: Draft, { number }: Work, node: NodeId | undefined): voi
   }));
 }
 
-function complete(draft: Draft, work: Work, slot: number): void {
+function complete(draft: Draft, work: ActiveRun, slot: number): void {
   const { nextCompletion: completion, settings, number } = work;
   if (completion < settings.completions) {
     draft.job = { ...jobOf(draft), work: { ...work, nextCompletion: completion + 1 } };

@@ -20,7 +20,7 @@ import { addPins, settlePins } from "../versions/pins.ts";
 import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
 import { commonVersion, hasMet, type HeldInstance } from "../../../model/ancestry.ts";
 import { dropUpdate } from "../versions/held-update.ts";
-import { followsLoad, formatScale } from "../../../model/scale.ts";
+import { isAutoscaled, formatScale } from "../../../model/scale.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -155,7 +155,7 @@ function restoreCommands(
   }
   if (hasOtherSettings || formatScale(spec.scale) !== formatScale(draft.spec.scale))
     return [{ kind: "apply", deployment }];
-  if (spec.replicas !== draft.spec.replicas && !(followsLoad(spec) && followsLoad(draft.spec)))
+  if (spec.replicas !== draft.spec.replicas && !(isAutoscaled(spec) && isAutoscaled(draft.spec)))
     commands.push({ kind: "scale", deployment, replicas: spec.replicas });
   return commands.length > 0 ? commands : [{ kind: "apply", deployment }];
 }

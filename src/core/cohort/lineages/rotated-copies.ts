@@ -4,7 +4,7 @@
  * into the hash and they may have updated in different steps.
  */
 import { commonVersion } from "../../../model/ancestry.ts";
-import { newsFor } from "../../../model/config.ts";
+import { newerCopiesFor } from "../../../model/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
 import { changesBeside } from "../../../model/spec-changes.ts";
 import { hashAlone, isSameVersion, numberInHash } from "../../../model/spec-version.ts";
@@ -36,7 +36,7 @@ export function withoutRotation(met: Met, state: CohortState): Met {
   // Otherwise the other hash comes from a restart, which this side would silently miss.
   const isReplacedHere =
     numberInHash(templateHash) > common ||
-    newsFor(spec.template, other.spec.template.configs ?? []).length > 0;
+    newerCopiesFor(spec.template, other.spec.template.configs ?? []).length > 0;
   return isSame && isReplacedHere && other.templateHash !== templateHash
     ? { ...met, declared: { ...other, spec, templateHash } }
     : met;

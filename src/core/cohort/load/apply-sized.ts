@@ -1,6 +1,6 @@
 /** Applies an autoscaling step to the replicated state. */
 import { counted } from "../../../format/counting.ts";
-import { followsLoad, withinRange } from "../../../model/scale.ts";
+import { isAutoscaled, withinRange } from "../../../model/scale.ts";
 import type { StewardChange } from "../commands.ts";
 import { note, type Draft } from "../draft.ts";
 import { changeSpec } from "../spec-change.ts";
@@ -10,7 +10,7 @@ export function applySized(
   { specVersion, from, to, loadPercent, isOverloaded }: Extract<StewardChange, { readonly kind: "sized" }>,
 ): void {
   const { spec } = draft;
-  if (draft.status !== "active" || !followsLoad(spec) || to !== withinRange(spec.scale, to)) return;
+  if (draft.status !== "active" || !isAutoscaled(spec) || to !== withinRange(spec.scale, to)) return;
   if (specVersion !== draft.specVersion || from !== spec.replicas) return;
   if (to === from && isOverloaded === draft.isOverloaded) return;
   if (to !== from) {

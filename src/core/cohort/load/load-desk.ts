@@ -4,7 +4,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pastStepMs, type ContainerPast } from "../../../model/usage/past-usage.ts";
-import { followsLoad, reservedCpuOf, type Scale } from "../../../model/scale.ts";
+import { isAutoscaled, reservedCpuOf, type Scale } from "../../../model/scale.ts";
 import type { Instant } from "../../machine.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
@@ -43,7 +43,7 @@ export class Autoscaler {
   advance(step: StewardStep): void {
     const { state, now } = step;
     const { spec } = state;
-    if (state.status !== "active" || !followsLoad(spec)) {
+    if (state.status !== "active" || !isAutoscaled(spec)) {
       this.#nextAt = this.#responses = this.#loadPercent = undefined;
       return;
     }

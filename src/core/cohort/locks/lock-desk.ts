@@ -4,7 +4,7 @@
  */
 import { leaseWaitMs } from "../../../model/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/lock.ts";
-import type { Claim, ClaimAnswer, Holding, Leaving, Locks } from "../../../model/lock.ts";
+import type { Claim, ClaimResponse, Holding, Leaving, Locks } from "../../../model/lock.ts";
 import type { Instant } from "../../machine.ts";
 import { earlier } from "../steward-step.ts";
 import type { LocksChange } from "./apply-locks.ts";
@@ -38,7 +38,7 @@ export class LockManager {
    * Handles a request to acquire or renew a lock. Call this only after a quorum has confirmed leadership
    * since the request arrived.
    */
-  claim(view: LockView, claim: Claim): ClaimAnswer {
+  claim(view: LockView, claim: Claim): ClaimResponse {
     this.#refresh(view);
     const { now, state } = view;
     if (state.status !== "active" || this.#left.has(claim.id)) return { kind: "over" };

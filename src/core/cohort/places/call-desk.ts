@@ -10,7 +10,7 @@ import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
   closedRefusalOf,
-  type CallAnswer,
+  type OfferResponse,
   type Offer,
   type PlacementRequest,
   type Refusal,
@@ -69,7 +69,7 @@ export class Scheduler {
     this.#homes = new DataNodeScheduler(options);
   }
 
-  answer(callId: number, node: NodeId, answer: CallAnswer, now: Instant): void {
+  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
     this.#homes.answer(callId, node, answer, now);
     if (this.#round?.id === callId) this.#round.answer(node, answer);
     const spare = this.#spare;

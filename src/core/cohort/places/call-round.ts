@@ -1,6 +1,6 @@
 /** One round of requests for offers. */
 import type { NodeId } from "../../../model/ids.ts";
-import type { CallAnswer, Offer, PlacementRequest, Refusal } from "../../../model/placement.ts";
+import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/placement.ts";
 import type { Instant } from "../../machine.ts";
 
 /** Number of extra responses to wait for. With fewer, the nearest nodes would win every award. */
@@ -50,7 +50,7 @@ export class OfferRound {
    * Records a response. A repeated response replaces the earlier one, and a node that was not queried is
    * ignored.
    */
-  answer(node: NodeId, answer: CallAnswer): void {
+  answer(node: NodeId, answer: OfferResponse): void {
     if (!this.#asked.has(node)) return;
     this.#offers.delete(node);
     this.#refusals.delete(node);

@@ -3,7 +3,7 @@
  * requests for offers, which add nothing to the log. It gets another award once its response changes.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { CallAnswer, Refusal } from "../../../model/placement.ts";
+import type { OfferResponse, Refusal } from "../../../model/placement.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortOptions } from "../options.ts";
@@ -46,7 +46,7 @@ export class DataNodeScheduler {
     this.#refused.set(node, { refusal, attempt, dueAt });
   }
 
-  answer(callId: number, node: NodeId, answer: CallAnswer, now: Instant): void {
+  answer(callId: number, node: NodeId, answer: OfferResponse, now: Instant): void {
     const before = this.#refused.get(node);
     if (before?.callId !== callId) return;
     if (answer.kind === "refusal" && refusesAward(answer.refusal, before.refusal))

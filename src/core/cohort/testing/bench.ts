@@ -2,7 +2,7 @@
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { NodeMarks } from "../../../model/node-marks.ts";
-import type { CallAnswer, Refusal } from "../../../model/placement.ts";
+import type { OfferResponse, Refusal } from "../../../model/placement.ts";
 import type { InstancePhase, InstanceReport } from "../../../model/promise.ts";
 import type { DeploymentSpec, PortSpec } from "../../../model/spec.ts";
 import { mainContainer, singleContainer } from "../../../model/template.ts";
@@ -169,7 +169,7 @@ export class Harness {
         hasImages: true,
       };
       const refusal: Refusal = { node: to, reason: "port-taken", detail: "port 80/tcp is taken by nginx" };
-      const answer: CallAnswer = count > 0 ? { kind: "offer", offer } : { kind: "refusal", refusal };
+      const answer: OfferResponse = count > 0 ? { kind: "offer", offer } : { kind: "refusal", refusal };
       this.feed({ kind: "call-answer", callId, node: to, answer });
     }
     return this;

@@ -6,10 +6,10 @@
 import {
   copyOf,
   formatCopy,
-  isNews,
+  isNewerVersion,
   isReloaded,
   isSameContent,
-  newsFor,
+  newerCopiesFor,
   reloadedCopies,
   withCopies,
   type ConfigCopy,
@@ -42,7 +42,7 @@ export function takeCopies(
   offered: readonly ConfigCopy[],
 ): boolean | { readonly spec: DeploymentSpec; readonly words: string } {
   const { template } = draft.spec;
-  const news = newsFor(template, offered);
+  const news = newerCopiesFor(template, offered);
   if (news.length === 0) return false;
   const spec = { ...draft.spec, template: withCopies(template, news) };
   const words = news.map(formatCopy).join(", ");
@@ -67,7 +67,7 @@ export function withKeptCopies(
 ): DeploymentSpec {
   const kept = (held.configs ?? []).filter((own) => {
     const brought = copyOf(spec.template.configs, own.name);
-    return brought !== undefined && !isNews(own, brought);
+    return brought !== undefined && !isNewerVersion(own, brought);
   });
   return kept.length === 0 ? spec : { ...spec, template: withCopies(spec.template, kept) };
 }

@@ -3,7 +3,7 @@
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import { formatWaiting } from "../../../model/order.ts";
-import { verdictOn, type HeardVersion, type Verdict } from "../../../model/version-order.ts";
+import { verdictOn, type ReportedVersion, type Verdict } from "../../../model/version-order.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs } from "../order.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
@@ -21,7 +21,7 @@ export class HeldUpdateController {
   /** Proposes the progress of the awaited versions, and returns the time of the next check. */
   advance(
     step: StewardStep,
-    reported: ReadonlyMap<DeploymentName, HeardVersion | "missing">,
+    reported: ReadonlyMap<DeploymentName, ReportedVersion | "missing">,
   ): Instant | undefined {
     const { state, now } = step;
     const before = this.#missingSince;

@@ -11,7 +11,7 @@ import {
   pinnedReference,
   shortDigest,
   taggedOf,
-  tagsToAsk,
+  tagsToResolve,
   type Pin,
 } from "../../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
@@ -94,7 +94,7 @@ export function pinsOfAward(
   templateHash: string,
   template: ReplicaTemplate,
 ): readonly Pin[] {
-  const unpinned = spec.job?.schedule === undefined ? [] : tagsToAsk(template, true);
+  const unpinned = spec.job?.schedule === undefined ? [] : tagsToResolve(template, true);
   return (pins.get(templateHash) ?? []).filter(({ image }) => !unpinned.includes(image));
 }
 

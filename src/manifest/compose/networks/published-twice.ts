@@ -2,7 +2,7 @@
  * Rejects a port that two services publish. A published port is open on every node, so the second service
  * could never be scheduled.
  */
-import { areOne, placeOf, formatHostPort, type PortPlace } from "../../../model/network/port-place.ts";
+import { portsConflict, placeOf, formatHostPort, type HostPort } from "../../../model/network/port-place.ts";
 import { anyPort, type DeploymentSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";
 import type { Project } from "../files/project.ts";
@@ -14,13 +14,13 @@ export function checkPublished(
   { services }: Project,
   report: Report,
 ): void {
-  const taken: { readonly service: string; readonly place: PortPlace }[] = [];
+  const taken: { readonly service: string; readonly place: HostPort }[] = [];
   for (const [service, { replicas, template }] of specs) {
     const own = portsOf(template)
       .filter(({ published }) => replicas > 0 && published !== undefined && published !== anyPort)
       .map(placeOf);
     for (const place of own) {
-      const other = taken.find((one) => areOne(one.place, place));
+      const other = taken.find((one) => portsConflict(one.place, place));
       const ports = memberOf(services.get(service)?.value, "ports");
       if (other !== undefined && ports !== undefined)
         report.refuse(

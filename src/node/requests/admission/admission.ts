@@ -6,7 +6,7 @@
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteResponse } from "../../../api/writes.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../../model/network/port-claims.ts";
-import { areOne, formatHostPort } from "../../../model/network/port-place.ts";
+import { portsConflict, formatHostPort } from "../../../model/network/port-place.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { demandOf } from "../../../model/quota/quota.ts";
@@ -145,7 +145,7 @@ export class Admission {
     // The cohort ignores `local` when it compares privileged ports, so it would let an editor expose one to
     // other machines.
     const widened = isConfined === true ? claimedPlaces(added).find(isPrivilegedPort) : undefined;
-    if (widened !== undefined && claimedPlaces(had).some((one) => areOne(one, widened)))
+    if (widened !== undefined && claimedPlaces(had).some((one) => portsConflict(one, widened)))
       return {
         code: "forbidden",
         message: `${deploymentName(key)} would publish host port ${formatHostPort(widened)} on more addresses, which only an operator may do`,

@@ -1,7 +1,7 @@
 /** Checks that a change claims no published port that another deployment or a host process already uses. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { areOne, formatHostPort, type PortPlace } from "../../../model/network/port-place.ts";
+import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/port-place.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
 import { isBehind, portHoldersSince } from "../../../model/protocol.ts";
 import { deploymentName, type PortSpec } from "../../../model/spec.ts";
@@ -25,7 +25,7 @@ export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly peers: Peers;
 }
 
-export interface RivalClaim extends PortPlace, DeploymentKey {}
+export interface RivalClaim extends HostPort, DeploymentKey {}
 
 export class TakenPorts {
   readonly #ports: TakenPortsPorts;
@@ -48,7 +48,8 @@ export class TakenPorts {
     return network
       .publishedPorts()
       .filter(
-        (claim) => deploymentName(claim) !== deploymentName(key) && places.some((one) => areOne(one, claim)),
+        (claim) =>
+          deploymentName(claim) !== deploymentName(key) && places.some((one) => portsConflict(one, claim)),
       );
   }
 
@@ -66,7 +67,7 @@ export class TakenPorts {
       (claim) =>
         deploymentName(claim) === deploymentName(key) &&
         claim.holder === deploymentName(rival) &&
-        areOne(claim, rival),
+        portsConflict(claim, rival),
     );
   }
 
@@ -80,7 +81,7 @@ export class TakenPorts {
       const isHeld =
         finding.kind === "unknown" ||
         (finding.kind === "declared" &&
-          claimedPlaces(portsOf(finding.spec.template)).some((one) => areOne(one, place)));
+          claimedPlaces(portsOf(finding.spec.template)).some((one) => portsConflict(one, place)));
       return isHeld ? [{ port: formatHostPort(place), holder: deploymentName({ namespace, name }) }] : [];
     };
     return (await Promise.all(rivals.map(confirm))).flat();

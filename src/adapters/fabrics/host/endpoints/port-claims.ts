@@ -2,7 +2,12 @@
  * Conflict checks for this node's published ports and addresses. The holder may be another endpoint, a host
  * process or another fleet's agent.
  */
-import { areOne, placeOf, formatHostPort, type PortPlace } from "../../../../model/network/port-place.ts";
+import {
+  portsConflict,
+  placeOf,
+  formatHostPort,
+  type HostPort,
+} from "../../../../model/network/port-place.ts";
 import { anyPort, type PortSpec } from "../../../../model/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
@@ -94,13 +99,13 @@ export class PortClaims {
   }
 
   /** Returns a human-readable name for the holder of the port, or undefined if the port is free. */
-  holder(place: PortPlace, records: readonly EndpointRecord[], except?: string): string | undefined {
+  holder(place: HostPort, records: readonly EndpointRecord[], except?: string): string | undefined {
     // A listening host process counts as the holder even if a replica also publishes the port.
     const program = listenerName(this.#ports.libc, place, except);
     // The process may belong to a replica that uses host networking.
     if (program !== undefined) return records.find((record) => usesHostPort(record, place))?.owner ?? program;
     const own = records.find((record) =>
-      record.ports.some((held) => held.published !== undefined && areOne(placeOf(held), place)),
+      record.ports.some((held) => held.published !== undefined && portsConflict(placeOf(held), place)),
     );
     return own?.owner ?? this.#otherFleet(place);
   }
@@ -109,7 +114,7 @@ export class PortClaims {
    * Checks the nftables tables of other fleets' agents on this machine. Their published ports have no
    * listening socket.
    */
-  #otherFleet(place: PortPlace): string | undefined {
+  #otherFleet(place: HostPort): string | undefined {
     const { packetFilter } = this.#ports;
     const { port, protocol, address } = place;
     const onAll = ["publish4", machineSets.port[0]];
@@ -128,7 +133,7 @@ export class PortClaims {
   }
 }
 
-function usesHostPort({ networkMode, ports }: EndpointRecord, { port, protocol }: PortPlace): boolean {
+function usesHostPort({ networkMode, ports }: EndpointRecord, { port, protocol }: HostPort): boolean {
   return networkMode === "host" && ports.some((own) => own.container === port && own.protocol === protocol);
 }
 

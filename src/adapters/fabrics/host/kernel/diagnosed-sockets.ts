@@ -3,7 +3,7 @@
  * /proc.
  */
 import type { AddressFamily } from "../../../../model/network/endpoints.ts";
-import type { PortPlace } from "../../../../model/network/port-place.ts";
+import type { HostPort } from "../../../../model/network/port-place.ts";
 import type { Protocol } from "../../../../model/spec.ts";
 import type { Listener } from "../../../../ports/fabric.ts";
 import { addressBytes } from "./addresses.ts";
@@ -56,7 +56,7 @@ function portOf(message: Buffer): number {
 }
 
 /** Takes a snapshot of the listening sockets. Returns a function that tests whether a port is in use. */
-export function portsInUse(socket: NetlinkSocket): (place: PortPlace) => boolean {
+export function portsInUse(socket: NetlinkSocket): (place: HostPort) => boolean {
   const held = new Map<string, string[]>();
   for (const { protocol, family, message } of dumpSockets(socket)) {
     const key = `${protocol} ${portOf(message)}`;

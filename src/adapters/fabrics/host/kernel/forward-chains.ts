@@ -9,7 +9,7 @@
  * The JSON output of `nft`, which `doctor` reads for incoming packets, is not enough here. It omits the
  * conntrack states of iptables rules, so a rule for replies would look like a rule for published ports.
  */
-import type { StoppingChain } from "../../../../model/network/network-views.ts";
+import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import { findAttribute } from "./netlink.ts";
 
 const headerBytes = 16 + 4;
@@ -62,7 +62,7 @@ export function stoppingChains(
   chains: readonly Buffer[],
   rules: readonly Buffer[],
   interfaces: string,
-): readonly StoppingChain[] {
+): readonly BlockingChain[] {
   const byChain = Map.groupBy(rules, (rule) => chainKey(rule, 2));
   return chains.filter(isForwarding).flatMap((message) => {
     const chain = chainKey(message, 3);

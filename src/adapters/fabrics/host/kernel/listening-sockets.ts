@@ -2,7 +2,7 @@
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
-import type { PortPlace } from "../../../../model/network/port-place.ts";
+import type { HostPort } from "../../../../model/network/port-place.ts";
 import { addressBytes } from "./addresses.ts";
 import type { NetworkCalls } from "./network-calls.ts";
 
@@ -14,7 +14,7 @@ const unconnected = "07";
  * Returns the inodes of the sockets that hold the port. `table` is the content of a file such as
  * /proc/net/tcp6.
  */
-export function findListeners(table: string, { port, protocol, address }: PortPlace): readonly string[] {
+export function findListeners(table: string, { port, protocol, address }: HostPort): readonly string[] {
   const inodes: string[] = [];
   const wanted = port.toString(16).toUpperCase().padStart(4, "0");
   const places = address === undefined ? undefined : [/^0+:/, new RegExp(`^${printed(address)}:`)];
@@ -37,7 +37,7 @@ function printed(address: string): string {
  * Returns a description of the process that holds the port in this network namespace, or undefined if the
  * port is free. Processes of the endpoint `except` are ignored.
  */
-export function listenerName(libc: NetworkCalls, place: PortPlace, except?: string): string | undefined {
+export function listenerName(libc: NetworkCalls, place: HostPort, except?: string): string | undefined {
   // Reading the tables takes milliseconds, so try bind(2) first. A failed bind is not conclusive: a closing
   // connection also causes one, and is not a conflict.
   if (isBindable(libc, place)) return undefined;
@@ -54,7 +54,7 @@ export function listenerName(libc: NetworkCalls, place: PortPlace, except?: stri
  * Returns true if the port can be bound on the given address, or else on the wildcard addresses of both
  * families.
  */
-function isBindable(libc: NetworkCalls, { port, protocol, address }: PortPlace): boolean {
+function isBindable(libc: NetworkCalls, { port, protocol, address }: HostPort): boolean {
   const type = (protocol === "tcp" ? 1 : 2) | closeOnExec;
   const hosts = address === undefined ? ["0.0.0.0", "::"] : [address];
   return hosts.every((host) => {

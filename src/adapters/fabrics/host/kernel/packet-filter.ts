@@ -5,8 +5,8 @@
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import type { NetworkCalls } from "./network-calls.ts";
-import type { StoppingChain } from "../../../../model/network/network-views.ts";
-import type { PortPlace } from "../../../../model/network/port-place.ts";
+import type { BlockingChain } from "../../../../model/network/network-views.ts";
+import type { HostPort } from "../../../../model/network/port-place.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
 import { isForwarding, stoppingChains } from "./forward-chains.ts";
 import { NetlinkSocket, attribute, findAttribute, netUint16, netlinkFamily, uint32 } from "./netlink.ts";
@@ -50,7 +50,7 @@ const matchDestinationPort = 1 << 5;
 export class PacketFilter {
   readonly #socket: NetlinkSocket;
   /** Cached result of `stoppingChains`, with the ruleset generation for which it is valid. */
-  #stopping: { readonly generation: string; readonly chains: readonly StoppingChain[] } | undefined;
+  #stopping: { readonly generation: string; readonly chains: readonly BlockingChain[] } | undefined;
 
   constructor(libc: NetworkCalls) {
     this.#socket = new NetlinkSocket(libc, netlinkFamily.netfilter);
@@ -67,7 +67,7 @@ export class PacketFilter {
    * Returns the chains of other software that block forwarded replica traffic. `interfaces` is the name
    * prefix of replica interfaces.
    */
-  stoppingChains(interfaces: string): readonly StoppingChain[] {
+  stoppingChains(interfaces: string): readonly BlockingChain[] {
     const response = this.#socket.ask(
       "get the nftables generation",
       getGeneration,
@@ -96,7 +96,7 @@ export class PacketFilter {
    * Returns true if a map in another fleet's table has an entry for this port. The key starts with the
    * address if one is given, otherwise with the protocol.
    */
-  publishes(table: string, map: string, { port, protocol, address }: PortPlace): boolean {
+  publishes(table: string, map: string, { port, protocol, address }: HostPort): boolean {
     const first =
       address === undefined ? Buffer.from([protocolNumbers[protocol], 0, 0, 0]) : addressBytes(address);
     const key = Buffer.concat([first, Buffer.alloc(4)]);

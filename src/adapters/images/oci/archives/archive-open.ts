@@ -11,7 +11,7 @@ import { createGunzip, createZstdDecompress } from "node:zlib";
 import { isErrno } from "../../../../linux/files.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { diskFull, isDiskFull } from "../layers/layer-store.ts";
-import { markBytes, type Packing, packingOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/packing.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
 
 /** Rejects with ImageError `bad-archive` or `disk-full`. `bytesMax` limits the decompressed size. */
@@ -28,7 +28,7 @@ export async function openArchive(
   if (status.isDirectory()) return new DirectoryFiles(path);
   // Pipes and devices are not seekable.
   if (!status.isFile()) throw notAnArchive(path, "it is neither a file nor a directory");
-  const packing = packingOf(await firstBytes(path));
+  const packing = compressionOf(await firstBytes(path));
   if (packing === undefined) return TarFiles.open(path);
   const plain = join(staging, `${Bun.randomUUIDv7()}.tar`);
   try {
@@ -59,7 +59,7 @@ export async function openArchive(
 async function firstBytes(path: string): Promise<Buffer> {
   const file = await open(path, "r");
   try {
-    const first = Buffer.alloc(markBytes);
+    const first = Buffer.alloc(magicByteCount);
     await file.read(first, 0, first.length, 0);
     return first;
   } finally {
@@ -67,13 +67,13 @@ async function firstBytes(path: string): Promise<Buffer> {
   }
 }
 
-function decoderOf(packing: Packing): Transform | undefined {
+function decoderOf(packing: Compression): Transform | undefined {
   if (packing === "gzip") return createGunzip();
   return packing === "zstd" ? createZstdDecompress() : undefined;
 }
 
 /** Decompresses with the external `xz` or `bzip2` program, as Docker does for xz. */
-async function* decompressExternally(packing: Packing, path: string): AsyncGenerator<Uint8Array> {
+async function* decompressExternally(packing: Compression, path: string): AsyncGenerator<Uint8Array> {
   if (packing !== "xz" && packing !== "bzip2")
     throw notAnArchive(path, `it is compressed with ${packing}, which is not supported: decompress it first`);
   if (Bun.which(packing) === null)

@@ -16,7 +16,7 @@ import {
   ociTypes,
   parseManifest,
 } from "../manifest.ts";
-import { markBytes, packingOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, compressionOf } from "../../../../model/images/packing.ts";
 import { type ImageReference, isDigest } from "../reference.ts";
 import { digestMismatch, sha256 } from "../digest.ts";
 import type { ArchiveFiles } from "./archive-files.ts";
@@ -222,7 +222,7 @@ export class ImageArchive implements ImageSource {
   async #layer(name: string, diffId: string): Promise<object> {
     const size = await this.#files.size(name);
     if (size === undefined) throw this.#bad(name, "it is missing");
-    const packing = packingOf(await this.#files.read(name, 0, markBytes));
+    const packing = compressionOf(await this.#files.read(name, 0, magicByteCount));
     // The digest of an uncompressed layer equals its diff ID in the config.
     const digest = packing === undefined ? diffId : await this.#digestOf(name, size);
     this.#fileNames.set(digest, name);

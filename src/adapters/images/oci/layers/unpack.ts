@@ -16,7 +16,7 @@ import { parseJson } from "../../../../wire/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
 import { FileSyscalls, openFlags } from "../../../../linux/tree-calls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";
-import { markBytes, packingOf } from "../../../../model/images/packing.ts";
+import { magicByteCount, compressionOf } from "../../../../model/images/packing.ts";
 import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
 
 const chunkBytes = 256 * 1024;
@@ -110,9 +110,9 @@ async function readArchive(blob: number, writer: LayerWriter, bytesMax: number):
  * Detects the compression from the magic bytes, because registries serve layers with the wrong media type.
  */
 async function* decompress(blob: number): AsyncGenerator<Uint8Array> {
-  const first = Buffer.alloc(markBytes);
+  const first = Buffer.alloc(magicByteCount);
   readSync(blob, first, 0, first.length, 0);
-  const packing = packingOf(first);
+  const packing = compressionOf(first);
   if (packing !== undefined && packing !== "gzip" && packing !== "zstd")
     throw new ArchiveError("", `it is compressed with ${packing}, but layers must use gzip or zstd`);
   const source = createReadStream("", {

@@ -11,7 +11,7 @@ import {
   type PastUsageView,
 } from "../../../../model/usage/past-usage.ts";
 import type { Problem } from "../../../../model/problem.ts";
-import { harmless } from "../../../../model/unseen.ts";
+import { sanitize } from "../../../../model/unseen.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";
@@ -47,7 +47,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
   );
   const untilMs = series?.untilMs ?? nowMs;
   const isPartial = series?.isPartial.slice(first) ?? [];
-  const without = harmless(
+  const without = sanitize(
     joined(series?.without ?? [...(past?.unreachable ?? []), ...(past?.lacking ?? [])]),
   );
   if (past !== undefined && series === undefined)

@@ -1,5 +1,5 @@
 /** A bounded buffer of the newest log lines, sorted by time. */
-import { harmless } from "../../../../model/unseen.ts";
+import { sanitize } from "../../../../model/unseen.ts";
 import type { PageLogLine } from "../../page-messages.ts";
 
 export const keptLinesMax = 10_000;
@@ -23,7 +23,7 @@ export function withLines(log: LogBuffer, fresh: readonly PageLogLine[]): LogBuf
   const added = fresh.map((line, at) => ({
     ...line,
     id: log.count + at,
-    shown: harmless(line.text.replaceAll("\t", "    ")),
+    shown: sanitize(line.text.replaceAll("\t", "    ")),
   }));
   // The sort is stable, so lines with the same timestamp keep their order.
   const lines = [...log.lines, ...added].toSorted((a, b) => a.atMs - b.atMs).slice(-keptLinesMax);
