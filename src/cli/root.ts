@@ -2,7 +2,7 @@
 import { Command, Help } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import { join, resolve } from "node:path";
-import { formatSpan } from "../format/duration.ts";
+import { formatDuration } from "../format/duration.ts";
 import { namespaceDefault } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
@@ -89,7 +89,7 @@ function formatOptionHelp(option: Option): string {
   const { description, flags, defaultValue, defaultValueDescription, argChoices } = option;
   const typed = (): string =>
     defaultValueDescription ??
-    (flags.endsWith("<duration>") ? formatSpan(Number(defaultValue)) : String(defaultValue));
+    (flags.endsWith("<duration>") ? formatDuration(Number(defaultValue)) : String(defaultValue));
   const notes = [
     ...(argChoices === undefined ? [] : [`one of ${argChoices.join(", ")}`]),
     ...(defaultValue === undefined || typeof defaultValue === "boolean" || isNothing(defaultValue)

@@ -1,7 +1,7 @@
 /**
  * Checks for local problems that prevent this machine's replicas from reaching those on other machines. Pure.
  */
-import { brokenWays } from "../format/broken-ways.ts";
+import { formatConnectivityProblems } from "../format/broken-ways.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { MachineFacts } from "./machine-facts.ts";
 import { distributionIds, modulesAdvice } from "./packages.ts";
@@ -101,7 +101,7 @@ function allowPortCommand(chain: string, protocol: string, port: number, hasUfw:
 export function neighbours({ network }: MachineFacts): Finding {
   if (network === undefined)
     return ok("machines", "not tested: no agent is running to report its connections");
-  const found = [...brokenWays([network]), ...network.problems];
+  const found = [...formatConnectivityProblems([network]), ...network.problems];
   if (found.length === 0) return ok("machines", "replicas on this machine can reach those on all others");
   return warning(
     "machines",

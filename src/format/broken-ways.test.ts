@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { brokenWays } from "./broken-ways.ts";
+import { formatConnectivityProblems } from "./broken-ways.ts";
 
 interface Silence {
   readonly of: number;
@@ -18,7 +18,7 @@ function told(number: number, ...silences: readonly Silence[]) {
 }
 
 test("a node whose firewall blocks inbound packets is named once, with the port", () => {
-  const ways = brokenWays([
+  const ways = formatConnectivityProblems([
     told(1, { of: 3, isHeard: true }),
     told(2, { of: 3, isHeard: true }),
     told(3, { of: 1 }, { of: 2 }),
@@ -30,25 +30,31 @@ test("a node whose firewall blocks inbound packets is named once, with the port"
 
 test("both nodes are suspected when neither receives the other's packets", () => {
   const advice = "Open UDP port 7441 on both sides, and in any firewall between them";
-  expect(brokenWays([told(1, { of: 2 })])).toEqual([`no route to n2 from n1: no reply. ${advice}`]);
+  expect(formatConnectivityProblems([told(1, { of: 2 })])).toEqual([
+    `no route to n2 from n1: no reply. ${advice}`,
+  ]);
   expect(
-    brokenWays([told(1, { of: 2 }), told(2, { of: 1 }, { of: 3 }, { of: 4 }), told(3, { of: 2 })]),
+    formatConnectivityProblems([
+      told(1, { of: 2 }),
+      told(2, { of: 1 }, { of: 3 }, { of: 4 }),
+      told(3, { of: 2 }),
+    ]),
   ).toEqual([`no route to n2 from n1, n3, n4: no reply. ${advice}`]);
   const encrypted = [told(1, { of: 2, port: 51_821 }), told(2, { of: 1, port: 51_820 })];
-  expect(brokenWays(encrypted)).toEqual([
+  expect(formatConnectivityProblems(encrypted)).toEqual([
     expect.stringContaining("Open UDP port 51820 and 51821 on both sides"),
   ]);
 });
 
 test("a node that is not in the overlay network is left to report its own problem", () => {
   const other = { ...told(2), problems: ["another program has UDP port 7441 of this machine"] };
-  expect(brokenWays([told(1, { of: 2 }), other])).toEqual([]);
+  expect(formatConnectivityProblems([told(1, { of: 2 }), other])).toEqual([]);
 });
 
 test("a long list of nodes is truncated, and a healthy fleet produces no lines", () => {
   const many = Array.from({ length: 9 }, (_, index) => told(index + 1, { of: 10, isHeard: true }));
-  expect(brokenWays(many)).toEqual([
+  expect(formatConnectivityProblems(many)).toEqual([
     expect.stringMatching(/^no route to n10 from n1, n2, n3, n4, n5 and 4 more: /),
   ]);
-  expect(brokenWays([told(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
+  expect(formatConnectivityProblems([told(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
 });

@@ -14,7 +14,7 @@ interface Pair {
 /**
  * Returns one line per problem. The blocked direction can only be determined from the reports of both nodes.
  */
-export function brokenWays(
+export function formatConnectivityProblems(
   nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
 ): readonly string[] {
   const byNode = new Map(nodes.map((one) => [one.node, one]));
@@ -44,7 +44,7 @@ export function brokenWays(
         `Open that port on ${nodeName} (${address}); run muster doctor there to find the rule`,
       ].join(" "),
     ),
-    ...gathered([...unclear.values()]).map(
+    ...groupByNode([...unclear.values()]).map(
       ({ name, others, ports }) =>
         `no route to ${name} from ${listed(others)}: no reply. Open UDP port ${ports.join(" and ")} on both sides, and in any firewall between them`,
     ),
@@ -52,7 +52,7 @@ export function brokenWays(
 }
 
 /** Groups the pairs around the nodes that appear most often, so that an isolated node is named once. */
-function gathered(pairs: readonly Pair[]): readonly {
+function groupByNode(pairs: readonly Pair[]): readonly {
   readonly name: string;
   readonly others: readonly string[];
   readonly ports: readonly number[];
@@ -64,7 +64,10 @@ function gathered(pairs: readonly Pair[]): readonly {
   const around = pairs.filter(({ names }) => names.includes(center));
   const others = around.map(({ names: [a, b] }) => (a === center ? b : a)).toSorted();
   const ports = [...new Set(around.flatMap((pair) => pair.ports))].toSorted((a, b) => a - b);
-  return [{ name: center, others, ports }, ...gathered(pairs.filter(({ names }) => !names.includes(center)))];
+  return [
+    { name: center, others, ports },
+    ...groupByNode(pairs.filter(({ names }) => !names.includes(center))),
+  ];
 }
 
 export function listed(names: readonly string[]): string {

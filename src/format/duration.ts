@@ -12,7 +12,7 @@ export function formatAge(ageMs: number): string {
 }
 
 /** Formats a duration as a user would type it, in the largest unit that divides it. One minute is `60s`. */
-export function formatSpan(spanMs: number): string {
+export function formatDuration(spanMs: number): string {
   if (spanMs > 0 && spanMs % 86_400_000 === 0) return `${spanMs / 86_400_000}d`;
   if (spanMs > 0 && spanMs % 3_600_000 === 0) return `${spanMs / 3_600_000}h`;
   if (spanMs > 60_000 && spanMs % 60_000 === 0) return `${spanMs / 60_000}m`;

@@ -1,7 +1,7 @@
 /** Property tests: any spec round-trips through all of its representations. */
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
-import { formatSpan } from "../format/duration.ts";
+import { formatDuration } from "../format/duration.ts";
 import { apiScopes } from "../model/rights/program.ts";
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
@@ -486,7 +486,7 @@ test("an exactly formatted amount parses back to the same value", () => {
   );
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 999_999_999 }), (count) => {
-      expect(parseDuration(formatSpan(count))).toEqual({ ok: true, value: count });
+      expect(parseDuration(formatDuration(count))).toEqual({ ok: true, value: count });
       expect(parseCpu(formatCpu(count))).toEqual({ ok: true, value: count });
     }),
   );

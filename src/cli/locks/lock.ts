@@ -1,4 +1,4 @@
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { sinceBootMs } from "../../linux/since-boot.ts";
 import { lockNamePattern, lockNameRule } from "../../model/lock.ts";
 import { CommandFailure, Interrupted } from "../../client/failures.ts";
@@ -34,7 +34,7 @@ export function registerLock(program: Program, context: CliContext): void {
       const guarded = new GuardedCommand();
       let holder: string | undefined;
       const notHeld = (): CommandFailure => {
-        const within = isTimed && wait ? ` after ${formatSpan(timeout)}` : "";
+        const within = isTimed && wait ? ` after ${formatDuration(timeout)}` : "";
         const how = holder === undefined ? "unavailable" : `held by ${holder}`;
         return new CommandFailure({
           code: "timeout",

@@ -10,7 +10,7 @@ import {
 import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { formatAge, formatSpan } from "../../format/duration.ts";
+import { formatAge, formatDuration } from "../../format/duration.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -104,7 +104,7 @@ function refuseInherited({ env }: CliContext): void {
 function parseTtl(text: string): Outcome<number, string> {
   const span = parseDuration(text);
   if (!span.ok || (span.value >= tokenTtlMsMin && span.value <= tokenTtlMsMax)) return span;
-  return refused(`is not between ${formatSpan(tokenTtlMsMin)} and ${formatSpan(tokenTtlMsMax)}`);
+  return refused(`is not between ${formatDuration(tokenTtlMsMin)} and ${formatDuration(tokenTtlMsMax)}`);
 }
 
 function formatChange(change: AccessChange): string {
@@ -131,7 +131,7 @@ function formatTokenChange({ grant, before, token }: AccessChange): string {
 async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
   if (unreachable.length === 0) return;
   await context.console.writeError(
-    `note: not reached: ${unreachable.join(", ")}. The previous access may still apply there until ${formatSpan(withinMs)} after the machine is back\n`,
+    `note: not reached: ${unreachable.join(", ")}. The previous access may still apply there until ${formatDuration(withinMs)} after the machine is back\n`,
   );
 }
 

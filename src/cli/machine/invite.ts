@@ -3,7 +3,7 @@ import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { formatAge, formatSpan } from "../../format/duration.ts";
+import { formatAge, formatDuration } from "../../format/duration.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -82,7 +82,7 @@ function parseTtl(text: string): Outcome<number, string> {
   if (!span.ok || (span.value >= inviteTtlMsMin && span.value <= inviteTtlMsMax)) return span;
   return {
     ok: false,
-    error: `is not between ${formatSpan(inviteTtlMsMin)} and ${formatSpan(inviteTtlMsMax)}`,
+    error: `is not between ${formatDuration(inviteTtlMsMin)} and ${formatDuration(inviteTtlMsMax)}`,
   };
 }
 

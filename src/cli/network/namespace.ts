@@ -1,5 +1,5 @@
 /** `muster namespace ...`: manages network isolation between namespaces, and their quotas. */
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { resourceNames } from "../../format/quota-words.ts";
 import { quotaResources } from "../../model/quota/quota.ts";
@@ -61,6 +61,6 @@ function formatNamespaces(namespaces: readonly NamespaceView[]): string {
 function formatChange({ name, isOpen, changed, withinMs }: NamespaceChange): string {
   const state = isOpen ? "open" : "closed";
   return changed
-    ? `${name}: ${state}, effective for new connections on all machines within ${formatSpan(withinMs)}\n`
+    ? `${name}: ${state}, effective for new connections on all machines within ${formatDuration(withinMs)}\n`
     : `${name}: already ${state}\n`;
 }

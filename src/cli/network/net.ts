@@ -1,7 +1,7 @@
 import { formatHostPort } from "../../model/network/port-place.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { formatAge } from "../../format/duration.ts";
-import { brokenWays } from "../../format/broken-ways.ts";
+import { formatConnectivityProblems } from "../../format/broken-ways.ts";
 import { formatSymptom } from "../../format/trouble-words.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -55,7 +55,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
   );
   return [
     table,
-    ...brokenWays(nodes).map((line) => `${line}\n`),
+    ...formatConnectivityProblems(nodes).map((line) => `${line}\n`),
     ...problems,
     ...nodes.flatMap(formatFirewall),
     ...formatUnencrypted(nodes),

@@ -1,6 +1,6 @@
 /** `muster namespace quota`: shows and sets a namespace's resource quota and shows its usage. */
 import type { Command } from "@commander-js/extra-typings";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -167,7 +167,7 @@ function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
 function unreachableNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
   if (unreachable.length === 0) return [];
   return [
-    `not reached: ${unreachable.join(", ")}; a machine applies the change within ${formatSpan(withinMs)} after it is back`,
+    `not reached: ${unreachable.join(", ")}; a machine applies the change within ${formatDuration(withinMs)} after it is back`,
   ];
 }
 

@@ -27,7 +27,7 @@ export function isRestart({ kind, cause }: HistoryEvent): boolean {
  * Returns how the process exited before this start, unless it was stopped on purpose. The first restart is
  * immediate, so no `backoff` event records that exit.
  */
-export function endBefore({ kind, cause }: HistoryEvent): string | undefined {
+export function previousExit({ kind, cause }: HistoryEvent): string | undefined {
   if (kind !== "starting" && kind !== "running") return undefined;
   const end = /^(ended|exited) with /.test(cause) ? cause : /^restart \d+: (.*)/s.exec(cause)?.[1];
   return end?.endsWith(askedRestartCause) === true || end?.endsWith(haltCause) === true ? undefined : end;
@@ -41,7 +41,7 @@ export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
  * Returns the cause, or "" if it adds nothing to the kind. Drops the restart number, so that repeated
  * restarts have the same text.
  */
-export function newsIn(event: HistoryEvent): string {
+export function causeDetail(event: HistoryEvent): string {
   return /^(reported|admitted by the node|restart \d+)$/.test(event.cause)
     ? ""
     : formatCause(event).replace(/^restart \d+: /, "");

@@ -48,10 +48,10 @@ export interface Step {
 export interface Lane {
   readonly replica: number;
   /** Contiguous segments, up to the incident's `spanMs`. */
-  readonly stretches: readonly Stretch[];
+  readonly stretches: readonly Segment[];
 }
 
-export interface Stretch {
+export interface Segment {
   readonly state: "lost" | "promised" | "starting" | "running" | "failing" | "ended";
   readonly nodeName: string;
   /** For example `lost with n2` or `runs on n1`. */

@@ -5,7 +5,7 @@ import { isDeath } from "./causes.ts";
 import type { Incident, NodeNames } from "./episode.ts";
 import { headlineOf } from "./headline.ts";
 import { lanesOf, tookMsOf } from "./lanes.ts";
-import { scenesOf } from "./scenes.ts";
+import { groupEvents } from "./scenes.ts";
 import { stepsOf, withTimes } from "./steps.ts";
 
 /**
@@ -16,7 +16,7 @@ export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames):
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));
   const incidents: Incident[] = [];
   const keys = new Set<string>();
-  for (const scene of scenesOf(history)) {
+  for (const scene of groupEvents(history)) {
     const { atMs, first, moments } = scene;
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });

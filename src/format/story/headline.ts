@@ -5,9 +5,9 @@
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
-import { endBefore, formatExit, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
+import { previousExit, formatExit, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
 import type { Incident, Lane, NodeNames } from "./episode.ts";
-import type { Scene } from "./scenes.ts";
+import type { EventGroup } from "./scenes.ts";
 import { formatStep } from "./steps.ts";
 import { formatCause } from "../event-cause.ts";
 
@@ -28,27 +28,27 @@ interface Material {
 }
 
 export function headlineOf(
-  { moments: events, first }: Scene,
+  { moments: events, first }: EventGroup,
   around: Pick<Material, "lanes" | "names" | "lost">,
 ): Headline {
   const { names } = around;
   const placing = events.findLast(({ kind }) => kind === "unplaceable" || kind === "placeable");
   const all = { ...around, events, stuck: placing?.kind === "unplaceable" ? placing : undefined };
   const data = lastOf(events, "moving", "moved", "stayed");
-  const told = (
+  const shown = (
     event: HistoryEvent | undefined,
     kind: Incident["kind"],
     isBad: boolean,
   ): Headline | undefined => event && { kind, isBad, words: formatStep(event, names) };
   return (
     ofDeaths(all) ??
-    told(lastOf(events, "failed", "conflict"), "failure", true) ??
-    told(data, "move", data?.kind === "stayed") ??
+    shown(lastOf(events, "failed", "conflict"), "failure", true) ??
+    shown(data, "move", data?.kind === "stayed") ??
     ofExits(all) ??
     ofChange(all) ??
-    told(lastOf(events, "founded"), "lead", false) ??
+    shown(lastOf(events, "founded"), "lead", false) ??
     ofMoves(all) ??
-    told(all.stuck, "no-place", true) ??
+    shown(all.stuck, "no-place", true) ??
     ofReturn(all) ??
     ofLead(all) ?? { kind: "other", ...ofRest(events, first, names) }
   );
@@ -106,7 +106,7 @@ function ofExits({ events }: Material): Headline | undefined {
   for (const event of events) {
     const { kind, replica, cause } = event;
     const isEnd = kind === "backoff" || hasEndedBadly(event);
-    const end = isEnd ? cause : known.has(replica) ? undefined : endBefore(event);
+    const end = isEnd ? cause : known.has(replica) ? undefined : previousExit(event);
     if (end !== undefined) {
       exits.push({ ...event, cause: end });
       known.add(replica);
@@ -130,13 +130,13 @@ function ofExits({ events }: Material): Headline | undefined {
 function ofChange({ events, names, stuck }: Material): Headline | undefined {
   const change = lastOf(events, "declared", "scaled", "deleted", "held", "paused", "resumed");
   const done = lastOf(events, "updated");
-  const told =
+  const shown =
     done === undefined ||
     (change !== undefined && (isRestart(change) || events.indexOf(change) > events.indexOf(done)))
       ? change
       : { ...done, ...(change?.by === undefined ? {} : { by: change.by }) };
-  if (told === undefined) return undefined;
-  const words = formatStep(told, names);
+  if (shown === undefined) return undefined;
+  const words = formatStep(shown, names);
   return {
     kind: "change",
     isBad: stuck !== undefined,
@@ -195,9 +195,9 @@ function ofRest(
   names: NodeNames,
 ): Omit<Headline, "kind"> {
   const last = lastOf(events, "ready", "unready", "limited", "completed");
-  const told =
+  const shown =
     lastOf(events, "broken") ??
     (lastOf(events, "awarded", "promised") === undefined ? last : undefined) ??
     first;
-  return { isBad: told.kind === "unready" || told.kind === "limited", words: formatStep(told, names) };
+  return { isBad: shown.kind === "unready" || shown.kind === "limited", words: formatStep(shown, names) };
 }

@@ -1,11 +1,11 @@
 /** Computes each replica's states over the course of an incident. */
 import { sanitize } from "../../model/unseen.ts";
 import { hasEndedBadly } from "./causes.ts";
-import type { Lane, NodeNames, Stretch } from "./episode.ts";
-import { heardAfterMs, type Moment } from "./scenes.ts";
+import type { Lane, NodeNames, Segment } from "./episode.ts";
+import { heardAfterMs, type TimedEvent } from "./scenes.ts";
 import { moveCause } from "../../model/promise.ts";
 
-const states = new Map<string, Stretch["state"]>([
+const states = new Map<string, Segment["state"]>([
   ["broken", "lost"],
   ["awarded", "promised"],
   ["starting", "starting"],
@@ -17,7 +17,7 @@ const states = new Map<string, Stretch["state"]>([
   ["released", "ended"],
 ]);
 
-const verbs: Readonly<Record<Stretch["state"], string>> = {
+const verbs: Readonly<Record<Segment["state"], string>> = {
   lost: "lost with",
   promised: "assigned to",
   starting: "starts on",
@@ -26,7 +26,7 @@ const verbs: Readonly<Record<Stretch["state"], string>> = {
   ended: "ended on",
 };
 
-export function lanesOf(moments: readonly Moment[], names: NodeNames): readonly Lane[] {
+export function lanesOf(moments: readonly TimedEvent[], names: NodeNames): readonly Lane[] {
   const spanMs = moments.at(-1)?.afterMs ?? 0;
   return [...Map.groupBy(moments, ({ replica }) => replica)]
     .flatMap(([replica, own]) =>
@@ -36,13 +36,13 @@ export function lanesOf(moments: readonly Moment[], names: NodeNames): readonly 
     .toSorted((a, b) => a.replica - b.replica);
 }
 
-function stateOf(moment: Moment): Stretch["state"] | undefined {
+function stateOf(moment: TimedEvent): Segment["state"] | undefined {
   if (moment.cause === moveCause) return "ended";
   return hasEndedBadly(moment) ? "failing" : states.get(moment.kind);
 }
 
-function stretchesOf(moments: readonly Moment[], names: NodeNames, spanMs: number): readonly Stretch[] {
-  const begun: (Omit<Stretch, "untilMs" | "words"> & Pick<Moment, "index">)[] = [];
+function stretchesOf(moments: readonly TimedEvent[], names: NodeNames, spanMs: number): readonly Segment[] {
+  const begun: (Omit<Segment, "untilMs" | "words"> & Pick<TimedEvent, "index">)[] = [];
   let promise: string | undefined;
   for (const moment of moments) {
     const state = stateOf(moment);

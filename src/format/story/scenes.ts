@@ -39,22 +39,22 @@ const beginnings: ReadonlySet<string> = new Set([
 ]);
 const arrivals: ReadonlySet<string> = new Set(["running", "ready", "completed", "releasing"]);
 
-export interface Moment extends HistoryEvent {
+export interface TimedEvent extends HistoryEvent {
   /** Offset from the group's `atMs`. A clock that jumps back counts as zero elapsed time. */
   readonly afterMs: number;
 }
 
 /** The events of one incident. */
-export interface Scene {
+export interface EventGroup {
   readonly atMs: number;
   readonly first: HistoryEvent;
-  readonly moments: readonly Moment[];
+  readonly moments: readonly TimedEvent[];
 }
 
-export function scenesOf(history: readonly HistoryEvent[]): readonly Scene[] {
-  const all: OpenScene[] = [];
+export function groupEvents(history: readonly HistoryEvent[]): readonly EventGroup[] {
+  const all: EventGroupBuilder[] = [];
   for (const event of history) {
-    if (all.at(-1)?.isContinuedBy(event) !== true) all.push(new OpenScene(event));
+    if (all.at(-1)?.isContinuedBy(event) !== true) all.push(new EventGroupBuilder(event));
     all.at(-1)?.add(event);
   }
   return all.map((one) => one.close());
@@ -64,13 +64,13 @@ export function scenesOf(history: readonly HistoryEvent[]): readonly Scene[] {
  * Returns when the dead node was last seen, as an offset from the group's `atMs`. Undefined if the event does
  * not record it.
  */
-export function heardAfterMs({ afterMs, atMs, heardMs }: Moment): number | undefined {
+export function heardAfterMs({ afterMs, atMs, heardMs }: TimedEvent): number | undefined {
   return heardMs === undefined ? undefined : afterMs - Math.max(0, atMs - heardMs);
 }
 
-class OpenScene {
+class EventGroupBuilder {
   readonly #first: HistoryEvent;
-  readonly #moments: Moment[] = [];
+  readonly #moments: TimedEvent[] = [];
   /** Replicas that are not running yet. */
   readonly #awaited = new Set<number | undefined>();
   #isUpdating = false;
@@ -113,7 +113,7 @@ class OpenScene {
   }
 
   /** A death is recorded only when it is detected, so the group may start before its first event. */
-  close(): Scene {
+  close(): EventGroup {
     const leadMs = this.#moments.reduce((most, one) => Math.max(most, -(heardAfterMs(one) ?? 0)), 0);
     return {
       atMs: this.#first.atMs - leadMs,

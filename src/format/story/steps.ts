@@ -1,29 +1,32 @@
 /** Formats each event of an incident as a sentence. */
 import type { HistoryEvent } from "../../model/event.ts";
 import { sanitize } from "../../model/unseen.ts";
-import { endBefore, formatExit, isDeath, newsIn } from "./causes.ts";
+import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
 import type { NodeNames, Step } from "./episode.ts";
-import { heardAfterMs, type Moment } from "./scenes.ts";
+import { heardAfterMs, type TimedEvent } from "./scenes.ts";
 import { moveCause } from "../../model/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
 /**
  * A repeated step is listed at its last occurrence, so that a replica's last step shows its current state.
  */
-export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly Step[] {
+export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): readonly Step[] {
   const heard = new Map<string, Step>();
-  const told = new Map<string, Omit<Step, "words"> & { readonly times: number }>();
+  const byText = new Map<string, Omit<Step, "words"> & { readonly times: number }>();
   for (const moment of moments) {
     const { node, kind, afterMs } = moment;
     const heardMs = heardAfterMs(moment);
     if (node !== undefined && heardMs !== undefined && !heard.has(node))
       heard.set(node, { afterMs: heardMs, kind: "heard", words: sanitize(`${names(node)} was last heard`) });
     const words = sanitize(formatStep(moment, names));
-    const times = (told.get(words)?.times ?? 0) + 1;
-    told.delete(words);
-    told.set(words, { afterMs, kind, times });
+    const times = (byText.get(words)?.times ?? 0) + 1;
+    byText.delete(words);
+    byText.set(words, { afterMs, kind, times });
   }
-  const steps = [...told].map(([words, { times, ...step }]) => ({ ...step, words: withTimes(words, times) }));
+  const steps = [...byText].map(([words, { times, ...step }]) => ({
+    ...step,
+    words: withTimes(words, times),
+  }));
   return [...heard.values(), ...steps].toSorted((a, b) => a.afterMs - b.afterMs);
 }
 
@@ -34,7 +37,7 @@ export function withTimes(words: string, times: number): string {
 export function formatStep(event: HistoryEvent, names: NodeNames): string {
   const node = event.node === undefined ? "a machine" : names(event.node);
   const replica = event.replica === undefined ? "a replica" : `replica ${event.replica}`;
-  const news = newsIn(event);
+  const news = causeDetail(event);
   const why = news === "" ? "" : `: ${news}`;
   switch (event.kind) {
     case "steward":
@@ -57,7 +60,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "running": {
       if (event.cause === moveCause) return `${replica} on ${node} is ${moveCause}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
-      const end = endBefore(event);
+      const end = previousExit(event);
       return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
     }
     case "ready":

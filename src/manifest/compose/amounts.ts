@@ -1,6 +1,6 @@
 /** Converts Compose sizes, durations and command lines to manifest notation. */
 import { exactBytes } from "../../format/bytes.ts";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 
 const units = ["", "k", "m", "g", "t", "p"];
@@ -31,7 +31,7 @@ export function durationMsOf(text: string): Outcome<number, string> {
 
 export function writtenDuration(text: string): Outcome<string, string> {
   const span = durationMsOf(text);
-  return span.ok ? ok(formatSpan(span.value)) : span;
+  return span.ok ? ok(formatDuration(span.value)) : span;
 }
 
 /**

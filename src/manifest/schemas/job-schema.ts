@@ -1,6 +1,6 @@
 /** Schema, flags and conflict checks for `job`. */
 import * as v from "valibot";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import {
   completionsMax,
   jobDefaults,
@@ -51,7 +51,7 @@ function parseJobDuration(text: string): Outcome<number, string> {
   const span = parseDuration(text);
   return !span.ok || (span.value >= jobSpanMsMin && span.value <= jobSpanMsMax)
     ? span
-    : refused(`is not from ${formatSpan(jobSpanMsMin)} to ${formatSpan(jobSpanMsMax)}`);
+    : refused(`is not from ${formatDuration(jobSpanMsMin)} to ${formatDuration(jobSpanMsMax)}`);
 }
 
 function upTo(max: number): (text: string) => Outcome<number, string> {
@@ -160,9 +160,9 @@ function writtenJob(job: JobSpec): Written {
     schedule: job.schedule,
     timeZone: own("timeZone"),
     tries: own("tries"),
-    timeLimit: job.timeLimitMs === undefined ? undefined : formatSpan(job.timeLimitMs),
+    timeLimit: job.timeLimitMs === undefined ? undefined : formatDuration(job.timeLimitMs),
     overlap: own("overlap"),
-    startWithin: job.startWithinMs === undefined ? undefined : formatSpan(job.startWithinMs),
+    startWithin: job.startWithinMs === undefined ? undefined : formatDuration(job.startWithinMs),
     completions: own("completions"),
     parallel: own("parallel"),
   };

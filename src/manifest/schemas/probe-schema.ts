@@ -1,6 +1,6 @@
 /** Manifest schemas for probes and hooks. The defaults match Kubernetes. */
 import * as v from "valibot";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container/probe.ts";
 import { closedObject } from "../check.ts";
@@ -296,9 +296,9 @@ export function writtenProbes({ startup, readiness, liveness, asksImage }: Probe
 export function writtenProbe(probe: Probe): { readonly [key: string]: Written } {
   return {
     ...writtenAction(probe.action),
-    initialDelay: formatSpan(probe.initialDelayMs),
-    period: formatSpan(probe.periodMs),
-    timeout: formatSpan(probe.timeoutMs),
+    initialDelay: formatDuration(probe.initialDelayMs),
+    period: formatDuration(probe.periodMs),
+    timeout: formatDuration(probe.timeoutMs),
     successThreshold: `${probe.successThreshold}`,
     failureThreshold: `${probe.failureThreshold}`,
   };

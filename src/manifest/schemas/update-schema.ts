@@ -1,6 +1,6 @@
 /** Schema of `update`, the rolling update policy. */
 import * as v from "valibot";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
 import { canUpdateBeside } from "../../model/template.ts";
@@ -48,7 +48,7 @@ const updateFields = closedObject({
       meaning:
         "Time within which a new replica must become ready, or else it fails. The time allowed by its startup probe is added.",
       example: "2m",
-      absent: formatSpan(readyWithinMsDefault),
+      absent: formatDuration(readyWithinMsDefault),
     }),
   ),
   order: v.optional(
@@ -103,8 +103,8 @@ export function canonicalUpdate(update: {
 function writtenUpdate({ parallel, watchMs, readyWithinMs, order, onFailure }: UpdatePolicy): Written {
   return {
     parallel: parallel === undefined ? undefined : `${parallel}`,
-    watch: watchMs === undefined ? undefined : formatSpan(watchMs),
-    readyWithin: readyWithinMs === undefined ? undefined : formatSpan(readyWithinMs),
+    watch: watchMs === undefined ? undefined : formatDuration(watchMs),
+    readyWithin: readyWithinMs === undefined ? undefined : formatDuration(readyWithinMs),
     order,
     onFailure,
   };

@@ -1,7 +1,7 @@
 /** The field table of a replica, excluding its containers. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import {
   networkModes,
   nodeAsHost,
@@ -74,7 +74,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   },
   stopTimeoutMs: {
     name: "stopTimeout",
-    form: defaulted(stopTimeoutSchema, formatSpan(stopTimeoutMsDefault), formatSpan),
+    form: defaulted(stopTimeoutSchema, formatDuration(stopTimeoutMsDefault), formatDuration),
     type: "duration",
     meaning:
       "Grace period between the stop signal and SIGKILL, up to one hour. A number without a unit means seconds.",
@@ -84,7 +84,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
         usage: "--stop-timeout <duration>",
         help: "time between the stop signal and SIGKILL",
         check: parseStopTimeout,
-        default: formatSpan(stopTimeoutMsDefault),
+        default: formatDuration(stopTimeoutMsDefault),
       },
     ],
     compose: undefined,

@@ -1,7 +1,7 @@
 /** Test helper that rewrites a manifest in a different but equivalent notation. */
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
-import { formatSpan } from "../../format/duration.ts";
+import { formatDuration } from "../../format/duration.ts";
 import { isAutoscaled } from "../../model/scale.ts";
 import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../../model/spec.ts";
 import { reservationOf } from "../../model/template.ts";
@@ -28,7 +28,7 @@ function choicesOf(coins: () => boolean) {
       : (variablesForm.write(env) ?? {});
   };
   const mixed = <T>(list: readonly T[]): readonly T[] => (coins() ? list.toReversed() : list);
-  const span = (ms: number): string => (coins() ? `${ms}ms` : formatSpan(ms));
+  const span = (ms: number): string => (coins() ? `${ms}ms` : formatDuration(ms));
   const amount = (count: number): string => (coins() ? `${count}` : exactBytes(count));
   const unless = <T>(isDefault: boolean, value: T): T | undefined =>
     isDefault && coins() ? undefined : value;

@@ -1,5 +1,5 @@
 /** Translates Swarm's `update_config` into the rolling update policy. */
-import { formatSpan } from "../../../format/duration.ts";
+import { formatDuration } from "../../../format/duration.ts";
 import { replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
 import { allVolumeMountsOf } from "../../../model/template.ts";
 import { describe } from "../../check.ts";
@@ -33,7 +33,7 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
   ].flatMap((span) => span ?? []);
   const [longest] = spans.toSorted((a, b) => b.spanMs - a.spanMs);
   if (longest !== undefined && longest.spanMs > 0)
-    made.set("watch", { value: formatSpan(longest.spanMs), from: longest.from });
+    made.set("watch", { value: formatDuration(longest.spanMs), from: longest.from });
   setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
   setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
   const ratio = config?.entries.get("max_failure_ratio");
