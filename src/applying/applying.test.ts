@@ -8,7 +8,7 @@ import { deploymentName } from "../model/spec.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { apply } from "./apply.ts";
 import { asApplication, type Declared } from "./declared.ts";
-import { readDeclarations, usualComposeFiles } from "./files.ts";
+import { readDeclarations, defaultComposeFiles } from "./files.ts";
 import type { Write } from "./kind.ts";
 import { kindOf } from "./kinds.ts";
 import { plan } from "./plan.ts";
@@ -124,7 +124,7 @@ test("a checkout is read in place with the given variables, and notes are return
   );
   await Bun.write(join(folder, "more/c.yaml"), "{ name: c, image: web }");
   const options = { folder, env: { IMAGE: "web" }, signal };
-  const declared = await readDeclarations([...usualComposeFiles(options), "more"], options);
+  const declared = await readDeclarations([...defaultComposeFiles(options), "more"], options);
   const { writes } = await apply(client, declared);
   expect(writes.map(({ key, notes }) => [deploymentName(key), notes])).toEqual([
     ["default/c", []],
@@ -176,7 +176,7 @@ test("plan and apply refuse to prune a deployment whose file is skipped, and cha
 
 test("services are not pruned when their Compose file is shadowed by another default file name", async () => {
   const options = { folder: join(node.directory, "shop"), areSourcesFound: true, signal };
-  const declared = (): Promise<Declared> => readDeclarations(usualComposeFiles(options), options);
+  const declared = (): Promise<Declared> => readDeclarations(defaultComposeFiles(options), options);
   await Bun.write(join(options.folder, "docker-compose.yml"), "services: { my_db: { image: web } }");
   await apply(client, await declared());
   await Bun.write(join(options.folder, "compose.yaml"), "services: { mail: { image: web } }");

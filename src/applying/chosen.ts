@@ -2,7 +2,7 @@
 import type { Declaration } from "../model/declaration.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Declared } from "./declared.ts";
-import { unusable } from "./failures.ts";
+import { usageError } from "./failures.ts";
 
 /** Maximum number of names listed in an error. */
 const namedMax = 12;
@@ -11,13 +11,13 @@ const namedMax = 12;
  * Returns the named declarations and, unless `only` is set, their dependencies. The result is partial, so it
  * cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
  */
-export function chosen(
+export function selectDeclarations(
   { declarations, composed }: Declared,
   names: readonly string[],
   { only = false }: { readonly only?: boolean } = {},
 ): Declared {
   const byName = new Map(declarations.map((one) => [deploymentName(one.spec), one]));
-  const taken = new Set(names.map((name) => named(declarations, name)));
+  const taken = new Set(names.map((name) => findDeclaration(declarations, name)));
   // Iterating over a Set also visits the entries added during the loop.
   for (const { spec } of only ? [] : taken)
     for (const other of Object.keys(spec.after ?? {}).flatMap((name) => byName.get(name) ?? []))
@@ -32,15 +32,15 @@ export function chosen(
  * Finds a declaration by name or alias. A Compose service whose name is not a valid deployment name keeps it
  * as an alias.
  */
-function named(declarations: readonly Declaration[], name: string): Declaration {
+function findDeclaration(declarations: readonly Declaration[], name: string): Declaration {
   const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);
   const found =
     own.length > 0 ? own : declarations.filter(({ spec }) => spec.aliases?.includes(name) === true);
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
   if (first !== undefined)
-    throw unusable(`${name} is ambiguous: it matches ${namesOf(found)}`, "name one of these");
-  throw unusable(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
+    throw usageError(`${name} is ambiguous: it matches ${namesOf(found)}`, "name one of these");
+  throw usageError(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
 }
 
 function namesOf(declarations: readonly Declaration[]): string {

@@ -2,7 +2,7 @@
 import type { Declaration } from "../model/declaration.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
-import { OpenQuestion, unusable } from "./failures.ts";
+import { OpenQuestion, usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
 import type { Coverage } from "./unread.ts";
 
@@ -35,7 +35,7 @@ export function asApplication(declared: Declared, application: string): Declared
   const parts = declared.declarations.map(({ spec }) => spec).filter((spec) => !services.has(spec));
   const other = parts.find((spec) => (spec.application ?? application) !== application);
   if (other !== undefined)
-    throw unusable(
+    throw usageError(
       `${deploymentName(other)} belongs to the application ${other.application}, not to ${application}`,
       "apply the files of one application at a time",
     );

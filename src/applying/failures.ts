@@ -38,6 +38,6 @@ function messageOf(question: Question): string {
 }
 
 /** Returns a usage error for invalid input from the caller. */
-export function unusable(message: string, next?: string): CommandFailure {
+export function usageError(message: string, next?: string): CommandFailure {
   return new CommandFailure({ code: "usage", message, ...(next === undefined ? {} : { next }) });
 }

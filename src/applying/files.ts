@@ -12,7 +12,7 @@ import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
-import { OpenQuestion, unusable } from "./failures.ts";
+import { OpenQuestion, usageError } from "./failures.ts";
 import { parseManifests, type ManifestFile } from "./manifests.ts";
 import { isLfsPointer } from "./unread.ts";
 
@@ -66,7 +66,7 @@ export interface ReadOptions {
 }
 
 /** Returns the default Compose files, which may be none. */
-export function usualComposeFiles(options: ReadOptions): readonly string[] {
+export function defaultComposeFiles(options: ReadOptions): readonly string[] {
   return findFiles(observedSurroundings(options));
 }
 
@@ -94,7 +94,7 @@ export function observedSurroundings(options: ReadOptions, read: string[] = []):
 
 function refuseLfsPointer(content: Uint8Array, name: string, { isCheckout }: ReadOptions): void {
   if (isCheckout === true && isLfsPointer(new TextDecoder().decode(content.subarray(0, 64))))
-    throw unusable(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
+    throw usageError(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
 }
 
 /** Returns the declarations of all sources. Throws if any is invalid. */
@@ -161,7 +161,7 @@ function rootsOf(
 function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string {
   onAccess?.(resolve(folder ?? ".", path));
   if (within !== undefined && !isBelow(resolve(folder ?? ".", path), within))
-    throw unusable(`${path} ${outsideMessage}`);
+    throw usageError(`${path} ${outsideMessage}`);
   return folder === undefined ? path : resolve(folder, path);
 }
 
@@ -172,8 +172,8 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly Pa
   try {
     const isFolder = (await Bun.file(onDisk(path, options)).stat()).isDirectory();
     const names = isFolder ? await manifestsIn(path, [], options) : [path];
-    if (names.length === 0) throw unusable(`${path} holds no .yaml, .yml or .json file`);
-    if (names.length > filesMax) throw unusable(`${path} holds more than ${filesMax} manifests`);
+    if (names.length === 0) throw usageError(`${path} holds no .yaml, .yml or .json file`);
+    if (names.length > filesMax) throw usageError(`${path} holds more than ${filesMax} manifests`);
     const files: PathFile[] = [];
     for (current of names) {
       const text = await readBounded(onDisk(current, options), current, options);
@@ -183,9 +183,9 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly Pa
     return files;
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "ENOENT")
-      throw unusable(`there is no file ${current}`, await filesBeside(current, options));
+      throw usageError(`there is no file ${current}`, await nearbyFilesHint(current, options));
     if (error instanceof Error && "code" in error && typeof error.code === "string")
-      throw unusable(`cannot read ${current}: ${error.message}`);
+      throw usageError(`cannot read ${current}: ${error.message}`);
     throw error;
   }
 }
@@ -194,7 +194,7 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly Pa
  * Returns a hint that lists nearby manifests, because names such as `compose.yml` and `docker-compose.yaml`
  * are easily confused.
  */
-async function filesBeside(path: string, options: ReadOptions): Promise<string> {
+async function nearbyFilesHint(path: string, options: ReadOptions): Promise<string> {
   const folder = dirname(path);
   const names = await readdir(onDisk(folder, options)).catch(() => undefined);
   if (names === undefined) return `there is no folder ${folder} either`;
@@ -216,7 +216,7 @@ async function readBounded(
   { signal }: ReadOptions,
 ): Promise<Uint8Array> {
   const bytes = await readAtMost(source, fileBytesMax, signal);
-  if (bytes === undefined) throw unusable(`${name} is larger than 8 MiB`);
+  if (bytes === undefined) throw usageError(`${name} is larger than 8 MiB`);
   return bytes;
 }
 
@@ -230,7 +230,7 @@ async function manifestsIn(
   options: ReadOptions,
   visited = new Set<string>(),
 ): Promise<readonly string[]> {
-  if (parents.length > depthMax) throw unusable(`${directory} is more than ${depthMax} directories deep`);
+  if (parents.length > depthMax) throw usageError(`${directory} is more than ${depthMax} directories deep`);
   const real = await realpath(onDisk(directory, options));
   // Skip a symlink to an ancestor directory, which would pull in all of its other contents.
   if (visited.has(real) || parents.some((parent) => isBelow(parent, real))) return [];
@@ -241,7 +241,7 @@ async function manifestsIn(
     if (entry.name.startsWith(".")) continue;
     const path = join(directory, entry.name);
     const isFolder = entry.isSymbolicLink()
-      ? await leadsToFolder(join(real, entry.name), options)
+      ? await isLinkToFolder(join(real, entry.name), options)
       : entry.isDirectory();
     if (isFolder) paths.push(...(await manifestsIn(path, [...parents, real], options, visited)));
     else if (manifestEnding.test(entry.name)) paths.push(path);
@@ -249,7 +249,7 @@ async function manifestsIn(
   return paths;
 }
 
-async function leadsToFolder(link: string, { within }: ReadOptions): Promise<boolean> {
+async function isLinkToFolder(link: string, { within }: ReadOptions): Promise<boolean> {
   if (within !== undefined && !isBelow(link, within)) return false;
   return (await stat(link).catch(() => undefined))?.isDirectory() === true;
 }

@@ -13,7 +13,7 @@ import { composeNames, findFiles, overrideNames } from "../manifest/compose/file
 import type { ComposeHost } from "../manifest/compose/files/surroundings.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
-import { unusable } from "./failures.ts";
+import { usageError } from "./failures.ts";
 import { observedSurroundings, readDeclarations, type ReadOptions } from "./files.ts";
 import type { Key } from "./kind.ts";
 import type { Coverage } from "./unread.ts";
@@ -80,7 +80,7 @@ function refuseBrokenLinks(path: string, folder: string, surroundings: ComposeHo
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
     if (surroundings.look(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
-      throw unusable(
+      throw usageError(
         `${join(path, name)} is a link that does not point to a file in the repository`,
         "correct or remove the link",
       );
@@ -111,7 +111,7 @@ function refuseOverlap(all: readonly Declared[], groups: readonly (readonly stri
     for (const name of names) {
       const owner = owners.get(name);
       if (owner !== undefined)
-        throw unusable(
+        throw usageError(
           `${owner} and ${source} both declare ${name}`,
           "rename one of the two, or make them one Compose project with include",
         );

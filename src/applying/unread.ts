@@ -10,7 +10,7 @@ import { isBelow } from "../manifest/compose/files/disk.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import { readText } from "../manifest/plain-text.ts";
 import { readSource } from "../manifest/source.ts";
-import { unusable } from "./failures.ts";
+import { usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
 
 /** All paths are absolute. */
@@ -44,7 +44,7 @@ export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly
     const key = "reason" in unread ? left[0] : left.find((one) => declares(unread, one));
     if (key === undefined) continue;
     const [name, path] = [deploymentName(key), shownPath(unread.path, coverage.folder)];
-    throw unusable(
+    throw usageError(
       "reason" in unread
         ? `${name} would be deleted, but ${path} ${unread.reason} and may declare it`
         : `${name} would be deleted, but ${path} declares it and is not among the files that are read`,

@@ -1,7 +1,7 @@
 /** Decides which of a commit's deployments to apply now, and which to skip. */
-import type { Standing } from "../../applying/deployments/standing.ts";
+import type { SyncStatus } from "../../applying/deployments/standing.ts";
 
-export interface DesiredDeployment extends Standing {
+export interface DesiredDeployment extends SyncStatus {
   readonly name: string;
   /** The names in the deployment's `after` field. */
   readonly after: readonly string[];

@@ -1,7 +1,7 @@
 /** Reads the deployments that a commit declares, and finds those that it has removed. */
 import { normalize } from "node:path";
 import { withImagePort } from "../../applying/deployments/image-ports.ts";
-import { unusable } from "../../applying/failures.ts";
+import { usageError } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
 import { refuseUnreadPrune } from "../../applying/unread.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -30,15 +30,15 @@ export async function readCommit(
   const farArchitecture = async (): Promise<string> => (process.arch === "x64" ? "amd64" : process.arch);
   const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
-  if (projects.specs.length === 0) throw unusable("the files declare no deployment");
+  if (projects.specs.length === 0) throw usageError("the files declare no deployment");
   const specs = projects.specs.map((spec) => {
     if (spec.namespace !== self.namespace)
-      throw unusable(
+      throw usageError(
         `${deploymentName(spec)} is not in the namespace ${self.namespace}`,
         "install a separate gitops add-on in each namespace",
       );
     if (spec.name === self.name)
-      throw unusable(`${deploymentName(spec)} is the name of the GitOps add-on`, "rename the deployment");
+      throw usageError(`${deploymentName(spec)} is the name of the GitOps add-on`, "rename the deployment");
     return { ...spec, application: self.name };
   });
   return { ...projects, specs };
@@ -83,7 +83,7 @@ export function removedFrom(
   const pathsBefore = sourceBefore?.split(" ").slice(2).join(" ").split(",") ?? [];
   const isPathDropped = pathsBefore.some((path) => !paths.includes(normalize(`${path || "."}/`)));
   if (sourceBefore !== sourceOf(values) && left.length > 0 && (isPathDropped || left.length === owned.length))
-    throw unusable(
+    throw usageError(
       `the configured repository, branch and path do not declare ${left.map(({ name }) => name).join(", ")}, which would be deleted`,
       "correct the parameters, or delete these deployments manually",
     );

@@ -8,8 +8,8 @@
  */
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
-import { isRunning, standingOf } from "../../applying/deployments/standing.ts";
-import { unusable } from "../../applying/failures.ts";
+import { isRunning, syncStatusOf } from "../../applying/deployments/standing.ts";
+import { usageError } from "../../applying/failures.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -174,11 +174,11 @@ async function desiredDeploymentOf(
   const view = views.find(({ name }) => name === spec.name);
   const owner = view && managerOf(view, views);
   if (owner !== undefined && owner.name !== self.name)
-    throw unusable(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in only one repository");
+    throw usageError(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in only one repository");
   const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
   const newHostOwners = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
   const isDown = spec.replicas > 0 && view?.running === 0;
-  return { name: spec.name, after, newHostOwners, isDown, ...(await standingOf(client, spec, view)) };
+  return { name: spec.name, after, newHostOwners, isDown, ...(await syncStatusOf(client, spec, view)) };
 }
 
 function formatDrift({ name, has, fields }: DesiredDeployment): string {

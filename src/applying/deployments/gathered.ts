@@ -7,14 +7,14 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { sharedVolumesOf } from "../../model/template.ts";
 import type { Key } from "../kind.ts";
 import type { Note } from "../note.ts";
-import type { ThereAlready } from "./there-already.ts";
+import type { ExistingSpecs } from "./there-already.ts";
 
 /**
  * Returns notes by deployment name. Each co-located group is reported once, on its first member in `specs`.
  */
-export function gatherings(
+export function colocationNotes(
   specs: readonly DeploymentSpec[],
-  there: ThereAlready,
+  there: ExistingSpecs,
   going: readonly Key[],
 ): ReadonlyMap<string, readonly Note[]> {
   const applied = new Set([...specs, ...going].map(deploymentName));
@@ -24,15 +24,15 @@ export function gatherings(
   );
   const mounts = running.flatMap((spec) => sharedVolumesOf(spec).map((volume) => ({ spec, volume })));
   const byVolume = Map.groupBy(mounts, ({ volume }) => volume);
-  const told = new Set<DeploymentSpec>();
+  const reported = new Set<DeploymentSpec>();
   const notes = new Map<string, readonly Note[]>();
   for (const first of specs) {
-    if (told.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
+    if (reported.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
     const members = new Set([first]);
     const binding = new Set<string>();
     // Iterating over a Set also visits the entries added during the loop.
     for (const member of members) {
-      told.add(member);
+      reported.add(member);
       for (const volume of sharedVolumesOf(member)) {
         const sharers = byVolume.get(volume) ?? [];
         if (sharers.length > 1) binding.add(volume);

@@ -12,8 +12,8 @@ import { readAll } from "../../client/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";
 import { nothingWritten, writeEach, type SeveralWrites } from "../several-writes.ts";
-import { portsInTheWay } from "./taken-ports.ts";
-import { withoutRoom } from "./within-quota.ts";
+import { conflictingPorts } from "./taken-ports.ts";
+import { overQuotaError } from "./within-quota.ts";
 import { deletion, type DeploymentWrite } from "./writes.ts";
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
@@ -44,7 +44,7 @@ export async function handoverOf(
   const blockersOf = (spec: DeploymentSpec, before?: DeploymentView): readonly DeploymentView[] =>
     holders.filter(
       (holder) =>
-        portsInTheWay(spec, before, [holder]).length > 0 ||
+        conflictingPorts(spec, before, [holder]).length > 0 ||
         (isPruning &&
           before === undefined &&
           writtenBy(spec).some((volume) => writtenBy(holder.spec).includes(volume))),
@@ -94,14 +94,14 @@ async function newAmong(
  * Returns errors for the deployments that are not submitted because their blockers remain. The fleet checks
  * dependencies and data before capacity, so it could accept such a deployment, which would then wait forever.
  */
-export function heldUp(
+export function blockedErrors(
   { blockers, successors, last }: Handover,
   { afterDeletions, isPruning }: Facts,
 ): readonly Error[] {
   return [...successors, ...last].map((spec) => {
     const name = deploymentName(spec);
-    const [taken] = portsInTheWay(spec, undefined, blockers);
-    if (taken === undefined && afterDeletions.includes(spec)) return withoutRoom(spec);
+    const [taken] = conflictingPorts(spec, undefined, blockers);
+    if (taken === undefined && afterDeletions.includes(spec)) return overQuotaError(spec);
     if (taken !== undefined && !isPruning) return new OpenQuestion({ kind: "may-give-way", name, ...taken });
     const cause =
       taken === undefined

@@ -68,17 +68,19 @@ export function hostMovesOf({
   const staying = new Set(after.map(keyOf));
   // A claim left pending by an interrupted apply is not new. It still counts if it has exactly the host and
   // path being released.
-  const heirsOf = (lost: Claim): readonly DeploymentSpec[] => {
+  const successorsOf = (lost: Claim): readonly DeploymentSpec[] => {
     const { host } = lost.site;
     const namespace = namespaceOf(lost.deployment);
     const related = after.filter(({ site }) => site.host === host || site.host === wildcardOver(host));
     const near = related.filter(({ deployment }) => namespaceOf(deployment) === namespace);
-    const heirs = (near.length > 0 || !isOperator ? near : related).filter(
+    const successors = (near.length > 0 || !isOperator ? near : related).filter(
       (one) =>
         !before.has(keyOf(one)) || (one.site.host === host && placeOf(one.site) === placeOf(lost.site)),
     );
     return specs.filter((spec) =>
-      heirs.some(({ deployment }) => deployment === deploymentName(spec) && deployment !== lost.deployment),
+      successors.some(
+        ({ deployment }) => deployment === deploymentName(spec) && deployment !== lost.deployment,
+      ),
     );
   };
   return live.flatMap((view): readonly HostMove[] => {
@@ -89,12 +91,12 @@ export function hostMovesOf({
       if (claim === undefined || staying.has(keyOf(claim))) return [];
       const { site } = claim;
       const isServed = site.kind === "redirect" || (site.kind !== "closed" && view.running > 0);
-      const heirs = isServed ? heirsOf(claim) : [];
+      const successors = isServed ? successorsOf(claim) : [];
       // The new template may have other ports.
       const kept = "port" in site ? { ...item, port: site.port } : item;
-      return heirs.length === 0 ? [] : [{ item: kept, host: site.host, heirs }];
+      return successors.length === 0 ? [] : [{ item: kept, host: site.host, heirs: successors }];
     });
-    const to = [...new Set(handed.flatMap(({ heirs }) => heirs))];
+    const to = [...new Set(handed.flatMap(({ heirs: successors }) => successors))];
     const items = [...hostItemsOf(from), ...handed.map(({ item }) => item)];
     const replicas = shrinking.includes(from) ? from.replicas : interimReplicas(from, view, to);
     const interim = { ...withHosts(from, items), replicas };
@@ -102,8 +104,10 @@ export function hostMovesOf({
       readSites(items, portsOf(from.template)).faults.length === 0 &&
       Buffer.byteLength(JSON.stringify(interim.programs)) <= programsBytesMax;
     if (to.length === 0 || !isValid) return [];
-    const transfers = handed.flatMap(({ host, heirs: [heir] }) =>
-      heir === undefined || heir.namespace === from.namespace ? [] : [[host, heir.namespace] as const],
+    const transfers = handed.flatMap(({ host, heirs: [successor] }) =>
+      successor === undefined || successor.namespace === from.namespace
+        ? []
+        : [[host, successor.namespace] as const],
     );
     const hosts = [...new Set(handed.map(({ host }) => host))];
     return [{ from, interim, to, hosts, transfers: new Map(transfers) }];
@@ -177,7 +181,7 @@ export class HostMoves {
     const refusals: unknown[] = [];
     for (const move of moves)
       try {
-        for (const heir of move.to) await untilServing(this.#client, move, heir, deadlineMs);
+        for (const successor of move.to) await untilServing(this.#client, move, successor, deadlineMs);
         await transfer(this.#client, move);
         ready.push(move);
       } catch (error) {
@@ -204,21 +208,21 @@ export class HostMoves {
 async function untilServing(
   client: MusterClient,
   { from, hosts }: HostMove,
-  heir: DeploymentSpec,
+  successor: DeploymentSpec,
   deadlineMs: number,
 ): Promise<void> {
-  const wanted = claimsOfSpec(heir);
-  const name = deploymentName(heir);
+  const wanted = claimsOfSpec(successor);
+  const name = deploymentName(successor);
   const staying = (cause: string): ProblemError =>
     new ProblemError({
       code: "conflict",
       message: `${deploymentName(from)} keeps ${hosts.join(", ")}, because ${name} ${cause}`,
       next: `muster inspect ${name} shows its state; apply again once it runs`,
     });
-  const needsReplica = heir.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
+  const needsReplica = successor.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
   for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {
     if (performance.now() > deadlineMs) throw staying(`is not ready after ${readyWithinMs / 60_000} minutes`);
-    const view = await client.inspect(heir).catch((error: unknown) => {
+    const view = await client.inspect(successor).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) throw error;
       if (error.problem.code === "not-found") throw staying("was deleted");
     });

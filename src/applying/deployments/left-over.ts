@@ -11,7 +11,7 @@ import type { Declared } from "../declared.ts";
  * Returns the orphans of completely declared applications. Deployments created by other means have a
  * different `application`, or none, and are never included.
  */
-export async function leftOver(
+export async function findOrphans(
   client: MusterClient,
   { declarations, composed, kept = [], whole = new Set() }: Declared,
   isToPrune: boolean,

@@ -21,14 +21,15 @@ type Undo = () => Promise<void>;
  * Creates the paths in `missing` that the deployment mounts, then calls `declare`. Removes them again if the
  * declaration is rejected.
  */
-export async function withMissing<T>(
+export async function withMountSources<T>(
   spec: DeploymentSpec,
   missing: readonly MissingPath[],
   declare: () => Promise<T>,
 ): Promise<T> {
   const undo: Undo[] = [];
   try {
-    for (const one of missing.filter(({ path }) => isMounted(spec, path))) undo.push(...(await make(one)));
+    for (const one of missing.filter(({ path }) => isMounted(spec, path)))
+      undo.push(...(await createPath(one)));
     return await declare();
   } catch (error) {
     if (error instanceof ProblemError && !unsureCodes.has(error.problem.code))
@@ -44,7 +45,7 @@ function isMounted({ template }: DeploymentSpec, path: string): boolean {
 }
 
 /** Creates the path and returns the steps that undo it. Throws ProblemError. */
-async function make({ path, file }: MissingPath): Promise<readonly Undo[]> {
+async function createPath({ path, file }: MissingPath): Promise<readonly Undo[]> {
   try {
     const folder = file === undefined ? path : dirname(path);
     const first = await mkdir(folder, { recursive: true });

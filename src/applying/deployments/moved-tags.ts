@@ -47,10 +47,10 @@ export async function tagsOfSpecs(
       (tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node",
     );
   const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
-  const answers = await ask(client, tagged.flatMap(asked), options);
+  const answers = await resolveTags(client, tagged.flatMap(asked), options);
   return (spec) => {
     const own = answers.filter(({ image }) => asked(spec).includes(image));
-    return judged(own, wantedOf(spec, options), heldBy(spec));
+    return compareDigests(own, wantedOf(spec, options), heldBy(spec));
   };
 }
 
@@ -60,7 +60,7 @@ export async function tagsOfRestarts(
   views: readonly DeploymentView[],
   options: PullOptions,
 ): Promise<(view: DeploymentView) => MovedTags> {
-  const answers = await ask(
+  const answers = await resolveTags(
     client,
     views.flatMap(({ spec }) => wantedOf(spec, options)),
     options,
@@ -68,7 +68,7 @@ export async function tagsOfRestarts(
   return ({ spec, pins: held = [] }) => {
     const wanted = wantedOf(spec, options);
     const own = answers.filter(({ image }) => wanted.includes(image));
-    const tags = judged(own, wanted, held);
+    const tags = compareDigests(own, wanted, held);
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
     );
@@ -87,7 +87,9 @@ export async function tagsOfRestart(
 ): Promise<MovedTags> {
   const reading = client.inspect(key);
   const view = await (options.pull === undefined ? reading.catch(unlessRefused) : reading);
-  return view === undefined ? judged([], [], []) : (await tagsOfRestarts(client, [view], options))(view);
+  return view === undefined
+    ? compareDigests([], [], [])
+    : (await tagsOfRestarts(client, [view], options))(view);
 }
 
 /** Returns the notes about tags to attach to a write. */
@@ -100,7 +102,7 @@ function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly
 }
 
 /** Resolves the tags at their registries. A refused request fails only with `pull`, and then before anything changes. */
-async function ask(
+async function resolveTags(
   client: MusterClient,
   tags: readonly string[],
   { pull }: PullOptions,
@@ -115,7 +117,11 @@ async function ask(
   return answers;
 }
 
-function judged(answers: readonly ResolvedTag[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
+function compareDigests(
+  answers: readonly ResolvedTag[],
+  wanted: readonly string[],
+  held: readonly Pin[],
+): MovedTags {
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];

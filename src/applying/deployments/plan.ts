@@ -18,7 +18,7 @@ import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
-import { ownNetwork, portRefusals, portsInTheWay, publishedBy } from "./taken-ports.ts";
+import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./taken-ports.ts";
 import type { Prerequisites } from "../../model/order.ts";
 import { keepingNumber } from "../../model/scale.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
@@ -67,7 +67,7 @@ export async function planDeployments(
     const spec = await asDeclared(client, written);
     const { view, doubts = [] } = await existing(client, spec);
     const tags = tagsOf(written);
-    const takenPorts = portsInTheWay(spec, view, sharers);
+    const takenPorts = conflictingPorts(spec, view, sharers);
     // A new deployment without replicas may wait for its predecessor's port.
     if (view !== undefined || spec.replicas > 0) refusals.push(...portRefusals(spec, takenPorts, left));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);

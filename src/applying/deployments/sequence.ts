@@ -59,7 +59,7 @@ export class Sequence {
         const name = deploymentName(other);
         const milestone = spec.after?.[name];
         if (milestone === undefined) return [];
-        return getsVersion(other) || !hasGotThere(this.viewOf(other), milestone) ? [[name, milestone]] : [];
+        return getsVersion(other) || !hasReached(this.viewOf(other), milestone) ? [[name, milestone]] : [];
       }),
     );
   }
@@ -109,7 +109,7 @@ function noneWhenRefused(error: unknown): readonly DeploymentView[] {
  * Returns whether the deployment has reached the milestone. A service that ran and is down counts, so that it
  * does not block updates that may repair it.
  */
-function hasGotThere(view: DeploymentView | undefined, milestone: Milestone): boolean {
+function hasReached(view: DeploymentView | undefined, milestone: Milestone): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
   // The result of an earlier scheduled run is irrelevant to this apply.
   if (view.spec.job?.schedule !== undefined) return true;

@@ -11,7 +11,7 @@ import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./pl
 import { hasFailed } from "./sequence.ts";
 import { formatReason } from "../../format/event-cause.ts";
 
-export interface Standing {
+export interface SyncStatus {
   /** The hash of the declared template. */
   readonly version: string;
   /**
@@ -56,11 +56,11 @@ const noTags = { pins: [], moved: [], notes: [] };
  * Returns the sync status of one deployment. `listed` is its entry in a deployment list, which may omit
  * unreachable deployments.
  */
-export async function standingOf(
+export async function syncStatusOf(
   client: MusterClient,
   written: DeploymentSpec,
   listed: DeploymentView | undefined,
-): Promise<Standing> {
+): Promise<SyncStatus> {
   const spec = await asDeclared(client, written);
   const version = templateHashOf(spec.template);
   const { view, doubts } =

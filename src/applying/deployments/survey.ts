@@ -7,15 +7,15 @@ import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
 import { surveyHosts, type HostSurvey } from "./entrance-notes.ts";
 import { refuseForbidden } from "./forbidden.ts";
-import { gatherings } from "./gathered.ts";
+import { colocationNotes } from "./gathered.ts";
 import { specsForFleet } from "./before-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
-import { leftOver } from "./left-over.ts";
+import { findOrphans } from "./left-over.ts";
 import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
 import { networkFor, portNotes } from "./port-notes.ts";
 import { scrapeNotes } from "./scrape-notes.ts";
 import { portsFreedFirst } from "./taken-ports.ts";
-import { dataFirst, thereAlready, type ThereAlready } from "./there-already.ts";
+import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./there-already.ts";
 import { withinQuota, type WithinQuota } from "./within-quota.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 
@@ -23,7 +23,7 @@ export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
   readonly specs: readonly DeploymentSpec[];
   readonly left: readonly DeploymentView[];
-  readonly there: ThereAlready;
+  readonly there: ExistingSpecs;
   readonly quota: WithinQuota;
   readonly sequence: Sequence;
   readonly hosts: HostSurvey;
@@ -46,14 +46,14 @@ export async function survey(
   );
   const specs = withPorts.map(({ spec }) => spec);
   const network = await networkFor(client, specs);
-  const left = await leftOver(client, declared, options.prune === true);
+  const left = await findOrphans(client, declared, options.prune === true);
   await refuseForbidden(client, [...specs, ...(options.prune === true ? left.map(({ spec }) => spec) : [])]);
-  const there = await thereAlready(client, specs);
+  const there = await readExistingSpecs(client, specs);
   const sequence = await sequenceOf(client, specs);
   const tagsOf = await tagsOfSpecs(client, specs, options);
   const going = options.prune === true ? left : [];
   const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), going);
-  const gathered = gatherings(specs, there, going);
+  const gathered = colocationNotes(specs, there, going);
   const hosts = await surveyHosts(client, specs, going);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),

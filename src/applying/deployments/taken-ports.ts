@@ -21,7 +21,7 @@ export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView 
 }
 
 /** Returns the ports that a declaration adds and another deployment has. */
-export function portsInTheWay(
+export function conflictingPorts(
   spec: DeploymentSpec,
   before: DeploymentView | undefined,
   all: readonly DeploymentView[],
@@ -59,7 +59,7 @@ export async function portsFreedFirst(
   const viewOf = (spec: DeploymentSpec): DeploymentView | undefined =>
     views.find((view) => deploymentName(view) === deploymentName(spec));
   const holders = new Set(
-    specs.flatMap((spec) => portsInTheWay(spec, viewOf(spec), views).map(({ holder }) => holder)),
+    specs.flatMap((spec) => conflictingPorts(spec, viewOf(spec), views).map(({ holder }) => holder)),
   );
   return specs.toSorted(
     (a, b) => Number(holders.has(deploymentName(b))) - Number(holders.has(deploymentName(a))),
@@ -72,7 +72,7 @@ export async function portsFreedFirst(
  */
 export function portRefusals(
   spec: DeploymentSpec,
-  taken: ReturnType<typeof portsInTheWay>,
+  taken: ReturnType<typeof conflictingPorts>,
   left: readonly DeploymentView[],
 ): readonly ProblemError[] {
   const lasting = taken.filter(({ holder }) => !left.some((view) => deploymentName(view) === holder));

@@ -8,13 +8,13 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
 
 /** The current specs, by deployment name. */
-export type ThereAlready = ReadonlyMap<DeploymentName, DeploymentSpec>;
+export type ExistingSpecs = ReadonlyMap<DeploymentName, DeploymentSpec>;
 
 /** Queries only namespaces in which a spec has a shared volume or a bind mount. */
-export async function thereAlready(
+export async function readExistingSpecs(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
-): Promise<ThereAlready> {
+): Promise<ExistingSpecs> {
   const mounting = specs.filter(
     (spec) => sharedVolumesOf(spec).length > 0 || boundPathsOf(spec.template).length > 0,
   );
@@ -32,7 +32,7 @@ export async function thereAlready(
 /**
  * Sorts existing deployments first, so that their volumes become shared before a new deployment mounts them.
  */
-export function dataFirst(specs: readonly DeploymentSpec[], there: ThereAlready): readonly DeploymentSpec[] {
+export function dataFirst(specs: readonly DeploymentSpec[], there: ExistingSpecs): readonly DeploymentSpec[] {
   const isFirst = (spec: DeploymentSpec): boolean =>
     sharedVolumesOf(spec).length > 0 && there.has(deploymentName(spec));
   return [...specs.filter(isFirst), ...specs.filter((spec) => !isFirst(spec))];
@@ -42,10 +42,10 @@ export function dataFirst(specs: readonly DeploymentSpec[], there: ThereAlready)
  * Returns the missing paths that the deployment does not mount yet. A path already mounted exists on the node
  * where it ran, and an empty directory here would be mistaken for it.
  */
-export function notMadeYet(
+export function pathsToCreate(
   missing: readonly MissingPath[],
   spec: DeploymentSpec,
-  there: ThereAlready,
+  there: ExistingSpecs,
 ): readonly MissingPath[] {
   const before = there.get(deploymentName(spec));
   const known = before === undefined ? [] : boundPathsOf(before.template);

@@ -49,7 +49,7 @@ function refusalOf(error: unknown): ProblemError {
 }
 
 /** Returns the error for a spec in `afterDeletions` when pruning does not happen. */
-export function withoutRoom(spec: DeploymentSpec): ProblemError {
+export function overQuotaError(spec: DeploymentSpec): ProblemError {
   return new ProblemError({
     code: "over-quota",
     message: `${deploymentName(spec)} was not applied: it fits the quota only after pruning`,

@@ -3,12 +3,12 @@ import type { DeploymentSpec } from "../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
-import { handOver, handoverOf, heldUp } from "./handed-ports.ts";
+import { handOver, handoverOf, blockedErrors } from "./handed-ports.ts";
 import { HostMoves, hostMovesOf } from "./host-moves.ts";
-import { withMissing } from "./make-missing.ts";
+import { withMountSources } from "./make-missing.ts";
 import { tagNotes } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
-import { notMadeYet } from "./there-already.ts";
+import { pathsToCreate } from "./there-already.ts";
 import { deletion, type DeploymentWrite } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/version-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../several-writes.ts";
@@ -39,8 +39,8 @@ export async function workOfDeployments(
   );
   const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
     const tags = tagsOf(spec);
-    const missing = notMadeYet(declared.composed?.missing ?? [], spec, there);
-    const answer = await withMissing(spec, missing, () =>
+    const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
+    const answer = await withMountSources(spec, missing, () =>
       client.declare(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
     );
     return {
@@ -85,6 +85,6 @@ export async function workOfDeployments(
     finish: (written) => moves.complete(written, write),
     left,
     prune,
-    heldUp: heldUp(handover, facts),
+    heldUp: blockedErrors(handover, facts),
   };
 }

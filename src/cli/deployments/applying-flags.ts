@@ -1,7 +1,7 @@
 /** Shared flags of the commands that read manifests, and the code that reads the files. */
 import { Option } from "@commander-js/extra-typings";
 import { asApplication, type Declared } from "../../applying/declared.ts";
-import { readDeclarations, usualComposeFiles } from "../../applying/files.ts";
+import { readDeclarations, defaultComposeFiles } from "../../applying/files.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { formatPlace } from "../../manifest/manifest.ts";
@@ -9,7 +9,7 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
-import { chosen } from "../../applying/chosen.ts";
+import { selectDeclarations } from "../../applying/chosen.ts";
 
 const several = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
 
@@ -87,7 +87,7 @@ export async function readFiles(
     signal: console.interrupted,
     ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),
   };
-  const paths = flags.file.length === 0 ? usualComposeFiles(options) : flags.file;
+  const paths = flags.file.length === 0 ? defaultComposeFiles(options) : flags.file;
   if (paths.length === 0)
     throw usageFailure(
       "no file given, and no Compose file was found in this directory or its parents",
@@ -129,7 +129,7 @@ export async function readChosen(
       "omit the names, or omit --prune",
     );
   const declared = await readFiles(flags, namespace, context);
-  return names.length === 0 ? declared : chosen(declared, names, { only });
+  return names.length === 0 ? declared : selectDeclarations(declared, names, { only });
 }
 
 /**
