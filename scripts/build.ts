@@ -49,19 +49,19 @@ const unused = [
 
 const { target } = values;
 if (target !== "x64" && target !== "arm64") throw new Error(`--target is x64 or arm64, not ${target}`);
-const isOurs = target === process.arch;
+const isNative = target === process.arch;
 const outfile = join(root, "dist", target === "x64" ? "muster" : "muster-arm64");
 // The binary is built in a temporary directory and then renamed, so running processes keep the old file and
 // new ones never see a partial file.
-const aside = join(root, "dist", `.build-${process.pid}`);
-const built = join(aside, "muster");
+const tempDirectory = join(root, "dist", `.build-${process.pid}`);
+const built = join(tempDirectory, "muster");
 
-await mkdir(aside, { recursive: true });
-let said: string | undefined;
+await mkdir(tempDirectory, { recursive: true });
+let versionOutput: string | undefined;
 try {
   const commit = await commitOf(root);
   await Bun.build({
-    ...(isOurs ? {} : { bytecode: true, format: "esm" }),
+    ...(isNative ? {} : { bytecode: true, format: "esm" }),
     entrypoints: [join(root, "src", "main.ts")],
     root,
     define: {
@@ -70,8 +70,8 @@ try {
       MUSTER_PAGE: JSON.stringify(await pageFiles()),
     },
     compile: {
-      aot: isOurs,
-      trim: { remove: isOurs ? [...unused, "interpreter"] : unused },
+      aot: isNative,
+      trim: { remove: isNative ? [...unused, "interpreter"] : unused },
       target: `bun-linux-${target}`,
       outfile: built,
       // A daemon that runs as root must not take settings or code from the directory it was started in.
@@ -81,15 +81,15 @@ try {
     },
   });
 
-  said = await check(built, target);
-  if (said !== undefined && said !== `${manifest.version} (${commit})`)
-    throw new Error(`${outfile} reports the wrong version: ${said}`);
+  versionOutput = await check(built, target);
+  if (versionOutput !== undefined && versionOutput !== `${manifest.version} (${commit})`)
+    throw new Error(`${outfile} reports the wrong version: ${versionOutput}`);
   await rename(built, outfile);
 } finally {
-  await rm(aside, { recursive: true });
+  await rm(tempDirectory, { recursive: true });
 }
 const { size } = await Bun.file(outfile).stat();
-console.log(`${outfile}: ${(size / 2 ** 20).toFixed(1)} MiB, ${said ?? "not run"}`);
+console.log(`${outfile}: ${(size / 2 ** 20).toFixed(1)} MiB, ${versionOutput ?? "not run"}`);
 
 /**
  * Returns the binary's --version output, or undefined if it cannot run here. As root, hides node_modules

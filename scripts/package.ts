@@ -11,7 +11,7 @@ import { systemdUnit } from "../src/cli/machine/systemd-unit.ts";
 import { commands } from "../src/cli/program.ts";
 
 /** The working directory and environment of a command. `env` defaults to this process's environment. */
-interface Place {
+interface RunOptions {
   readonly cwd: string;
   readonly env?: Record<string, string | undefined>;
 }
@@ -29,19 +29,19 @@ if (missing.length > 0) {
 
 await import("./build.ts");
 // Debian's tools write their results to the parent of their working directory.
-const aside = join(dist, `.package-${process.pid}`);
-const tree = join(aside, "muster");
+const tempDirectory = join(dist, `.package-${process.pid}`);
+const tree = join(tempDirectory, "muster");
 const program = join(tree, "muster");
 try {
   // A fixed environment keeps the builder's variables out of the help text from which the man pages are
   // generated.
   const env = {
     PATH: process.env["PATH"],
-    HOME: aside,
+    HOME: tempDirectory,
     LC_ALL: "C.UTF-8",
     SOURCE_DATE_EPOCH: await lastCommit("%ct"),
   };
-  const inTree: Place = { cwd: tree, env };
+  const inTree: RunOptions = { cwd: tree, env };
   await cp(join(root, "packaging", "debian"), join(tree, "debian"), { recursive: true });
   await cp(join(dist, "muster"), program);
   await Bun.write(join(tree, "debian", "changelog"), await changelog());
@@ -56,12 +56,12 @@ try {
     );
   await writeManual(join(tree, "manual"), inTree);
   await run(["dpkg-buildpackage", "--build=binary", "--no-sign", "--no-pre-clean"], inTree);
-  for (const name of await readdir(aside))
-    if (name.endsWith(".deb") && !name.includes("-dbgsym_")) await keep(join(aside, name), name);
-  await run(["npm", "pack", "--pack-destination", aside]);
-  await keep(join(aside, `muster-${version}.tgz`), `muster-${version}.tgz`);
+  for (const name of await readdir(tempDirectory))
+    if (name.endsWith(".deb") && !name.includes("-dbgsym_")) await keep(join(tempDirectory, name), name);
+  await run(["npm", "pack", "--pack-destination", tempDirectory]);
+  await keep(join(tempDirectory, `muster-${version}.tgz`), `muster-${version}.tgz`);
 } finally {
-  await rm(aside, { recursive: true, force: true });
+  await rm(tempDirectory, { recursive: true, force: true });
 }
 
 async function keep(path: string, name: string): Promise<void> {
@@ -84,7 +84,7 @@ async function changelog(): Promise<string> {
 }
 
 /** Writes a man page for `muster` and one for each command, so that `man muster run` works. */
-async function writeManual(directory: string, inTree: Place): Promise<void> {
+async function writeManual(directory: string, inTree: RunOptions): Promise<void> {
   await mkdir(directory, { recursive: true });
   const pages = [{ name: "", description: "container orchestrator without a control plane" }, ...commands];
   for (const { name, description } of pages) {
@@ -112,8 +112,8 @@ async function lastCommit(format: string): Promise<string> {
 }
 
 /** Runs a command and returns its stdout. If it fails, throws an error with all of its output. */
-async function run(command: readonly string[], place: Place = { cwd: root }): Promise<string> {
-  const child = Bun.spawn([...command], { ...place, stdin: "ignore", stdout: "pipe", stderr: "pipe" });
+async function run(command: readonly string[], options: RunOptions = { cwd: root }): Promise<string> {
+  const child = Bun.spawn([...command], { ...options, stdin: "ignore", stdout: "pipe", stderr: "pipe" });
   const [out, errors, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited]);
   if (code !== 0) throw new Error(`${command.join(" ")} exited with ${code}:\n${out}${errors}`);
   return out;

@@ -37,10 +37,10 @@ try {
   };
   for (const [at, one] of deployments.entries()) await apply(`n${(at % 3) + 1}`, one, "--wait");
   const dying = (await fleet.inspect("n1", "db")).replicas[0]?.nodeName ?? "n3";
-  const asked = dying === "n1" ? "n2" : "n1";
-  await apply(asked, { name: "mailer", ...shell("echo cannot reach smtp.example.com; exit 1") });
+  const survivor = dying === "n1" ? "n2" : "n1";
+  await apply(survivor, { name: "mailer", ...shell("echo cannot reach smtp.example.com; exit 1") });
 
-  server = fleet.start(asked, "ui", "--web");
+  server = fleet.start(survivor, "ui", "--web");
   browser = await Browser.start();
   const page = await browser.open(await linkOf(server), {
     viewport: { width: 1100, height: 600 },

@@ -23,12 +23,12 @@ for (const { name, cases } of files) {
   console.log(
     `${found === undefined ? "pass" : "FAIL"} ${name}: ${directives} directives, ${looks} state checks, ${messages} messages`,
   );
-  if (found !== undefined) console.log(wordsOf(found));
+  if (found !== undefined) console.log(formatDifference(found));
 }
 console.log(`${files.length - failed} passed, ${failed} failed at level ${level}`);
 process.exit(failed === 0 && files.length > 0 ? 0 : 1);
 
-function wordsOf({ line, command, expected, got }: Difference): string {
+function formatDifference({ line, command, expected, got }: Difference): string {
   const indented = (lines: readonly string[]): string => lines.map((one) => `      ${one}`).join("\n");
   return `  line ${line}, ${command}\n    expected\n${indented(expected)}\n    got\n${indented(got)}`;
 }
