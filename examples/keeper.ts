@@ -11,16 +11,16 @@ import { MemoryMachine, waitingProgram } from "../src/adapters/runtimes/memory-m
 import { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
 import { SqliteStore } from "../src/adapters/stores/sqlite-store.ts";
 import { SystemClock } from "../src/adapters/system/system-clock.ts";
-import { containerLabels } from "../src/core/keeper/container-ids.ts";
-import { SupervisorMachine } from "../src/core/keeper/machine.ts";
+import { containerLabels } from "../src/core/supervisor/container-ids.ts";
+import { SupervisorMachine } from "../src/core/supervisor/machine.ts";
 import type {
   PromiseTableRecord,
   ContainerRun,
   SupervisorEffect,
   SupervisorInput,
   StepEffect,
-} from "../src/core/keeper/messages.ts";
-import { supervisorDefaults } from "../src/core/keeper/options.ts";
+} from "../src/core/supervisor/messages.ts";
+import { supervisorDefaults } from "../src/core/supervisor/options.ts";
 import { replicaAddress } from "../src/model/network/address.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../src/model/promise.ts";
 import { portsOf, requestOf, singleContainer } from "../src/model/template.ts";

@@ -1,7 +1,7 @@
 /** Reloading a config while the process is still starting, and may have no signal handler yet. */
 import { afterEach, expect, test } from "bun:test";
 import { waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
-import { probeOf } from "../src/core/keeper/testing/simulated-terms.ts";
+import { probeOf } from "../src/core/supervisor/testing/simulated-terms.ts";
 import { defined } from "../src/model/assert.ts";
 import type { Probes } from "../src/model/container/probe.ts";
 import { singleContainer } from "../src/model/template.ts";

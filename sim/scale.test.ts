@@ -1,6 +1,6 @@
 /** Autoscaling, in a fleet whose replicas share the load evenly. */
 import { expect, test } from "bun:test";
-import { probeOf } from "../src/core/keeper/testing/simulated-terms.ts";
+import { probeOf } from "../src/core/supervisor/testing/simulated-terms.ts";
 import { defined } from "../src/model/assert.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { parseVersionTag, versionTag } from "../src/model/spec-version.ts";

@@ -5,7 +5,7 @@
 import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, outdatedNodeNames } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
-import { supervisorDefaults } from "../core/keeper/options.ts";
+import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/book.ts";

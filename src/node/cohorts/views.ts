@@ -11,7 +11,7 @@ import { isWaiting, hasFailedDependency } from "../../core/cohort/order.ts";
 import { hasRun } from "../../core/cohort/places/homes.ts";
 import { isSpent } from "../../core/cohort/once.ts";
 import { isRunning, type CohortState, type PromiseRecord } from "../../core/cohort/state.ts";
-import type { PromiseEntryView } from "../../core/keeper/messages.ts";
+import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";

@@ -2,7 +2,7 @@
  * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
  * step in the supervisor.
  */
-import type { SupervisorInput } from "../../core/keeper/messages.ts";
+import type { SupervisorInput } from "../../core/supervisor/messages.ts";
 import type { PromiseTableSummary, TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/placement.ts";

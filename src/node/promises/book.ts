@@ -10,9 +10,9 @@ import type {
   SupervisorInput,
   ProbeEffect,
   StepEffect,
-} from "../../core/keeper/messages.ts";
-import { SupervisorMachine } from "../../core/keeper/machine.ts";
-import type { SupervisorOptions } from "../../core/keeper/options.ts";
+} from "../../core/supervisor/messages.ts";
+import { SupervisorMachine } from "../../core/supervisor/machine.ts";
+import type { SupervisorOptions } from "../../core/supervisor/options.ts";
 import { type PromiseRow, type PromiseTableSummary, type TakenPort } from "../../core/placement/book.ts";
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { containerOf, replicaOf, simulatedTerms } from "../../core/keeper/testing/simulated-terms.ts";
+import { containerOf, replicaOf, simulatedTerms } from "../../core/supervisor/testing/simulated-terms.ts";
 import type { Image } from "../../model/images/image.ts";
 import { containerSpecOf } from "./container-spec.ts";
 

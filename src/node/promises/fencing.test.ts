@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { simulatedTerms } from "../../core/keeper/testing/simulated-terms.ts";
+import { simulatedTerms } from "../../core/supervisor/testing/simulated-terms.ts";
 import { withFencingToken } from "./fencing.ts";
 
 const spec = {

@@ -2,8 +2,8 @@
  * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
  * stopped gracefully.
  */
-import type { PromiseEntryView } from "../../core/keeper/messages.ts";
-import { supervisorDefaults } from "../../core/keeper/options.ts";
+import type { PromiseEntryView } from "../../core/supervisor/messages.ts";
+import { supervisorDefaults } from "../../core/supervisor/options.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";
 import { pause } from "../../ports/clock.ts";
