@@ -15,8 +15,8 @@ import {
   allocatorEnvironment,
   bufferOptions,
   bufferSettings,
-} from "../src/addons/entrance/haproxy/buffers.ts";
-import { section } from "../src/addons/entrance/haproxy/syntax.ts";
+} from "../src/addons/ingress/haproxy/buffers.ts";
+import { section } from "../src/addons/ingress/haproxy/syntax.ts";
 import { mustRun } from "../test/e2e/binary.ts";
 import { IngressLab, proxyByHand, selfSigned, defaultProxyTag } from "../test/e2e/entrance-lab.ts";
 

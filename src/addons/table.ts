@@ -1,5 +1,5 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
-import { ingress } from "./entrance/entrance.ts";
+import { ingress } from "./ingress/entrance.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { nats } from "./nats/nats.ts";
 import { notify } from "./notify/notify.ts";

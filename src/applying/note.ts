@@ -1,5 +1,5 @@
 /** Warnings and information about a change. A note never prevents an apply. */
-import type { Blocked } from "../model/entrance/owners.ts";
+import type { Blocked } from "../model/ingress/owners.ts";
 import type { HostPort } from "../model/network/port-place.ts";
 import type { DeploymentProblem } from "../model/trouble.ts";
 

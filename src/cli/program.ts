@@ -26,7 +26,7 @@ import { registerRun } from "./deployments/run.ts";
 import { registerRuns } from "./deployments/runs.ts";
 import { registerScale } from "./deployments/scale.ts";
 import { registerStop } from "./deployments/stop.ts";
-import { ingressCommand } from "./entrance/entrance.ts";
+import { ingressCommand } from "./ingress/entrance.ts";
 import { registerImage } from "./images/image.ts";
 import { registerVolume } from "./images/volume.ts";
 import { registerLock } from "./locks/lock.ts";

@@ -4,14 +4,14 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import { ingressKey } from "../../src/model/entrance/status.ts";
+import { ingressKey } from "../../src/model/ingress/status.ts";
 import { switchAddress4 } from "../../src/lab/switch.ts";
 import { defined } from "../../src/model/assert.ts";
 import { rounds } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { IngressLab, missingForIngress, proxyByHand, selfSigned, defaultProxyTag } from "./entrance-lab.ts";
-import { linesOf, siteManifest, visitsDuring } from "./entrance/visitors.ts";
+import { linesOf, siteManifest, visitsDuring } from "./ingress/visitors.ts";
 
 const missing = missingForIngress();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);

@@ -1,11 +1,11 @@
 /** A real HAProxy with the ingress controller's driver, for tests that declare sites and then send requests. */
 import type { Json } from "../../src/model/programs.ts";
-import { Driver } from "../../src/addons/entrance/haproxy/driver.ts";
-import { proxySettingsOf } from "../../src/addons/entrance/haproxy/settings.ts";
-import { listeningOf } from "../../src/addons/entrance/listening.ts";
-import { settle } from "../../src/model/entrance/owners.ts";
-import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
-import { claimsOf, desiredStateOf, type DesiredState } from "../../src/addons/entrance/wanted.ts";
+import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
+import { proxySettingsOf } from "../../src/addons/ingress/haproxy/settings.ts";
+import { listeningOf } from "../../src/addons/ingress/listening.ts";
+import { settle } from "../../src/model/ingress/owners.ts";
+import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "../../src/addons/ingress/wanted.ts";
 import type { Values } from "../../src/addons/shipped.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { notYet, waitFor } from "../wait-for.ts";

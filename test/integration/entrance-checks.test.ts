@@ -1,8 +1,8 @@
 /** The health checks of the ingress's proxy, and what a failed check changes. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createServer } from "node:net";
-import { healthOf } from "../../src/addons/entrance/backend-health.ts";
-import { readServers } from "../../src/addons/entrance/haproxy/master.ts";
+import { healthOf } from "../../src/addons/ingress/backend-health.ts";
+import { readServers } from "../../src/addons/ingress/haproxy/master.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";

@@ -5,10 +5,10 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:tls";
 import { MusterClient } from "../../src/client/muster-client.ts";
-import { ingressKey as self } from "../../src/model/entrance/status.ts";
-import { keyOf } from "../../src/addons/entrance/certificates/stored.ts";
-import { runController } from "../../src/addons/entrance/feeder.ts";
-import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
+import { ingressKey as self } from "../../src/model/ingress/status.ts";
+import { keyOf } from "../../src/addons/ingress/certificates/stored.ts";
+import { runController } from "../../src/addons/ingress/feeder.ts";
+import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";

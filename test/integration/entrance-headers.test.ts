@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { Agent } from "node:https";
 import { connect, createServer } from "node:net";
 import { programsBytesMax } from "../../src/model/programs.ts";
-import { headerBytesMax, headerCountMax } from "../../src/addons/entrance/haproxy/buffers.ts";
+import { headerBytesMax, headerCountMax } from "../../src/addons/ingress/haproxy/buffers.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";
 import { DrivenHaproxy } from "./driven-haproxy.ts";

@@ -10,17 +10,17 @@ import { createServer, connect as connectTcp } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { Json } from "../../src/model/programs.ts";
 import type { Route } from "../../src/model/route.ts";
-import { guessesMax } from "../../src/addons/entrance/haproxy/passwords.ts";
-import { Driver } from "../../src/addons/entrance/haproxy/driver.ts";
-import { senderAt, readProcesses } from "../../src/addons/entrance/haproxy/master.ts";
-import { settle } from "../../src/model/entrance/owners.ts";
-import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
+import { guessesMax } from "../../src/addons/ingress/haproxy/passwords.ts";
+import { Driver } from "../../src/addons/ingress/haproxy/driver.ts";
+import { senderAt, readProcesses } from "../../src/addons/ingress/haproxy/master.ts";
+import { settle } from "../../src/model/ingress/owners.ts";
+import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
 import {
   claimsOf,
   desiredStateOf,
   type DesiredStateInputs,
   type DesiredState,
-} from "../../src/addons/entrance/wanted.ts";
+} from "../../src/addons/ingress/wanted.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";

@@ -6,7 +6,7 @@ import { request as secureRequest } from "node:https";
 import { tmpdir } from "node:os";
 import type { Json } from "../../src/model/programs.ts";
 import type { Route, RouteReplica } from "../../src/model/route.ts";
-import { argumentsOf, bootstrapConfigOf } from "../../src/addons/entrance/haproxy/configuration.ts";
+import { argumentsOf, bootstrapConfigOf } from "../../src/addons/ingress/haproxy/configuration.ts";
 
 export class RealHaproxy {
   readonly directory = mkdtempSync(`${tmpdir()}/entrance-`);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { claimsOfSpec } from "../../model/entrance/claims.ts";
+import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Values } from "../shipped.ts";
 import type { Checkout } from "./checkout.ts";

@@ -2,10 +2,10 @@
  * Polls the ingress controllers for their status, which the watch does not include. Polling runs only while
  * the dashboard shows the ingress or a deployment with hosts.
  */
-import { IngressControllers } from "../../client/entrance/feeders.ts";
-import { readIngress } from "../../client/entrance/reading.ts";
+import { IngressControllers } from "../../client/ingress/feeders.ts";
+import { readIngress } from "../../client/ingress/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { ingressName } from "../../model/entrance/status.ts";
+import { ingressName } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { IngressLine } from "./picture/picture.ts";

@@ -3,8 +3,8 @@
  */
 import { once } from "node:events";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { siteValues } from "../../model/entrance/site-values.ts";
-import { ingressProgram } from "../../model/entrance/site.ts";
+import { siteValues } from "../../model/ingress/site-values.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Addon, Values } from "../shipped.ts";
 

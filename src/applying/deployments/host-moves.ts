@@ -3,17 +3,17 @@
  * Both claim the name meanwhile, so the ingress switches in one step when the old claim ends.
  */
 import { sleep } from "../../client/sleep.ts";
-import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/entrance/claims.ts";
-import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/entrance/owners.ts";
-import { readSites } from "../../model/entrance/site.ts";
-import { ingressKey } from "../../model/entrance/status.ts";
+import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/ingress/claims.ts";
+import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/ingress/owners.ts";
+import { readSites } from "../../model/ingress/site.ts";
+import { ingressKey } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { programsBytesMax } from "../../model/programs.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";
 import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { OwnersStore } from "../../client/entrance/owners-store.ts";
+import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { writeEach, type SeveralWrites } from "../several-writes.ts";
 import type { DeploymentWrite } from "./writes.ts";

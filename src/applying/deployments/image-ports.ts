@@ -2,7 +2,7 @@
  * Default port for a host: if neither the host nor the deployment gives a TCP port, the image's exposed port
  * is used.
  */
-import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/entrance/claims.ts";
+import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/ingress/claims.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { portsOf } from "../../model/template.ts";

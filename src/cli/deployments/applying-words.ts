@@ -3,7 +3,7 @@ import { deploymentName } from "../../model/spec.ts";
 import { stopsFirstWarning } from "../../model/stop-first.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { Note } from "../../applying/note.ts";
-import { formatBlock } from "../../client/entrance/blocked-names.ts";
+import { formatBlock } from "../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../format/trouble-words.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { commandOf } from "../../model/advice-words.ts";

@@ -1,7 +1,7 @@
 /** `muster namespace quota`: shows and sets a namespace's resource quota and shows its usage. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatDuration } from "../../format/duration.ts";
-import { parseHost } from "../../model/entrance/site-values.ts";
+import { parseHost } from "../../model/ingress/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAmount, resourceNames } from "../../format/quota-words.ts";

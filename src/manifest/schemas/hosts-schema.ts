@@ -3,8 +3,8 @@
  * own parser validates the items.
  */
 import * as v from "valibot";
-import { isList, isMap, itemOfText, parseHost } from "../../model/entrance/site-values.ts";
-import { ingressProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/entrance/site.ts";
+import { isList, isMap, itemOfText, parseHost } from "../../model/ingress/site-values.ts";
+import { ingressProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/ingress/site.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { programsBytesMax, type Json, type Programs } from "../../model/programs.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";

@@ -2,7 +2,7 @@
  * Authorization of wildcard hosts. A wildcard claims every free name of a domain ahead of all other
  * namespaces, so an operator must allow it.
  */
-import { wildcardsOf } from "../../model/entrance/claims.ts";
+import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { NodeApi } from "../../node/node-api.ts";

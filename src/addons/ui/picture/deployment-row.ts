@@ -3,8 +3,8 @@
  * for API requests, and `label` is for display.
  */
 import { formatAge } from "../../../format/duration.ts";
-import type { NameRow } from "../../../client/entrance/overview.ts";
-import type { IngressProblem } from "../../../client/entrance/troubles.ts";
+import type { NameRow } from "../../../client/ingress/overview.ts";
+import type { IngressProblem } from "../../../client/ingress/troubles.ts";
 import { details, formatPlainSymptom, formatStatus, formatProblem } from "../../../format/trouble-words.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";

@@ -8,9 +8,9 @@ import {
   notesOf,
   type Declarer,
   type NameRow,
-} from "../../../client/entrance/overview.ts";
-import { ingressProblems, type IngressProblem } from "../../../client/entrance/troubles.ts";
-import { ingressName } from "../../../model/entrance/status.ts";
+} from "../../../client/ingress/overview.ts";
+import { ingressProblems, type IngressProblem } from "../../../client/ingress/troubles.ts";
+import { ingressName } from "../../../model/ingress/status.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
 import type { DashboardState } from "./picture.ts";

@@ -2,7 +2,7 @@
  * The dashboards' copy of the fleet's state, reduced from watch events. It uses no I/O and no clock.
  * `viewModelOf` turns it into a view model.
  */
-import type { IngressReading } from "../../../client/entrance/overview.ts";
+import type { IngressReading } from "../../../client/ingress/overview.ts";
 import type { HistoryEvent } from "../../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";

@@ -2,8 +2,8 @@
  * The line-oriented dashboard, which prints one line per change. It is for screen readers and for output that
  * is not a terminal.
  */
-import { formatDay, formatTarget } from "../../../client/entrance/cells.ts";
-import type { NameRow } from "../../../client/entrance/overview.ts";
+import { formatDay, formatTarget } from "../../../client/ingress/cells.ts";
+import type { NameRow } from "../../../client/ingress/overview.ts";
 import { formatElapsed } from "../../../format/duration.ts";
 import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";

@@ -1,5 +1,5 @@
 /** Converts the static headers of Traefik's `headers` middleware. */
-import { siteValues } from "../../../model/entrance/site-values.ts";
+import { siteValues } from "../../../model/ingress/site-values.ts";
 import { isTrue, type Difference, type Part } from "./labels.ts";
 
 /**

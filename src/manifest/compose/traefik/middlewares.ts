@@ -1,5 +1,5 @@
 /** Converts Traefik middlewares to host fields. options.ts lists the supported options. */
-import { siteValues } from "../../../model/entrance/site-values.ts";
+import { siteValues } from "../../../model/ingress/site-values.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import { durationMsOf } from "../amounts.ts";

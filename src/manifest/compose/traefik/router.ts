@@ -2,7 +2,7 @@
  * Converts one Traefik router to `hosts` items. A router is skipped if it has an unconvertible option that
  * may restrict access.
  */
-import { somePort, formatSiteError, httpsPort, readSites } from "../../../model/entrance/site.ts";
+import { somePort, formatSiteError, httpsPort, readSites } from "../../../model/ingress/site.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { passwordHint } from "../../schemas/hosts-schema.ts";
 import type { EntryPoint, Traefik } from "./entry-points.ts";

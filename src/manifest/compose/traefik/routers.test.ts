@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ingressProgram, placeOfSite, readSites } from "../../../model/entrance/site.ts";
+import { ingressProgram, placeOfSite, readSites } from "../../../model/ingress/site.ts";
 import { refused } from "../../../model/outcome.ts";
 import { readCompose } from "../compose.ts";
 

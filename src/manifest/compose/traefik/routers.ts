@@ -3,7 +3,7 @@
  * highest priority, and a skipped router's requests fall through to a broader one. Either could bypass
  * authentication, so the routers involved are skipped too.
  */
-import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/entrance/site.ts";
+import { somePort, formatSiteError, readSites, sitesMax } from "../../../model/ingress/site.ts";
 import { refused } from "../../../model/outcome.ts";
 import { programsBytesMax } from "../../../model/programs.ts";
 import type { Report } from "../files/report.ts";

@@ -1,5 +1,5 @@
 /** Parses a Traefik 2 or 3 router rule into the hosts and paths that it matches. */
-import { parseHost } from "../../../model/entrance/site-values.ts";
+import { parseHost } from "../../../model/ingress/site-values.ts";
 
 export interface Match {
   /** Undefined matches any host. */

@@ -1,7 +1,7 @@
 /** The ingress table on the start page, and the host links on a deployment's page. */
 import { useState } from "preact/hooks";
-import { formatTarget, namesTable } from "../../../../client/entrance/cells.ts";
-import type { NameRow } from "../../../../client/entrance/overview.ts";
+import { formatTarget, namesTable } from "../../../../client/ingress/cells.ts";
+import type { NameRow } from "../../../../client/ingress/overview.ts";
 import type { FleetViewModel } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";

@@ -1,0 +1,40 @@
+/** The health of each replica of a site, as HAProxy reports it. */
+import type { BackendStatus, NameStatus } from "../../model/ingress/status.ts";
+import type { ServerState } from "./haproxy/master.ts";
+import type { Backend } from "./wanted.ts";
+
+/** Keeps the status small for a deployment with many hosts and replicas. */
+const listedMax = 64;
+
+export interface SiteHealth {
+  readonly backend: Backend;
+  readonly replicas: readonly BackendStatus[];
+}
+
+/**
+ * Returns the health of each backend's replicas. `workerBackends` maps each desired backend to its name in the running
+ * worker. A replica that the worker does not have yet is `unchecked`.
+ */
+export function healthOf(
+  backends: readonly Backend[],
+  workerBackends: ReadonlyMap<string, string>,
+  servers: readonly ServerState[],
+): readonly SiteHealth[] {
+  const checks = new Map(servers.map(({ backend, name, check }) => [`${backend}/${name}`, check]));
+  return backends.map((backend) => ({
+    backend,
+    replicas: backend.servers.map(({ name, replica }) => ({
+      ...replica,
+      ...(checks.get(`${workerBackends.get(backend.name)}/${name}`) ?? { state: "unchecked" }),
+    })),
+  }));
+}
+
+/** Returns the backend fields of a host's status. Replicas that are down are listed first. */
+export function backendFields(health: SiteHealth | undefined): Pick<NameStatus, "down" | "backends"> {
+  if (health === undefined || health.replicas.length === 0) return {};
+  const { down = [], other = [] } = Object.groupBy(health.replicas, ({ state }) =>
+    state === "down" ? "down" : "other",
+  );
+  return { down: down.length, backends: [...down, ...other].slice(0, listedMax) };
+}

@@ -1,0 +1,54 @@
+/**
+ * Decides which hosts need a certificate from the ingress, and which hosts' HTTP-01 challenges are forwarded
+ * to their backends.
+ */
+import { httpsPort, type Site } from "../../../model/ingress/site.ts";
+import { namesCovering } from "./served.ts";
+
+export const challengePath = "/.well-known/acme-challenge/";
+
+/** Host names, including wildcards, that already have a certificate. */
+export interface Certified {
+  readonly uploaded: readonly string[];
+  /** Hosts whose certificate is from the configured CA and is not yet due for renewal. */
+  readonly current: readonly string[];
+}
+
+export const nothingCertified: Certified = { uploaded: [], current: [] };
+
+const isForChallenges = (site: Site): boolean => site.kind === "web" && `${site.path}/` === challengePath;
+
+/** Returns the hosts whose TLS is passed through on port 443. */
+export function passedHosts(sites: readonly Site[]): ReadonlySet<string> {
+  return new Set(
+    sites.flatMap((site) => (site.kind === "tls" && site.listen === httpsPort ? site.host : [])),
+  );
+}
+
+/** Returns the hosts whose TLS the ingress terminates. A site that only routes challenges needs no certificate. */
+export function hostsNeedingCertificates(sites: readonly Site[]): ReadonlySet<string> {
+  const passed = passedHosts(sites);
+  return new Set(
+    sites.flatMap((site) =>
+      site.kind === "tls" || isForChallenges(site) || passed.has(site.host) ? [] : site.host,
+    ),
+  );
+}
+
+/**
+ * Returns the hosts whose challenges are routed like any other request, because the ingress requests no
+ * certificate for them. If both the ingress and the backend need a certificate, the ingress handles the
+ * challenges only while its own certificate is missing or due for renewal.
+ */
+export function hostsForwardingChallenges(sites: readonly Site[], certified: Certified): ReadonlySet<string> {
+  const needed = hostsNeedingCertificates(sites);
+  const [uploaded, current] = [new Set(certified.uploaded), new Set(certified.current)];
+  const isForwarded = (site: Site): boolean => {
+    const [host = "", wildcard = ""] = namesCovering(site.host);
+    if (host.startsWith("*.")) return true;
+    if (!needed.has(host) || uploaded.has(host) || uploaded.has(wildcard)) return true;
+    if (needed.has(wildcard) && current.has(wildcard)) return true;
+    return current.has(host) && (site.kind === "tls" || isForChallenges(site));
+  };
+  return new Set(sites.filter(isForwarded).map(({ host }) => host));
+}

@@ -1,0 +1,293 @@
+/**
+ * Decides the next step for a host's certificate, from the stored state and the result of the self-check.
+ *
+ * The constants stay below Let's Encrypt's rate limits: 300 new orders per account in 3 hours, and 5 failed
+ * validations per host per hour.
+ */
+import type { CertificateObstacle } from "../../../model/ingress/status.ts";
+import { dayMs, isOverdue, certificateCommand } from "./served.ts";
+import type { Stored } from "./stored.ts";
+
+const minuteMs = 60_000;
+const hourMs = 60 * minuteMs;
+export const ordersMax = 250;
+export const ordersWindowMs = 3 * hourMs;
+export const unwantedMs = 7 * dayMs;
+/** Backoff after the first failure, the second, and so on. */
+const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
+/** Backoff for a host that fails the self-check. */
+const blindBackoffMs = [hourMs, 6 * hourMs, dayMs];
+const checkIntervalMaxMs = 30_000;
+/**
+ * Grace period before falling back to DNS-01. A new host fails the self-check until every proxy has its
+ * route.
+ */
+const settleMs = 5_000;
+/**
+ * Limits the short backoff to about a day, because Let's Encrypt suspends a host after too many consecutive
+ * failures.
+ */
+const randomFailuresMax = 72;
+
+export interface SelfCheck {
+  /** The reason why the self-check failed. Absent if the host points to this fleet. */
+  readonly obstacle?: CertificateObstacle;
+  readonly hasAddress: boolean;
+  /**
+   * Set if the host passes the self-check but one of its addresses belongs to a dead node, so HTTP-01 fails
+   * at random.
+   */
+  readonly deadAddress?: CertificateObstacle;
+}
+
+export interface SelfCheckState extends SelfCheck {
+  readonly atMs: number;
+  /** The time since which the self-check has had the same result. */
+  readonly sinceMs: number;
+  /** Whether the self-check failed before it started to pass. */
+  readonly hasRecovered: boolean;
+}
+
+export interface NameFacts {
+  readonly host: string;
+  readonly ordered?: Stored["ordered"] | undefined;
+  readonly attempt?: Stored["attempt"] | undefined;
+  readonly looked?: SelfCheckState | undefined;
+}
+
+export interface OrderContext {
+  readonly nowMs: number;
+  readonly authority: string;
+  /** Whether the CA is public, meaning that the system's root certificates verify its HTTPS endpoint. */
+  readonly isPublic: boolean;
+  readonly hasHook: boolean;
+  /** Creation times of the orders in the current rate limit window, oldest first. */
+  readonly placedMs: readonly number[];
+  /** The reason why all requests to the CA are paused, if they are. */
+  readonly pause?: CertificateObstacle | undefined;
+  /** Set if the store's remaining capacity is reserved for renewals. */
+  readonly full?: CertificateObstacle | undefined;
+}
+
+/**
+ * The validation method:
+ * - `order`: HTTP-01
+ * - `blind`: HTTP-01, although the host fails the self-check
+ * - `dns`: DNS-01
+ */
+export type Method = "order" | "blind" | "dns";
+
+export interface Step {
+  /** `look` runs the self-check. A method starts an order or resumes the pending one. */
+  readonly action?: "look" | Method;
+  readonly obstacle?: CertificateObstacle;
+  /** Set if the wait is a normal part of ordering and should not be reported as a problem. */
+  readonly isExpected?: true;
+}
+
+export function nextStep(facts: NameFacts, all: OrderContext): Step {
+  const { host, ordered, looked } = facts;
+  const { nowMs } = all;
+  if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
+  const never = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
+  const attempt = facts.attempt?.authority === all.authority ? facts.attempt : undefined;
+  if (never !== undefined && (attempt?.pending === undefined || never !== all.full))
+    return { obstacle: never };
+  const name = { ...facts, attempt };
+  const step = orderStep(name, all);
+  // The self-check is skipped if there is no choice of method: for a wildcard, or for a pending order without
+  // a DNS hook.
+  if (host.startsWith("*.") || (attempt?.pending !== undefined && !all.hasHook)) return step;
+  if (looked === undefined) return { action: "look" };
+  // The first checks repeat quickly, because the proxies may not have the account thumbprint yet.
+  const everyMs =
+    looked.obstacle === undefined
+      ? checkIntervalMaxMs
+      : Math.min(checkIntervalMaxMs, Math.max(1_000, (nowMs - looked.sinceMs) / 4));
+  return { ...withCheck(step, name, all), ...(nowMs - looked.atMs >= everyMs ? { action: "look" } : {}) };
+}
+
+function orderStep(name: NameFacts, all: OrderContext): Step {
+  const { pending, failed } = name.attempt ?? {};
+  const action = methodOf(name, all);
+  const dueMs = Math.max(failed?.retryAtMs ?? 0, pending === undefined ? backoffEndMs(name, all) : 0);
+  if (all.nowMs < dueMs) {
+    if (failed === undefined) return { isExpected: true };
+    const { why, next, dnsFailure = why } = failed;
+    const message = dnsFailure === why ? why : `${why}; DNS-01 failed too: ${dnsFailure}`;
+    return { obstacle: { message, ...(next === undefined ? {} : { next }), retryAtMs: dueMs } };
+  }
+  if (all.pause !== undefined) return { obstacle: all.pause };
+  const queue = pending === undefined ? queued(all.placedMs, action === "blind") : undefined;
+  return queue === undefined ? { action } : { obstacle: queue, isExpected: true };
+}
+
+/**
+ * Returns the validation method. With a DNS hook, DNS-01 is used if HTTP-01 is unlikely to work. After one
+ * challenge type fails, the other is tried.
+ */
+function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: OrderContext): Method {
+  if (host.startsWith("*.")) return "dns";
+  const http = looked?.obstacle === undefined ? "order" : "blind";
+  if (!hasHook) return http;
+  if (looked?.hasAddress === false) return "dns";
+  const failed = attempt?.failed?.challenge;
+  if (failed !== undefined) return failed === "dns-01" ? http : "dns";
+  if (ordered?.challenge === "dns-01" || looked?.deadAddress !== undefined) return "dns";
+  return http === "blind" && ordered?.isBlind !== true ? "dns" : http;
+}
+
+/**
+ * Returns whether a failed self-check should be ignored: the host can use DNS-01, or it got its last
+ * certificate behind a CDN or router.
+ */
+function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: OrderContext): boolean {
+  return hasHook || (ordered?.isBlind === true && looked?.hasAddress === true);
+}
+
+/**
+ * Adds the self-check result to the step. It is reported before the step's own reason, because the domain's
+ * owner can fix it.
+ */
+function withCheck(step: Step, name: NameFacts, all: OrderContext): Step {
+  const { obstacle: checked, deadAddress, hasAddress } = name.looked ?? {};
+  const hasFailed = name.attempt?.failed?.challenge !== undefined;
+  const found = checked ?? (hasFailed ? deadAddress : undefined);
+  if (found === undefined) return step;
+  const isIgnored = checked === undefined || isCheckIgnored(name, all);
+  if (step.obstacle === undefined) {
+    if (isIgnored) return step;
+    // The CA may reach an address that the nodes cannot, so this is not a problem until validation fails.
+    const { action } = step;
+    return {
+      obstacle: found,
+      ...(action && { action }),
+      ...(hasAddress === true ? { isExpected: true } : {}),
+    };
+  }
+  if (isIgnored && !hasFailed) return step;
+  return {
+    ...step,
+    obstacle: { ...found, ...step.obstacle, message: `${found.message}; ${step.obstacle.message}` },
+  };
+}
+
+/**
+ * Returns the time at which the host's backoff ends. A failed self-check only delays an order, because a node
+ * behind a router may be unable to reach its own public address.
+ */
+function backoffEndMs(name: NameFacts, all: OrderContext): number {
+  const { ordered, attempt, looked } = name;
+  const { failures = 0, failed, isBlind = false } = attempt ?? {};
+  const after = (pauses: readonly number[]): number =>
+    failures === 0 || failed === undefined
+      ? 0
+      : failed.atMs + (pauses[Math.min(failures, pauses.length) - 1] ?? 0);
+  const isIgnored = isCheckIgnored(name, all);
+  if (looked?.obstacle !== undefined && !isIgnored)
+    return Math.max(looked.sinceMs + (looked.hasAddress ? minuteMs : hourMs), after(blindBackoffMs));
+  if (looked?.obstacle !== undefined && failures === 0 && ordered?.challenge === undefined)
+    return looked.sinceMs + settleMs;
+  if ((isBlind && !isIgnored) || (all.hasHook && failures === 1 && failed?.challenge === "http-01")) return 0;
+  const hasRecoveredSince = looked?.hasRecovered === true && looked.sinceMs > (failed?.atMs ?? 0);
+  const isByChance = looked?.deadAddress !== undefined && failures <= randomFailuresMax;
+  return Math.min(after(backoffMs), hasRecoveredSince || isByChance ? after([20 * minuteMs]) : Infinity);
+}
+
+/**
+ * Returns whether a wildcard makes orders for its subdomains unnecessary, because it has a certificate or is
+ * about to get its first. `isProblem` is the flag in the wildcard's note.
+ */
+export function coversNames(
+  { host, ordered, attempt }: NameFacts,
+  isProblem: boolean,
+  all: OrderContext,
+): boolean {
+  if (ordered !== undefined) return !isOverdue(ordered, all.nowMs);
+  return whyUnissuable(host, all) === undefined && !(isProblem && attempt?.failed !== undefined);
+}
+
+/**
+ * Returns a reason to wait if the order rate limit is reached. Blind orders may use only half of the limit,
+ * so misconfigured hosts cannot starve the others.
+ */
+function queued(placedMs: readonly number[], isBlind: boolean): CertificateObstacle | undefined {
+  const oldestMs = placedMs.at(isBlind ? -ordersMax / 2 : -ordersMax);
+  if (oldestMs === undefined) return undefined;
+  const message = `queued: at most ${ordersMax} certificates are requested in 3 hours`;
+  return { message, retryAtMs: oldestMs + ordersWindowMs };
+}
+
+const neverSigned = /(?:^|\.)(localhost|local)$/;
+const privatelySigned =
+  /(?:^|\.)(internal|arpa|lan|home|corp|localdomain|test|example|invalid|onion|alt|example\.(?:com|net|org))$/;
+
+/** Returns the reason why no order for the host can succeed with these settings, or undefined if one can. */
+export function whyUnissuable(
+  host: string,
+  { isPublic, hasHook }: Pick<OrderContext, "isPublic" | "hasHook">,
+): CertificateObstacle | undefined {
+  const own = `upload a certificate with ${certificateCommand(host)} < FILE`;
+  const never = neverSigned.exec(host)?.[1];
+  if (never !== undefined) return { message: `no public authority signs names in .${never}`, next: own };
+  const ending = privatelySigned.exec(host)?.[1];
+  if (isPublic && (ending !== undefined || !host.includes(".")))
+    return {
+      message: `no public authority signs names ${ending === undefined ? "without a dot" : `in .${ending}`}`,
+      next: `${own}, or use a private CA with muster add ingress authority=URL authority-ca=@FILE`,
+    };
+  if (!host.startsWith("*.") || hasHook) return undefined;
+  return {
+    message: "a wildcard requires DNS-01 validation, but the ingress has no DNS hook to set TXT records",
+    next: `set one with muster add ingress dns-hook=@FILE, or ${own}`,
+  };
+}
+
+export function afterSelfCheck(
+  before: SelfCheckState | undefined,
+  look: SelfCheck,
+  atMs: number,
+): SelfCheckState {
+  const isGood = look.obstacle === undefined;
+  const isSame =
+    before !== undefined &&
+    (before.obstacle === undefined) === isGood &&
+    (before.deadAddress === undefined) === (look.deadAddress === undefined) &&
+    before.hasAddress === look.hasAddress;
+  if (isSame) return { ...look, atMs, sinceMs: before.sinceMs, hasRecovered: before.hasRecovered };
+  return { ...look, atMs, sinceMs: atMs, hasRecovered: isGood && before !== undefined };
+}
+
+/**
+ * Returns the renewal time. `random` is a random number from 0 to 1. The result is always in the future, so a
+ * clock that is far ahead does not cause a renewal loop.
+ */
+export function renewalMs(
+  { notBeforeMs, notAfterMs }: { readonly notBeforeMs: number; readonly notAfterMs: number },
+  nowMs: number,
+  random: number,
+): number {
+  if (notAfterMs <= nowMs) return nowMs + 2 * dayMs;
+  const drawnMs = notBeforeMs + (notAfterMs - notBeforeMs) * (2 / 3 + random / 12);
+  return Math.round(Math.max(drawnMs, nowMs + (notAfterMs - nowMs) / 2));
+}
+
+/**
+ * Returns whether to mark a certificate as unused, unmark it or remove it. An unused certificate is kept for
+ * a week in case its host returns, because a CA limits duplicate certificates.
+ */
+export function cleanupActionOf(
+  { unwantedSinceMs }: Stored["ordered"],
+  isWanted: boolean,
+  { nowMs, full }: Pick<OrderContext, "nowMs" | "full">,
+): "mark" | "unmark" | "remove" | undefined {
+  if (isWanted) return unwantedSinceMs === undefined ? undefined : "unmark";
+  if (unwantedSinceMs === undefined) return "mark";
+  return nowMs - unwantedSinceMs >= (full === undefined ? unwantedMs : hourMs) ? "remove" : undefined;
+}
+
+/** Parses a Retry-After header, which holds seconds or a date (RFC 9110). The result is capped at a week. */
+export function retryAfterMs(header: string | null, nowMs: number): number | undefined {
+  const ms = /^\d+$/.test(header ?? "") ? Number(header) * 1_000 : Date.parse(header ?? "") - nowMs;
+  return ms > 0 ? Math.min(ms, 7 * dayMs) : undefined;
+}

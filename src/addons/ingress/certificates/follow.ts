@@ -1,0 +1,84 @@
+/**
+ * Keeps each ingress controller's certificates in sync with the store. Without quorum it reads a member's
+ * stale copy, and keeps serving the certificates that it has.
+ */
+import { sleep } from "../../../client/sleep.ts";
+import { watchFleet } from "../../../client/watch-fleet.ts";
+import type { StoreFault } from "../../../model/ingress/status.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { storeName, type StoreKey } from "../../../model/store.ts";
+import type { RunContext } from "../../shipped.ts";
+import { Mirror } from "./mirror.ts";
+import { settingsOf } from "./parameters.ts";
+import { pairsOf, type Served } from "./served.ts";
+import { keyPrefix, thumbprintOf } from "./stored.ts";
+
+/** Polling interval. The watch reports changes, but only a listing shows that quorum was lost or regained. */
+const listMs = 5_000;
+const tickMs = 100;
+
+/**
+ * Calls `onServed` after the first read and after each change, until the signal aborts. Until the store has
+ * been read once, `Served` has a `fault` and no pairs, and the caller should keep the files of the previous
+ * controller.
+ */
+export async function followCertificates(
+  { client, self, values, signal }: Pick<RunContext, "client" | "self" | "values" | "signal">,
+  onServed: (served: Served) => void,
+): Promise<void> {
+  const mirror = new Mirror(client.stores, self);
+  const { authority } = settingsOf(values);
+  let dueMs = 0;
+
+  async function watch(): Promise<void> {
+    for await (const line of watchFleet(client, { kinds: ["value"], namespace: self.namespace }, { signal }))
+      if ("value" in line && line.value.startsWith(`${storeName(self)}/${keyPrefix}`)) dueMs = 0;
+  }
+
+  async function read(): Promise<void> {
+    for (let reported = ""; !signal.aborted; await sleep(tickMs)) {
+      if (performance.now() < dueMs) continue;
+      dueMs = performance.now() + listMs;
+      const fault = await mirror.refresh(["account", "own", "ordered", "notes"], { stale: true }).then(
+        () => (mirror.isStale ? noQuorumFault(self) : undefined),
+        (error: unknown) => {
+          dueMs = performance.now() + 1_000;
+          return unreadable(self, error);
+        },
+      );
+      const current = mirror
+        .all("ordered")
+        .flatMap((one) => (one.authority === authority && Date.now() < one.renewAtMs ? one.host : []));
+      const state = `${mirror.changes} ${current.length} ${fault?.message}`;
+      if (signal.aborted || reported === state) continue;
+      reported = state;
+      const account = mirror.get("account");
+      onServed({
+        ...(account === undefined ? {} : { thumbprint: thumbprintOf(account.key) }),
+        pairs: pairsOf(mirror.all("own"), mirror.all("ordered")),
+        certified: { uploaded: mirror.all("own").map(({ host }) => host), current },
+        notes: new Map(mirror.get("notes")?.byHost),
+        ...(fault === undefined ? {} : { fault }),
+      });
+    }
+  }
+
+  await Promise.all([watch(), read()]);
+}
+
+function noQuorumFault(store: StoreKey): StoreFault {
+  const name = storeName(store);
+  return {
+    code: "no-quorum",
+    message: `certificates cannot be issued or renewed while the store ${name} has no quorum`,
+    next: `restart its nodes, or make sure that they are powered off and run muster store recover ${name} --lost-are-off`,
+  };
+}
+
+function unreadable(store: StoreKey, error: unknown): StoreFault {
+  const code = error instanceof ProblemError ? error.problem.code : "unreachable";
+  if (code === "no-quorum" || code === "no-steward") return noQuorumFault(store);
+  const why = errorMessage(error);
+  return { code, message: `the store ${storeName(store)} cannot be read: ${why}` };
+}

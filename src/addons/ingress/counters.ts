@@ -1,0 +1,42 @@
+/**
+ * Reads HAProxy's counters from its runtime socket. The columns are described under "CSV format" in HAProxy's
+ * management guide.
+ */
+import type { Counters } from "../../model/ingress/status.ts";
+
+export interface ProxyCounters {
+  /** The worker's uptime. Each reload starts a new worker, which counts from zero. */
+  readonly countedMs: number;
+  readonly byBackend: ReadonlyMap<string, Counters>;
+}
+
+/**
+ * Returns the counters by backend. `send` sends one command to the runtime socket. Rejects if the response has
+ * no counters.
+ */
+export async function readCounters(send: (command: string) => Promise<string>): Promise<ProxyCounters> {
+  // `-1 2 -1` selects only the backend rows of all proxies.
+  const [info, stat] = await Promise.all([send("show info"), send("show stat -1 2 -1")]);
+  const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
+  const [head = "", ...rows] = stat.trim().split("\n");
+  if (seconds === undefined || !head.startsWith("# pxname,"))
+    throw new Error(`the proxy returned no counters: ${head.slice(0, 200)}`);
+  const columns = head.slice("# ".length).split(",");
+  const byBackend = new Map<string, Counters>();
+  for (const row of rows) {
+    // Splitting at commas is safe. Only descriptions and server check texts are quoted, and these backends
+    // have neither.
+    const cells = row.split(",");
+    const text = (column: string): string => cells[columns.indexOf(column)] ?? "";
+    const count = (column: string): number => Number(text(column)) || 0;
+    const isHttp = text("mode") === "http";
+    byBackend.set(text("pxname"), {
+      requests: count("stot"),
+      clientErrors: count("hrsp_4xx"),
+      errors: count(isHttp ? "hrsp_5xx" : "econ"),
+      meanMs: count(isHttp ? "rtime" : "ctime"),
+      longestMs: count(isHttp ? "rtime_max" : "ctime_max"),
+    });
+  }
+  return { countedMs: Number(seconds) * 1000, byBackend };
+}

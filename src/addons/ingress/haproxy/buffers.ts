@@ -1,0 +1,61 @@
+/**
+ * HAProxy's buffer sizes.
+ *
+ * All headers of a request or response must fit into one buffer, with a reserve for added headers. Buffers
+ * are no larger than the sites need, because HAProxy before 3.4 copies a whole buffer for each request that
+ * it may retry.
+ */
+import type { Header, Site } from "../../../model/ingress/site.ts";
+
+/** Size limit for the headers of a request or response, including its first line. */
+export const headerBytesMax = 64 * 1024;
+export const headerCountMax = 200;
+
+/** HAProxy's overhead per header, and per message with the maximum number of headers. */
+const entryBytes = 8;
+const messageOverheadBytes = 1024;
+/** Reserve for the headers that the proxy itself adds. */
+const ownBytes = 1024;
+const reserveStepBytes = 2048;
+/** A site adds up to 32 headers, and the proxy fewer than 24. */
+const addedCountMax = 56;
+
+const bytesOf = (headers: readonly Header[]): number =>
+  headers.reduce((sum, { name, value }) => sum + name.length + value.length + entryBytes, 0);
+
+/**
+ * Returns the maximum number of bytes that a site adds to one message. The size limit of a deployment's
+ * `programs` field bounds it.
+ */
+export function addedBytesOf(site: Site): number {
+  if (site.kind === "closed" || site.kind === "tls") return 0;
+  return Math.max(bytesOf(site.headers), site.kind === "web" ? bytesOf(site.requestHeaders) : 0);
+}
+
+const since34 = (...lines: readonly string[]): readonly string[] => [
+  ".if version_atleast(3.4)",
+  ...lines,
+  ".endif",
+];
+
+/** Returns settings for the `global` section. `addedBytes` is the maximum over all sites. */
+export function bufferSettings(addedBytes: number): readonly string[] {
+  const reserveBytes = Math.ceil((ownBytes + addedBytes) / reserveStepBytes) * reserveStepBytes;
+  return [
+    `tune.bufsize ${headerBytesMax + messageOverheadBytes + reserveBytes}`,
+    `tune.maxrewrite ${reserveBytes}`,
+    `tune.http.maxhdr ${headerCountMax + addedCountMax}`,
+    // These buffers are four times the default size, so each thread's cache is enlarged to hold the same
+    // number of them.
+    ...since34("tune.bufsize.small 4096", `tune.memory.hot-size ${2 * 1024 * 1024}`),
+  ];
+}
+
+/** Options for the `defaults` section. */
+export const bufferOptions = since34("option use-small-buffers l7-retries");
+
+/**
+ * Environment for the proxy's container. By default glibc returns each freed buffer to the kernel, which
+ * causes page faults on the next request.
+ */
+export const allocatorEnvironment = { MALLOC_TRIM_THRESHOLD_: `${16 * 1024 * 1024}` } as const;

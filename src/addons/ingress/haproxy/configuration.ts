@@ -1,0 +1,343 @@
+/**
+ * Generates the configuration for HAProxy 2.6 and later.
+ *
+ * User input needs no escaping, because site-values.ts restricts its characters. The exception is header
+ * values, which are quoted here.
+ */
+import { httpsPort } from "../../../model/ingress/site.ts";
+import type { Header, RedirectSite, Site, WebSite } from "../../../model/ingress/site.ts";
+import type { Listening } from "../listening.ts";
+import { connectionLogRules, requestLogRules } from "./access-log.ts";
+import { bufferOptions, bufferSettings } from "./buffers.ts";
+import { errorPageSettings, pageOrText } from "./error-pages.ts";
+import { clientRules, forwardingRules, isHttps, toHttps } from "./forwarding.ts";
+import { guesses, guessesRules, passwordRules } from "./passwords.ts";
+import { closeSilently, keywordSetting, poolRules } from "./pools.ts";
+import { checkSettings, connectingOptions } from "./servers.ts";
+import type { ProxySettings } from "./settings.ts";
+import { aclOf, respondWith, section, when } from "./syntax.ts";
+
+/** Files in the directory that the proxy and the controller share. */
+export const fileNames = {
+  configuration: "haproxy.cfg",
+  map: "routes.map",
+  certificates: "certificates.list",
+  master: "master.sock",
+} as const;
+
+/** Backends that every configuration has. */
+export const fixedBackends = {
+  unknown: "unknown",
+  closed: "closed",
+  successor: "successor",
+  passed: "passed",
+  ending: "ending",
+  refusing: "refusing",
+} as const;
+
+/** The map key that tells an old worker that a newer worker is listening. */
+export const replacedKey = "!replaced";
+
+export const spares = Array.from({ length: 32 }, (_, index) => `spare-${index}`);
+
+/**
+ * Returns the bootstrap configuration. The proxy starts with it and the shared directory, which may still be
+ * empty. It listens on no port, and so is not ready, until the controller has written all files and reloaded
+ * it. The stats socket is there because HAProxy does not start without a socket.
+ */
+export function bootstrapConfigOf(directory: string): string {
+  return section("global", [
+    `stats socket ${directory}/worker.sock mode 600 level user`,
+    "fd-hard-limit 200000",
+    // Old workers keep running to serve their WebSockets.
+    "hard-stop-after 24h",
+    "mworker-max-reloads 100",
+    "ssl-default-bind-options ssl-min-ver TLSv1.2",
+  ]);
+}
+
+export function argumentsOf(directory: string, startFile: string): readonly string[] {
+  return ["-W", "-db", "-S", `${directory}/${fileNames.master},mode,600`, "-f", startFile, "-f", directory];
+}
+
+export const plainRules: readonly string[] = [toHttps];
+
+/** Overrides the defaults that require HTTP mode. */
+const tcpBackend = ["mode tcp", "retry-on conn-failure", `no ${closeSilently}`];
+
+export interface BaseConfigOptions {
+  readonly directory: string;
+  readonly listening: Listening;
+  readonly settings: ProxySettings;
+  /**
+   * Whether any host uses TLS passthrough on the HTTPS port. Only then do the other hosts need an extra hop.
+   */
+  readonly passesHttps: boolean;
+  /** The longest timeout of any site. HAProxy cannot set the client timeout per backend. */
+  readonly clientTimeoutMs: number;
+  /** The maximum number of header bytes that any site adds to a message. */
+  readonly addedBytes: number;
+}
+
+export function baseConfigOf(options: BaseConfigOptions): string {
+  const { directory, listening, passesHttps, clientTimeoutMs, addedBytes } = options;
+  const { accessLog, pages } = options.settings;
+  const { http, https, further, balancers } = listening;
+  const lookUp = `map_beg(${directory}/${fileNames.map})`;
+  // Bind each address family separately. With a dual-stack bind, IPv4 clients would appear as
+  // ::ffff:192.0.2.7.
+  const binds = (port: number, options = "") => [
+    `bind 0.0.0.0:${port} ${options}`,
+    `bind :::${port} v6only ${options}`,
+  ];
+  const ssl = `ssl crt-list ${directory}/${fileNames.certificates} alpn h2,http/1.1`;
+  const [inner, innerPlain] = [`unix@${directory}/https.sock`, `unix@${directory}/http.sock`];
+  const fromBalancers =
+    balancers.length === 0
+      ? []
+      : [...aclOf("balancer", balancers), "tcp-request connection expect-proxy layer4 if balancer"];
+  const passthroughFrontend = (port: number, listen: number, otherwise: string) =>
+    section(`frontend tls-${port}`, [
+      "mode tcp",
+      ...binds(port),
+      "timeout client 24h",
+      ...fromBalancers,
+      "tcp-request inspect-delay 10s",
+      "tcp-request content reject unless { req.ssl_hello_type 1 }",
+      "tcp-request content set-var(sess.name) req.ssl_sni,lower if { req.ssl_sni -m reg ^[A-Za-z0-9.-]+$ }",
+      `tcp-request content set-var(sess.to) str(:${listen}:),concat(,sess.name,/),${lookUp}`,
+      `tcp-request content set-var(sess.name) var(sess.name),regsub(^[^.]+,*)`,
+      `tcp-request content set-var(sess.to) str(:${listen}:),concat(,sess.name,/),${lookUp} unless { var(sess.to) -m found }`,
+      ...connectionLogRules(accessLog, fixedBackends.ending),
+      "use_backend %[var(sess.to)] if { var(sess.to) -m found }",
+      `default_backend ${otherwise}`,
+    ]);
+  return [
+    section("global", [...keywordSetting, ...checkSettings, ...bufferSettings(addedBytes)]),
+    section("defaults", [
+      "mode http",
+      "balance leastconn",
+      `timeout client ${clientTimeoutMs}`,
+      "timeout server 60s",
+      "timeout tunnel 1h",
+      "timeout client-fin 30s",
+      "timeout http-request 10s",
+      "timeout http-keep-alive 60s",
+      ...connectingOptions,
+      ...bufferOptions,
+      ...errorPageSettings(directory, pages),
+      // Tells a replica that its client has disconnected, even before the response has begun.
+      "option abortonclose",
+      // Without this option, each reload resets the keep-alive connections.
+      "option idle-close-on-response",
+      closeSilently,
+    ]),
+    section("frontend web", [
+      ...binds(http),
+      ...(passesHttps ? [] : binds(https, ssl)),
+      `bind ${inner} mode 600 accept-proxy ${ssl}`,
+      `bind ${innerPlain} mode 600 accept-proxy`,
+      ...fromBalancers,
+      ...requestLogRules(accessLog),
+      ...clientRules(listening),
+      ...routingRules(lookUp),
+      ...challengeRules(lookUp),
+      ...forwardingRules(listening),
+      ...poolRules,
+      `use_backend ${fixedBackends.successor} if { stopping } { str(${replacedKey}),${lookUp} -m found }`,
+      ...when(
+        passesHttps,
+        `use_backend ${fixedBackends.passed} if { ssl_fc } ${isFlagged("passed", lookUp)}`,
+      ),
+      "use_backend %[var(txn.to),field(1,+)]",
+      `default_backend ${fixedBackends.unknown}`,
+    ]),
+    ...(passesHttps ? [passthroughFrontend(https, httpsPort, fixedBackends.ending)] : []),
+    ...further.map((port) => passthroughFrontend(port, port, fixedBackends.refusing)),
+    section(`backend ${fixedBackends.unknown}`, [
+      pageOrText(directory, pages, 404, "no site has this host and path"),
+    ]),
+    section(`backend ${fixedBackends.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
+    // An old worker accepts no server changes, but gets one more request on each keep-alive connection. It
+    // forwards those requests to the new worker.
+    section(`backend ${fixedBackends.successor}`, [
+      // The new worker logs the request.
+      "http-request set-log-level silent",
+      "timeout server 24h",
+      "timeout tunnel 24h",
+      `use-server http unless ${isHttps}`,
+      `server http ${innerPlain} send-proxy-v2 weight 0`,
+      `server https ${inner} send-proxy-v2 ssl verify none alpn h2,http/1.1`,
+    ]),
+    // A browser may reuse one connection for all names of a certificate. Status 421 makes it open a new one.
+    section(`backend ${fixedBackends.passed}`, [
+      toHttps,
+      respondWith(421, "this host requires a separate connection"),
+    ]),
+    section(`backend ${fixedBackends.ending}`, [
+      ...tcpBackend,
+      "timeout tunnel 24h",
+      `server web ${inner} send-proxy-v2`,
+    ]),
+    section(`backend ${fixedBackends.refusing}`, [...tcpBackend, "tcp-request content reject"]),
+    section(`backend ${guesses}`, guessesRules),
+    ...spares.map((name) => section(`backend ${name}`, plainRules)),
+  ].join("");
+}
+
+/**
+ * Per-host flags in the map:
+ * - `passed`: TLS is passed through, so the host's sites serve only plain HTTP.
+ * - `forward`: the host's ACME challenges are forwarded to its backend.
+ */
+type HostFlag = "passed" | "forward";
+
+/** Returns the key of the map entry that sets a flag for a host. */
+export const flagKey = (flag: HostFlag, host: string): string => `!${flag}:${host}/`;
+
+const isFlagged = (flag: HostFlag, lookUp: string): string =>
+  `{ str(!${flag}:),concat(,txn.host,/),${lookUp} -m found }`;
+
+/**
+ * Returns the rules that respond to HTTP-01 challenges. The response is computed from the token, so any node
+ * can respond for any order. The rules also apply to HTTPS, because a CDN may redirect the CA's request.
+ */
+function challengeRules(lookUp: string): readonly string[] {
+  const thumbprint = `str(!thumbprint),${lookUp}`;
+  const isChallenge = `{ path_beg /.well-known/acme-challenge/ } { path_reg ^/[^/]+/[^/]+/[A-Za-z0-9_-]+$ } !{ ${thumbprint} -m len 1 } !${isFlagged("forward", lookUp)}`;
+  return [
+    `http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].%[${thumbprint}]" if ${isChallenge}`,
+  ];
+}
+
+/**
+ * Returns the rules that select a backend by host and path. A map entry is `BACKEND` or `BACKEND+MARK`.
+ *
+ * The replica receives the path unchanged, and may interpret `//admin` or `/%61dmin` as `/admin`. On a host
+ * with path routes, the path is therefore also normalized as the most lenient server would. The result must
+ * have the same mark and no dot segments.
+ */
+function routingRules(lookUp: string): readonly string[] {
+  const find = `http-request set-var(txn.to) var(txn.host),concat(,txn.path,/),${lookUp}`;
+  const lenient = [
+    'regsub("%(25)+([0-9a-f]{2})","%\\2",gi)',
+    "url_dec",
+    "lower",
+    'regsub("\\x5c","/",g)',
+    'regsub(";[^/]*","",g)',
+    'regsub("//+","/",g)',
+  ];
+  return [
+    // A Host header that contains a slash could select the entry of another path.
+    `${respondWith(400, "the Host header is not a valid host name")} unless { req.fhdr(host) -m reg '^([\\w.-]+|\\[[\\w:.]+\\])(:\\d*)?$' }`,
+    "http-request set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)",
+    "http-request set-var(txn.path) path",
+    find,
+    "acl routed var(txn.to) -m found",
+    "http-request set-var(txn.host) var(txn.host),regsub(^[^.]+,*) unless routed",
+    `${find} unless routed`,
+    "acl marked var(txn.to) -m sub +",
+    `http-request set-var(txn.lenient) 'path,${lenient.join(",")}' if marked`,
+    `http-request set-var(txn.mark) 'str(~),concat(,txn.host,),concat(,txn.lenient,),regsub("[?#].*",""),concat(/,,),${lookUp}' if marked`,
+    "acl clear var(txn.to),field(2,+),strcmp(txn.mark) -m int eq 0",
+    "acl decoded var(txn.lenient) -m beg /",
+    "acl tricky var(txn.lenient) -m reg '/[.][.]?([/?#]|$)'",
+    "acl tricky path -m reg %(25)*00",
+    `${respondWith(400, "the request path is ambiguous")} if marked !clear or marked !decoded or marked tricky`,
+  ];
+}
+
+/**
+ * Returns the rules of a site's backend. `id` identifies the site on all nodes, and does not change with its
+ * options.
+ */
+export function backendRules(site: Site, id: string): readonly string[] {
+  switch (site.kind) {
+    case "closed":
+      return [];
+    case "redirect":
+      return [...accessRules(site), `http-request redirect location ${site.to}%[pathq] code 308`];
+    case "web":
+      return [...accessRules(site), ...proxyingRules(site, id)];
+    case "tls":
+      return [
+        ...tcpBackend,
+        `timeout server ${site.timeoutMs}`,
+        `timeout tunnel ${site.timeoutMs}`,
+        ...aclOf("allowed", site.addresses),
+        ...when(site.addresses.length > 0, "tcp-request content reject unless allowed"),
+      ];
+  }
+}
+
+/**
+ * Returns a site's access rules and response headers. The rate limit precedes the password check, which is
+ * expensive. The HTTPS redirect also precedes it, so no password is requested over plain HTTP.
+ */
+function accessRules({
+  addresses,
+  redirect,
+  rateLimit,
+  users,
+  headers,
+  host,
+}: WebSite | RedirectSite): readonly string[] {
+  return [
+    ...aclOf("allowed", addresses),
+    ...when(addresses.length > 0, `${respondWith(403, "your address is not allowed")} unless allowed`),
+    ...when(redirect, toHttps),
+    ...(rateLimit === undefined
+      ? []
+      : [
+          `stick-table type ipv6 size 100k expire ${2 * rateLimit.periodMs} store http_req_rate(${rateLimit.periodMs})`,
+          // An IPv6 client usually has a whole /64, so it is counted as one address.
+          "http-request track-sc0 src,ipmask(32,64)",
+          `${respondWith(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
+        ]),
+    ...when(users.length > 0, ...passwordRules(host)),
+    ...headers.map((header) => headerRule("http-after-response", header)),
+  ];
+}
+
+/** Bytes of a body to buffer before forwarding. HAProxy can hold at most one buffer. */
+const bufferedBodyBytes = 8192;
+
+function proxyingRules(site: WebSite, id: string): readonly string[] {
+  const { path, maxBodyBytes = 0, timeoutMs } = site;
+  const tooLarge = respondWith(413, `the request body exceeds the limit of ${maxBodyBytes} bytes`);
+  const isUnsized = "!{ req.hdr(content-length) -m found } !{ req.hdr(upgrade) -m found }";
+  return [
+    ...when(timeoutMs !== 60_000, `timeout server ${timeoutMs}`),
+    ...when(timeoutMs > 3_600_000, `timeout tunnel ${timeoutMs}`),
+    ...when(
+      site.sticky,
+      `dynamic-cookie-key ${id}`,
+      `cookie muster-${id.slice(0, 8)} insert indirect nocache httponly dynamic${site.redirect ? " secure" : ""}`,
+    ),
+    // `req.hdr_val` would truncate the length to 32 bits.
+    ...when(maxBodyBytes > 0, `${tooLarge} if { req.hdr(content-length) -m int gt ${maxBodyBytes} }`),
+    // HAProxy cannot measure a body while streaming it, so a body of unknown length is buffered. gRPC streams
+    // never declare a length, so h2c is exempt.
+    ...when(
+      maxBodyBytes > 0 && site.protocol !== "h2c",
+      `http-request wait-for-body time ${timeoutMs} at-least ${bufferedBodyBytes} if ${isUnsized}`,
+      `${tooLarge} if { req.body_len gt ${maxBodyBytes} }`,
+      `${respondWith(411, "a large request body requires Content-Length")} if !{ req.hdr(content-length) -m found } { req.body_len ge ${bufferedBodyBytes} }`,
+    ),
+    ...when(
+      site.stripPath,
+      `http-request replace-path ^${path.replaceAll(".", "[.]")}/?(.*) /\\1`,
+      `http-request set-header X-Forwarded-Prefix ${path}`,
+    ),
+    ...site.requestHeaders.map((header) => headerRule("http-request", header)),
+  ];
+}
+
+/**
+ * Returns the rule that sets or deletes a header. Inside single quotes only the quote needs escaping, plus
+ * `%` for the log-format parser.
+ */
+function headerRule(side: string, { name, value }: Header): string {
+  if (value === "") return `${side} del-header ${name}`;
+  return `${side} set-header ${name} '${value.replaceAll("%", "%%").replaceAll("'", `'"'"'`)}'`;
+}

@@ -1,0 +1,84 @@
+/**
+ * Rules that determine a request's client address and scheme, including behind trusted proxies, and forward
+ * both to the replica.
+ */
+import { httpsPort } from "../../../model/ingress/site.ts";
+import type { Listening } from "../listening.ts";
+import { aclOf, respondWith, when } from "./syntax.ts";
+
+/**
+ * HAProxy condition that is true if the client uses HTTPS, either to this proxy or to a trusted proxy in
+ * front of it.
+ */
+export const isHttps = "{ var(txn.https) -m bool }";
+
+export const toHttps = `http-request redirect location https://%[var(txn.secure)]%[pathq] code 308 unless ${isHttps}`;
+
+/** Maximum number of addresses to read from the end of `X-Forwarded-For`. */
+const hopsMax = 8;
+
+/**
+ * Returns frontend rules that set `txn.https`, and `src` for this request only. They must precede any rule
+ * that reads `src`.
+ */
+export function clientRules({ trustedProxies = [] }: Listening): readonly string[] {
+  const proto = "req.hdr(x-forwarded-proto,1)";
+  return [
+    "http-request set-var(txn.https) ssl_fc",
+    ...when(
+      trustedProxies.length > 0,
+      ...aclOf("trusted", trustedProxies),
+      "http-request set-var(txn.hops) int(0) if trusted",
+      "acl proxied var(txn.hops) -m found",
+      `http-request set-var(txn.https) bool(true) if proxied { ${proto} -m str -i https wss }`,
+      `http-request set-var(txn.https) bool(false) if proxied { ${proto} -m str -i http ws }`,
+      // HAProxy does not split at a comma between quotes, so a client's quote would hide the address that the proxy appends.
+      `${respondWith(400, "X-Forwarded-For must not contain quotes")} if proxied { req.fhdr(x-forwarded-for) -m sub '"' }`,
+      // Convert IPv4-mapped addresses. As IPv6 addresses they would all share one /64, and so one rate limit.
+      "http-request replace-value X-Forwarded-For '^::[fF]{4}:([0-9.]+)$' '\\1' if proxied",
+      ...Array.from({ length: hopsMax }, (_, index) => hopRules(index + 1)).flat(),
+    ),
+  ];
+}
+
+/**
+ * Returns the rules for one hop. Each trusted proxy vouches for one more address. The search ends at the
+ * first untrusted or malformed address.
+ */
+function hopRules(hop: number): readonly string[] {
+  const address = `req.hdr_ip(x-forwarded-for,-${hop})`;
+  return [
+    `http-request set-var(txn.hops) int(${hop}) if { var(txn.hops) -m int eq ${hop - 1} } trusted { ${address} -m found }`,
+    `http-request set-src ${address} if { var(txn.hops) -m int eq ${hop} }`,
+  ];
+}
+
+/**
+ * Returns frontend rules that set the redirect target and the forwarding headers. They must follow the
+ * validation of `Host`.
+ */
+export function forwardingRules({
+  https,
+  publicHttps,
+  balancers,
+  trustedProxies = [],
+}: Listening): readonly string[] {
+  const redirectTo = (port: number): string =>
+    `http-request set-var(txn.secure) req.fhdr(host),field(1,:)${port === httpsPort ? "" : `,concat(:${port},,)`}`;
+  const hostPort = "req.fhdr(host),field(2,:)";
+  // A load balancer or trusted proxy listens on the standard port, unless another is configured.
+  const frontPort = publicHttps ?? httpsPort;
+  return [
+    `${redirectTo(publicHttps ?? (balancers.length > 0 ? frontPort : https))} unless ${isHttps}`,
+    ...when(trustedProxies.length > 0, `${redirectTo(frontPort)} if proxied !${isHttps}`),
+    // Some servers treat `_` in a header name as `-`. X-Forwarded-Host and -Port are dropped too, because a
+    // CDN forwards the client's values.
+    "http-request del-header '^(x[-_](forwarded|real[-_]ip$)|forwarded$)' -m reg",
+    "http-request add-header X-Forwarded-For %[src]",
+    "http-request add-header X-Real-IP %[src]",
+    "http-request add-header X-Forwarded-Proto %[var(txn.https),iif(https,http)]",
+    "http-request add-header X-Forwarded-Host %[req.fhdr(host)]",
+    `http-request add-header X-Forwarded-Port %[var(txn.https),iif(${httpsPort},80)]`,
+    `http-request set-header X-Forwarded-Port %[${hostPort}] if { ${hostPort} -m len gt 0 }`,
+  ];
+}

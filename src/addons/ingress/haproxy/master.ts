@@ -1,0 +1,161 @@
+/**
+ * A client for HAProxy's master socket, which relays commands to each worker. The commands are described in
+ * HAProxy's management guide.
+ */
+import { connect } from "node:net";
+import type { BackendStatus } from "../../../model/ingress/status.ts";
+
+export type SendCommand = (command: string) => Promise<string>;
+
+export interface Processes {
+  readonly reloads: number;
+  readonly hasFailed: boolean;
+  /** The PID of the worker that accepts new connections. */
+  readonly current: number | undefined;
+  /** The PIDs of old workers, which exit when their last connection closes. */
+  readonly old: readonly number[];
+}
+
+export interface ServerState {
+  readonly backend: string;
+  readonly name: string;
+  readonly sessions: number;
+  /** How long the server has been in maintenance mode. Undefined while it is in service. */
+  readonly retiredMs: number | undefined;
+  /** The health check result. Absent before the first check finishes, and for a server without checks. */
+  readonly check?: Pick<BackendStatus, "state" | "reason">;
+}
+
+/** The runtime state of a worker. */
+export interface Worker {
+  /** The HAProxy version, such as `2.6.12`. */
+  readonly version: string;
+  readonly backends: ReadonlySet<string>;
+  readonly servers: readonly ServerState[];
+  readonly entries: ReadonlyMap<string, string>;
+}
+
+const responseTimeoutMs = 5_000;
+
+export function senderAt(socket: string): SendCommand {
+  return (command) =>
+    new Promise((resolve, reject) => {
+      let response = "";
+      const connection = connect(socket).setEncoding("utf8");
+      connection
+        .setTimeout(responseTimeoutMs, () =>
+          connection.destroy(new Error(`no response within ${responseTimeoutMs / 1000} s`)),
+        )
+        .on("data", (text: string) => {
+          response += text;
+          // The worker has just exited or has not started. HAProxy 3.4 leaves the connection open in that
+          // case.
+          if (response.startsWith("Can't find the target PID"))
+            connection.destroy(new Error(response.trim()));
+        })
+        .on("error", reject)
+        .on("close", () => resolve(response.trim()))
+        .end(`${command}\n`);
+    });
+}
+
+export async function readProcesses(send: SendCommand): Promise<Processes> {
+  const text = await send("show proc");
+  const [, reloads, failed] = /^\d+\s+master\s+(\d+) \[failed: (\d+)\]/m.exec(text) ?? [];
+  if (reloads === undefined) throw new Error("the master process does not list its workers");
+  const [fresh = [], former = []] = text
+    .split("# old workers")
+    .map((part) =>
+      [...part.matchAll(/^(\d+)\s+worker\s+(\d+)\s/gm)]
+        .toSorted(([, , a], [, , b]) => Number(a) - Number(b))
+        .map(([, pid]) => Number(pid)),
+    );
+  const hasFailed = failed !== "0";
+  // After a failed reload, HAProxy 3.4 lists the current worker among the old ones. It is the one with the
+  // fewest reloads.
+  const current = fresh[0] ?? (hasFailed ? former[0] : undefined);
+  return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
+}
+
+export async function readServers(send: SendCommand): Promise<readonly ServerState[]> {
+  // `-1 4 -1` selects the server rows of all proxies.
+  const [head = "", ...rows] = (await send("show stat -1 4 -1")).split("\n");
+  if (!head.startsWith("# pxname,svname,")) throw new Error(`show stat: ${head}`);
+  const [sessions = 0, status = 0, age = 0, check = 0] = ["scur", "status", "lastchg", "check_status"].map(
+    (one) => head.split(",").indexOf(one),
+  );
+  return rows
+    .map((row) => row.split(",", check + 1))
+    .map((cells) => ({
+      backend: cells[0] ?? "",
+      name: cells[1] ?? "",
+      sessions: Number(cells[sessions]),
+      retiredMs: cells[status]?.startsWith("MAINT") ? Number(cells[age]) * 1000 : undefined,
+      ...checkOf(cells[status] ?? "", cells[check] ?? ""),
+    }));
+}
+
+/** Descriptions of the values in the `check_status` column. */
+const reasons: Readonly<Record<string, string>> = {
+  L4CON: "connection refused, or no route",
+  L4TOUT: "connection timed out",
+  L6RSP: "TLS handshake failed",
+  L6TOUT: "TLS handshake timed out",
+  HANA: "a request could not connect",
+};
+
+function checkOf(status: string, checkStatus: string): Pick<ServerState, "check"> {
+  // An asterisk before the last result means that a check is in progress.
+  const result = checkStatus.replace("* ", "");
+  if (status.startsWith("DOWN"))
+    return { check: { state: "down", reason: reasons[result] ?? "check failed" } };
+  return status.startsWith("UP") && /^L\dOK$/.test(result) ? { check: { state: "up" } } : {};
+}
+
+export async function readWorker(send: SendCommand, map: string): Promise<Worker> {
+  const entries = (await send(`show map ${map}`)).matchAll(/^0x\w+ (\S+) (\S+)$/gm);
+  return {
+    entries: new Map([...entries].map(([, key = "", value = ""]) => [key, value])),
+    version: await send("show version"),
+    backends: new Set((await send("show backend")).split("\n").slice(1)),
+    servers: await readServers(send),
+  };
+}
+
+/** Returns the file names in a crt-list. */
+export async function readCertificates(send: SendCommand, list: string): Promise<ReadonlySet<string>> {
+  const listed = await send(`show ssl crt-list ${list}`);
+  return new Set([...listed.matchAll(/\/(\w+-\w+\.pem)\b/g)].map(([, file = ""]) => file));
+}
+
+/**
+ * Sends a command, and throws unless the response matches `expected`. Most commands return nothing on
+ * success.
+ */
+export async function sendChecked(send: SendCommand, command: string, expected = /^$/): Promise<string> {
+  const response = await send(command);
+  // Report only the command's first line, because its payload may be a private key.
+  if (!expected.test(response))
+    throw new Error(`${command.split("\n")[0] ?? ""}: ${response.replaceAll("\n", " ")}`);
+  return response;
+}
+
+/** Replaces the map atomically, so that no request sees a new host's `/` without its protected `/admin`. */
+export async function replaceMap(
+  send: SendCommand,
+  map: string,
+  entries: ReadonlyMap<string, string>,
+): Promise<void> {
+  const version = (await sendChecked(send, `prepare map ${map}`, /^New version created: \d+$/)).replace(
+    /\D/g,
+    "",
+  );
+  // A command has to fit into a buffer of 16 KiB.
+  const payloads = [""];
+  for (const [key, value] of entries) {
+    const last = payloads.pop() ?? "";
+    payloads.push(...(last.length > 8_000 ? [last, `${key} ${value}\n`] : [`${last}${key} ${value}\n`]));
+  }
+  for (const payload of payloads) await sendChecked(send, `add map @${version} ${map} <<\n${payload}`);
+  await sendChecked(send, `commit map @${version} ${map}`);
+}

@@ -1,0 +1,102 @@
+/**
+ * HAProxy servers for the replicas of a site.
+ *
+ * Each replica gets two servers. The first has a health check, and is skipped while the check fails. The
+ * second is a backup without a check, which HAProxy uses only while the checks of all replicas fail. A failed
+ * check therefore never removes the last replica.
+ */
+import { parseHost } from "../../../model/ingress/site-values.ts";
+import type { TlsSite, WebSite } from "../../../model/ingress/site.ts";
+import type { BackendStatus } from "../../../model/ingress/status.ts";
+import { idlePoolOptions, poolOptions } from "./pools.ts";
+import { when } from "./syntax.ts";
+
+export interface Server {
+  /**
+   * `DEPLOYMENT_INSTANCE_OPTIONS`, where the first and last parts are hashes. A new address therefore yields
+   * a new server.
+   */
+  readonly name: string;
+  /** The address and protocol options. */
+  readonly options: string;
+  readonly replica: Pick<BackendStatus, "replica" | "node" | "address">;
+}
+
+/**
+ * Muster's probes decide which replicas are listed. These checks only cover the time until a probe fails, so
+ * they run rarely while a server is healthy.
+ */
+const checkOptions =
+  "check inter 30s fastinter 500ms downinter 1s fall 2 rise 1 observe layer4 error-limit 1 on-error mark-down";
+
+/**
+ * Settings for the `global` section. The first checks run soon, because a new worker does not know the
+ * replicas' health until then.
+ */
+export const checkSettings: readonly string[] = ["max-spread-checks 5s"];
+
+/**
+ * Options for the `defaults` section. A busy replica with a full listen queue ignores new connections, so a
+ * request is retried for 30 s in total. Each attempt goes to another replica if there is one.
+ */
+export const connectingOptions: readonly string[] = [
+  "timeout connect 5s",
+  "retries 5",
+  "retry-on conn-failure empty-response",
+  "option redispatch 1",
+  "option allbackups",
+];
+
+/** Returns the two servers of a replica. */
+export function withBackup({
+  name,
+  options,
+}: Server): readonly (Omit<Server, "replica"> & { readonly isChecked: boolean })[] {
+  return [
+    { name, options: `${options} ${checkOptions}`, isChecked: true },
+    { name: `${name}_backup`, options: `${options} backup`, isChecked: false },
+  ];
+}
+
+/**
+ * Returns a site's server options. They are set on the server and not on the backend, so that a spare backend
+ * can serve any protocol.
+ *
+ * The check of a server that is added at run time inherits neither TLS nor the PROXY protocol, so both are
+ * explicit.
+ */
+export function serverOptions(site: WebSite | TlsSite): string {
+  return [
+    ...(site.kind === "web" ? [idlePoolOptions, protocolOptions(site)] : []),
+    ...when(
+      site.proxyProtocol !== undefined,
+      site.proxyProtocol === "v1" ? "send-proxy" : "send-proxy-v2",
+      "check-send-proxy",
+    ),
+  ].join(" ");
+}
+
+function protocolOptions(site: WebSite): string {
+  switch (site.protocol) {
+    case "http":
+      return poolOptions;
+    case "h2c":
+      // WebSockets use HTTP/1.1, because few servers support them over HTTP/2 (RFC 8441).
+      return "proto h2 ws h1";
+    case "https":
+      // The certificate is not verified, because no CA certifies a replica's address.
+      return `ssl verify none alpn h2,http/1.1 sni req.fhdr(host),field(1,:) ${tlsCheckOptions(site)}`;
+  }
+}
+
+/**
+ * Returns the check options for a TLS backend. A replica may reject a handshake without the SNI name that
+ * requests use. A wildcard has no such name, so it is checked without TLS.
+ */
+function tlsCheckOptions({ host, port, requestHeaders }: WebSite): string {
+  const ownHost = requestHeaders.find(({ name }) => name.toLowerCase() === "host")?.value;
+  const name = parseHost((ownHost ?? host).replace(/:\d+$/, ""));
+  if (name.ok && !name.value.startsWith("*")) return `check-ssl check-sni ${name.value}`;
+  // An explicit port disables TLS for the check. HAProxy 2.6 rejects `no-check-ssl` at run time.
+  return `port ${port}`;
+}

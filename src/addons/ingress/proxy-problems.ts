@@ -1,0 +1,82 @@
+/** The proxy's problems that the ingress reports to its agent, so that `muster ps`, the alerts and notify show them. */
+import type { ProgramProblem } from "../../client/problem-reporter.ts";
+import { placeOfSite } from "../../model/ingress/site.ts";
+import { ingressName } from "../../model/ingress/status.ts";
+import type { SiteHealth } from "./backend-health.ts";
+import type { Driver } from "./haproxy/driver.ts";
+
+/**
+ * How long checks must fail before a problem is reported. A busy or starting replica can fail them for a few
+ * seconds.
+ */
+export const failingMs = 10_000;
+
+interface Failure {
+  readonly sinceMs: number;
+  /** Set once the failure is reported, and then kept, so that the report's text does not change. */
+  readonly reason: string | undefined;
+}
+
+export class ProxyProblems {
+  /** The sites whose ready replicas all fail their checks, by problem ID. */
+  #failures = new Map<string, Failure>();
+
+  /**
+   * Returns the current problems. Must be called regularly, because it tracks how long each site has been
+   * failing.
+   */
+  update(
+    sites: readonly SiteHealth[],
+    driver: Pick<Driver, "fault" | "hasRefused">,
+    nowMs: number,
+  ): readonly ProgramProblem[] {
+    const next = `muster logs ${ingressName} -c proxy shows the reason`;
+    const reload = {
+      id: "reload",
+      message: "HAProxy rejected the newest configuration and still serves the previous one",
+      next,
+    };
+    const refused = sites
+      .filter(({ backend }) => driver.hasRefused(backend.name))
+      .map(({ backend }) => ({
+        id: `refused:${placeOfSite(backend.site)}`,
+        message: `HAProxy rejected the options of ${nameOf(backend)}, a host of ${backend.deployment}`,
+        next,
+      }));
+    return [
+      ...(driver.fault?.kind === "reload" ? [reload] : []),
+      ...refused,
+      ...this.#unreachable(sites, nowMs),
+    ];
+  }
+
+  #unreachable(sites: readonly SiteHealth[], nowMs: number): readonly ProgramProblem[] {
+    const before = this.#failures;
+    this.#failures = new Map();
+    return sites.flatMap(({ backend, replicas }): ProgramProblem[] => {
+      const { site, deployment } = backend;
+      // A site without ready replicas is already reported by its deployment.
+      if (!("port" in site) || replicas.length === 0) return [];
+      const id = `backends:${placeOfSite(site)}`;
+      const known = before.get(id);
+      // A reload resets the check results, so only a passing check clears a failure.
+      if (!replicas.every(({ state }) => (known === undefined ? state === "down" : state !== "up")))
+        return [];
+      const sinceMs = known?.sinceMs ?? nowMs;
+      const latest = replicas.find(({ state }) => state === "down")?.reason;
+      const reason = known?.reason ?? (nowMs - sinceMs >= failingMs ? latest : undefined);
+      this.#failures.set(id, { sinceMs, reason });
+      if (reason === undefined) return [];
+      const host = site.host.startsWith("*") ? `'${site.host}'` : site.host;
+      return [
+        {
+          id,
+          message: `the proxy cannot reach any replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
+          next: `check the host's protocol, and that the application listens on port ${site.port} on all addresses; muster ingress ${host} shows each replica`,
+        },
+      ];
+    });
+  }
+}
+
+const nameOf = ({ site }: SiteHealth["backend"]): string => placeOfSite(site).replace(/\/$/, "");

@@ -1,0 +1,51 @@
+/**
+ * The status server that `muster ingress` reads. It responds to each newline with the status as one line of
+ * JSON.
+ *
+ * Nothing is stored, so it costs nothing when idle and works while the store has no quorum. The deployment is
+ * `private`, so only its own replicas and the API's `forward` can reach the port.
+ */
+import { createServer, type Socket } from "node:net";
+import { statusPort, type IngressControllerStatus } from "../../model/ingress/status.ts";
+
+const readersMax = 256;
+/** Idle timeout of a connection. The dashboards poll more often than this. */
+const idleMs = 120_000;
+
+/** Starts the server and resolves with its port. The server runs until the signal aborts. */
+export async function serveStatus(
+  status: () => Promise<IngressControllerStatus>,
+  { signal, port = statusPort }: { readonly signal: AbortSignal; readonly port?: number },
+): Promise<number> {
+  const readers = new Set<Socket>();
+  // Concurrent requests share one query to the proxy.
+  let inFlight: Promise<string> | undefined;
+  const line = (): Promise<string> =>
+    (inFlight ??= status()
+      .then((one) => `${JSON.stringify(one)}\n`)
+      .finally(() => (inFlight = undefined)));
+  const server = createServer((socket) => {
+    readers.add(socket);
+    socket.on("close", () => readers.delete(socket)).on("error", () => socket.destroy());
+    socket.setTimeout(idleMs, () => socket.destroy());
+    socket.on("data", (data) => {
+      if (!data.includes("\n")) return;
+      // Pause the socket, so that at most one response is queued for a client that does not read.
+      socket.pause();
+      line().then(
+        (text) => socket.write(text, () => socket.resume()),
+        () => socket.destroy(),
+      );
+    });
+  });
+  server.maxConnections = readersMax;
+  await new Promise<void>((resolve, reject) => server.once("error", reject).listen(port, resolve));
+  const end = (): void => {
+    server.close();
+    for (const socket of readers) socket.destroy();
+  };
+  const address = server.address();
+  if (signal.aborted) end();
+  else signal.addEventListener("abort", end, { once: true });
+  return typeof address === "object" && address !== null ? address.port : port;
+}

@@ -1,0 +1,257 @@
+/** Computes the proxy's desired state as a pure function of routes, host owners and certificates. */
+import { createHash } from "node:crypto";
+import { isIP } from "node:net";
+import { formatSiteError, httpsPort, readSites, type Site } from "../../model/ingress/site.ts";
+import type { InvalidItem } from "../../model/ingress/status.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import type { Route } from "../../model/route.ts";
+import {
+  hostsForwardingChallenges,
+  nothingCertified,
+  passedHosts,
+  type Certified,
+} from "./certificates/challenges.ts";
+import { addedBytesOf } from "./haproxy/buffers.ts";
+import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
+import type { ErrorPages } from "./haproxy/error-pages.ts";
+import { serverOptions, type Server } from "./haproxy/servers.ts";
+import { proxySettingsOf, type ProxySettings } from "./haproxy/settings.ts";
+import type { Listening } from "./listening.ts";
+import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
+
+export interface Backend extends Claim {
+  /** The key of the backend's map entry. */
+  readonly key: string;
+  /** `KIN-RULES`, where both parts are hashes. Changed options therefore yield a new backend. */
+  readonly name: string;
+  /**
+   * Hash of the site, deployment and access restrictions. Backends with the same hash can substitute for each
+   * other.
+   */
+  readonly poolGroup: string;
+  readonly rules: readonly string[];
+  /** Whether the rules equal those of a spare backend. */
+  readonly isPlain: boolean;
+  readonly servers: readonly Server[];
+}
+
+export interface Entry {
+  /** The target backend, or a literal map value. */
+  readonly to: Backend | string;
+  /** Set only for a host with path routes. The decoded and normalized path must map to the same mark. */
+  readonly mark?: string;
+}
+
+export interface Certificate {
+  /** The host, or undefined for the fallback certificate. */
+  readonly host: string | undefined;
+  /** The file name, `HOST-CONTENT.pem`, where both parts are hashes. */
+  readonly file: string;
+  readonly pem: string;
+}
+
+export interface DesiredState {
+  /** The base configuration: everything except the sites' backends. */
+  readonly base: { readonly name: string; readonly text: string; readonly pages: ErrorPages };
+  /** The sites' backends, with wildcards first. */
+  readonly backends: readonly Backend[];
+  readonly entries: ReadonlyMap<string, Entry>;
+  /** The certificates, with the fallback first. */
+  readonly certificates: readonly Certificate[];
+  /** The running instances, by the hash of their deployment's name. */
+  readonly running: ReadonlyMap<string, ReadonlySet<string>>;
+}
+
+export interface DesiredStateInputs {
+  readonly directory: string;
+  readonly listening: Listening;
+  readonly settings?: ProxySettings;
+  readonly routes: ReadonlyMap<DeploymentName, Route>;
+  readonly claims: readonly Claim[];
+  readonly owners: Owners;
+  readonly thumbprint: string | undefined;
+  /** The key and chain of each host. */
+  readonly pems: ReadonlyMap<string, string>;
+  readonly fallbackPem: string;
+  readonly certified?: Certified | undefined;
+}
+
+export function digest(...parts: readonly unknown[]): string {
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 20);
+}
+
+export function claimsOf(
+  deployment: DeploymentName,
+  { settings, ports, hasApi }: Route,
+  { further }: Listening,
+): { readonly claims: readonly Claim[]; readonly invalid: readonly InvalidItem[] } {
+  const { sites, faults } = readSites(settings, ports);
+  const closedPortErrors = sites.flatMap((site) =>
+    site.kind === "tls" && site.listen !== httpsPort && !further.includes(site.listen)
+      ? `${site.host}: the ingress does not listen on port ${site.listen}; open it with muster add ingress tls-ports=${[...further, site.listen].join(",")}`
+      : [],
+  );
+  return {
+    claims: sites.map((site) => ({ deployment, site, hasApi })),
+    invalid: [...faults.map(formatSiteError), ...closedPortErrors].map((fault) => ({ deployment, fault })),
+  };
+}
+
+export function desiredStateOf(facts: DesiredStateInputs): DesiredState {
+  const { routes, owners, thumbprint, settings = proxySettingsOf({}) } = facts;
+  const backends = facts.claims
+    .filter((claim) => has(owners, claim) && claim.site.kind !== "closed")
+    .map((claim) => backendOf(claim, routes.get(claim.deployment)))
+    .toSorted(
+      (a, b) => Number(b.key.includes("*")) - Number(a.key.includes("*")) || (a.key < b.key ? -1 : 1),
+    );
+  const byKey = new Map(backends.map((backend) => [backend.key, backend]));
+  const text = baseConfigOf({
+    ...facts,
+    settings,
+    passesHttps: backends.some(({ site }) => site.kind === "tls" && site.listen === httpsPort),
+    clientTimeoutMs: Math.max(
+      60_000,
+      ...backends.map(({ site }) => (site.kind === "web" ? site.timeoutMs : 0)),
+    ),
+    addedBytes: Math.max(0, ...backends.map(({ site }) => addedBytesOf(site))),
+  });
+  return {
+    base: { name: `frame-${digest(text, [...settings.pages])}`, text, pages: settings.pages },
+    backends,
+    entries: new Map<string, Entry>([
+      ["!thumbprint", { to: thumbprint ?? "-" }],
+      ...flagEntries(facts),
+      ...[...owners.keys()].flatMap((host) => [
+        ...pathEntries(host, owners, byKey),
+        ...portEntries(host, owners, byKey),
+      ]),
+    ]),
+    certificates: [[undefined, facts.fallbackPem] as const, ...facts.pems].map(([host, pem]) => ({
+      host,
+      file: `${digest(host)}-${digest(pem)}.pem`,
+      pem,
+    })),
+    running: new Map(
+      [...routes].map(([deployment, { replicas, draining }]) => [
+        digest(deployment),
+        new Set([...replicas, ...draining].map(({ instance }) => instance)),
+      ]),
+    ),
+  };
+}
+
+function flagEntries({
+  claims,
+  owners,
+  certified = nothingCertified,
+}: DesiredStateInputs): [string, Entry][] {
+  const sites = claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
+  return [
+    ...[...passedHosts(sites)].map((host) => flagKey("passed", host)),
+    ...[...hostsForwardingChallenges(sites, certified)].map((host) => flagKey("forward", host)),
+  ].map((key) => [key, { to: "-" }]);
+}
+
+/** Returns the map key for a path or port of a host. The map is searched by longest prefix. */
+function keyOf(host: string, place: string): string {
+  return place.startsWith(":") ? `${place}:${host}/` : `${host}${place}`;
+}
+
+function backendOf({ deployment, site }: Claim, route: Route | undefined): Backend {
+  const key = keyOf(site.host, placeOf(site));
+  const rules = backendRules(site, digest(key));
+  const group = digest(key, deployment, site.kind, accessRestrictionsOf(site));
+  const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
+    if (site.kind !== "web" && site.kind !== "tls") return [];
+    // Every node must pick the same address, because the sticky cookie is derived from it.
+    const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
+    if (isSix && isIP(ipv6) === 0) return [];
+    const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
+    const options = `${address} ${serverOptions(site)}`.trim();
+    const name = `${digest(deployment)}_${instance}_${digest(options).slice(0, 8)}`;
+    return { name, options, replica: { replica, node, address } };
+  });
+  const isPlain = rules.join("\n") === plainRules.join("\n");
+  return {
+    deployment,
+    site,
+    key,
+    name: `${group}-${digest(rules)}`,
+    poolGroup: group,
+    rules,
+    isPlain,
+    servers,
+  };
+}
+
+export function accessRestrictionsOf(site: Site): readonly unknown[] {
+  return site.kind === "closed" ? [] : [...site.addresses, ...(site.kind === "tls" ? [] : site.users)];
+}
+
+/** Returns the wildcard that covers a host, if it is in the same namespace and may share the host. */
+function ownWildcard(host: string, owners: Owners): string | undefined {
+  const wildcard = wildcardOver(host);
+  const [own, wide] = [owners.get(host), owners.get(wildcard)];
+  const isShared = wide?.namespace === own?.namespace && (wide?.priority ?? 0) >= (own?.priority ?? 0);
+  return wildcard !== host && isShared ? wildcard : undefined;
+}
+
+/**
+ * Returns the map entries for a host's paths. Every owned host gets an entry for `/`, so that its requests
+ * never fall through to another namespace's wildcard.
+ */
+function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
+  const placesOf = (name: string) => Object.keys(owners.get(name)?.places ?? {});
+  // A path with an owner but no backend is closed, because its site is invalid or its deployment's route is
+  // unknown.
+  const pathsOf = (name: string) =>
+    placesOf(name)
+      .filter((place) => place.startsWith("/"))
+      .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixedBackends.closed] as const);
+  const isPassed = placesOf(host).includes(`:${httpsPort}`);
+  const own = pathsOf(host);
+  // The sites of a TLS passthrough host serve only plain HTTP, so no other host inherits them.
+  const over = isPassed ? undefined : ownWildcard(host, owners);
+  const wildcard = over !== undefined && placesOf(over).includes(`:${httpsPort}`) ? undefined : over;
+  const inherited = (wildcard === undefined ? [] : pathsOf(wildcard)).filter(
+    ([prefix]) => !own.some(([wider]) => prefix.startsWith(wider)),
+  );
+  const otherwise = isPassed ? fixedBackends.passed : fixedBackends.unknown;
+  const paths = [...new Map<string, Backend | string>([["/", otherwise], ...inherited, ...own])];
+  if (paths.length === 1) return paths.map(([prefix, to]) => [`${host}${prefix}`, { to }]);
+  const isGuarded = paths.some(([, to]) =>
+    typeof to === "string" ? to === fixedBackends.closed : accessRestrictionsOf(to.site).length > 0,
+  );
+  return paths.flatMap(([prefix, to]): [string, Entry][] => {
+    const mark = isGuarded ? digest(prefix.toLowerCase()) : "-";
+    return [
+      [`${host}${prefix}`, { to, mark }],
+      [`~${host}${prefix.toLowerCase()}`, { to: mark }],
+    ];
+  });
+}
+
+function portEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
+  const places = Object.keys(owners.get(host)?.places ?? {});
+  const isOwn = ownWildcard(host, owners) !== undefined;
+  const isTerminated = (port: string) =>
+    port === `:${httpsPort}` && places.some((one) => one.startsWith("/"));
+  // A passthrough wildcard must not capture a host of another namespace, or a host whose TLS is terminated
+  // here.
+  const shielded = Object.keys(owners.get(wildcardOver(host))?.places ?? {}).filter(
+    (port) => port.startsWith(":") && (!isOwn || isTerminated(port)),
+  );
+  return [
+    ...shielded.map((port): [string, Entry] => [
+      keyOf(host, port),
+      { to: port === `:${httpsPort}` ? fixedBackends.ending : fixedBackends.refusing },
+    ]),
+    ...places
+      .filter((place) => place.startsWith(":"))
+      .map((port): [string, Entry] => [
+        keyOf(host, port),
+        { to: byKey.get(keyOf(host, port)) ?? fixedBackends.refusing },
+      ]),
+  ];
+}

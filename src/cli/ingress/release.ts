@@ -1,0 +1,80 @@
+/**
+ * `muster ingress release`: ends the grace period in which a namespace keeps a host name that it no longer
+ * declares.
+ */
+import { claimsOfSpec } from "../../model/ingress/claims.ts";
+import { wildcardOver, type Owners } from "../../model/ingress/owners.ts";
+import { parseHost } from "../../model/ingress/site-values.ts";
+import { ingressKey } from "../../model/ingress/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { sanitize } from "../../model/unseen.ts";
+import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { releaseCommand } from "../../client/ingress/blocked-names.ts";
+import { OwnersStore } from "../../client/ingress/owners-store.ts";
+import { connect, show } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import type { ingressParent } from "./certificate.ts";
+
+export function registerRelease(ingress: ReturnType<typeof ingressParent>, context: CliContext): void {
+  ingress
+    .command("release")
+    .description(
+      "release host names that their namespace no longer declares, so that another namespace can use them immediately",
+    )
+    .argument("<host...>", "host names or wildcards")
+    .action(async (typed, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const hosts = [...new Set(typed.map(hostOf))];
+      const client = connect(flags, context);
+      if ((await client.self()).role !== "operator")
+        throw new ProblemError({ code: "forbidden", message: "only an operator can release a host name" });
+      const views = await client.deployments(undefined);
+      let released: readonly { readonly host: string; readonly namespace: string }[] = [];
+      await new OwnersStore(client.stores, ingressKey).update((owners) => {
+        released = hosts.map((host) => ({ host, namespace: formerOwner(host, owners, views) }));
+        return new Map([...owners].filter(([host]) => !hosts.includes(host)));
+      });
+      await show(context, flags, { released }, () =>
+        released.map(({ host, namespace }) => `${host}: released from ${sanitize(namespace)}\n`).join(""),
+      );
+    });
+}
+
+function hostOf(typed: string): string {
+  const host = parseHost(typed.trim());
+  if (!host.ok) throw usageFailure(`${sanitize(typed)} ${host.error}`);
+  return host.value;
+}
+
+/**
+ * Returns the namespace that owns `host`. Throws if there is none, or if one of its deployments still
+ * declares the host.
+ */
+function formerOwner(host: string, owners: Owners, views: readonly ListedDeployment[]): string {
+  const owner = owners.get(host);
+  if (owner === undefined)
+    throw new ProblemError({
+      code: "not-found",
+      message: `no namespace owns the host name ${host}`,
+      next: owners.has(wildcardOver(host))
+        ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
+        : "muster ingress lists the host names",
+    });
+  // The hosts of a deployment without a leader are not known for certain, so its stored paths count as still
+  // declared.
+  const user = views.find(
+    (view) =>
+      view.namespace === owner.namespace &&
+      view.status === "active" &&
+      ((isKnown(view) && claimsOfSpec(view.spec).some(({ site }) => site.host === host)) ||
+        (view.freshness.source !== "steward" && Object.values(owner.places).includes(deploymentName(view)))),
+  );
+  if (user === undefined) return owner.namespace;
+  throw new ProblemError({
+    code: "conflict",
+    message: `${deploymentName(user)} still declares ${host}; nothing was released`,
+    next: `remove the name from its hosts, or run muster delete ${deploymentName(user)}; then release the name`,
+  });
+}

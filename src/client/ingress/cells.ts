@@ -1,0 +1,77 @@
+/** Formats the table of ingress hosts for the CLI and both dashboards. */
+import { joined } from "../../format/counting.ts";
+import type { Counters } from "../../model/ingress/status.ts";
+import { formatAge } from "../../format/duration.ts";
+import type { Certificate, NameRow } from "./overview.ts";
+
+export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest"] as const;
+
+export function formatTarget({ kind, deployment, port, redirectTo, takenBy }: NameRow): string {
+  if (takenBy !== undefined) return `nowhere (${deployment}): ${takenBy} has it`;
+  if (kind === "closed") return `nowhere (${deployment}): invalid`;
+  return redirectTo === undefined ? `${deployment}:${port}` : `${redirectTo} (${deployment})`;
+}
+
+export function formatReady({ replicas, takenBy, machines }: NameRow): string {
+  if (replicas === undefined || takenBy !== undefined) return "";
+  return withDown(
+    `${replicas.ready}/${replicas.desired}`,
+    Math.max(0, ...machines.map(({ down = 0 }) => down)),
+  );
+}
+
+export function withDown(ready: string, down = 0): string {
+  return down === 0 ? ready : `${ready} (${down} down)`;
+}
+
+/** Formats a UTC date, such as `2027-03-26`. */
+export function formatDay(atMs: number): string {
+  return new Date(atMs).toISOString().slice(0, "YYYY-MM-DD".length);
+}
+
+export function formatCertificate(
+  { kind, certificate }: { readonly kind: NameRow["kind"]; readonly certificate?: Certificate },
+  nowMs: number,
+): string {
+  if (kind === "tls") return "served by the replica";
+  if (certificate === undefined) return "";
+  const { served, missingOn } = certificate;
+  if (served === undefined) return "waiting for certificate";
+  const { notAfterMs, isOwn } = served;
+  const end =
+    notAfterMs <= nowMs
+      ? `expired ${formatDay(notAfterMs)}`
+      : `until ${formatDay(notAfterMs)} (${formatAge(notAfterMs - nowMs)})`;
+  return [end, ...(isOwn ? ["your own"] : []), ...(missingOn ? [`not on ${joined(missingOn)}`] : [])].join(
+    ", ",
+  );
+}
+
+/** Returns one cell for each of `counterTitles`. Cells with unknown values are empty. */
+export function formatCounters(counters: Counters | undefined): readonly string[] {
+  if (counters === undefined) return counterTitles.map(() => "");
+  const { requests, clientErrors, errors, meanMs, longestMs } = counters;
+  const time = (ms: number): string =>
+    requests === 0 ? "" : ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+  return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs)];
+}
+
+/** Builds the table. Columns without any data are omitted, so that a viewer does not get rows of dashes. */
+export function namesTable(names: readonly NameRow[], nowMs: number) {
+  const hasCertificates = names.some(({ certificate }) => certificate !== undefined);
+  const hasCounters = names.some(({ counters }) => counters !== undefined);
+  return {
+    titles: ["Name", "Leads to", "Ready", ...(hasCertificates ? ["Certificate"] : [])],
+    figureTitles: hasCounters ? counterTitles : [],
+    rows: names.map((row) => ({
+      row,
+      words: [
+        row.name,
+        formatTarget(row),
+        formatReady(row),
+        ...(hasCertificates ? [formatCertificate(row, nowMs)] : []),
+      ],
+      figures: hasCounters ? formatCounters(row.counters) : [],
+    })),
+  };
+}
