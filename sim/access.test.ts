@@ -4,9 +4,9 @@
  */
 import { afterEach, expect, test } from "bun:test";
 import { membershipDefaults } from "../src/core/membership/options.ts";
-import { formatPermission, type AccessChange, type GrantRequest } from "../src/model/rights/access.ts";
+import { formatPermission, type AccessChange, type GrantRequest } from "../src/model/permissions/access.ts";
 import { defined } from "../src/model/assert.ts";
-import { roles, type Caller } from "../src/model/rights/caller.ts";
+import { roles, type Caller } from "../src/model/permissions/caller.ts";
 import { caughtUpWithinMs } from "../src/node/fleet/fleet-record.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { seeds } from "../test/rounds.ts";

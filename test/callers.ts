@@ -6,7 +6,7 @@ import { createRoutes, endpoints } from "../src/server/routes.ts";
 import { handlers } from "../src/server/server.ts";
 import { runAgainst, type CliResult } from "../src/cli/testing/cli-harness.ts";
 import { MusterClient } from "../src/client/muster-client.ts";
-import type { Caller } from "../src/model/rights/caller.ts";
+import type { Caller } from "../src/model/permissions/caller.ts";
 import type { MemoryNode } from "./memory-node.ts";
 
 export interface User {

@@ -1,7 +1,7 @@
 /** The API for access grants. */
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
-import type { AccessChange, Grant, GrantRequest } from "../model/rights/access.ts";
+import type { AccessChange, Grant, GrantRequest } from "../model/permissions/access.ts";
 
 export interface AccessApi {
   /** Returns the grants known to the directory nodes and to this node, sorted by name. */

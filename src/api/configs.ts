@@ -3,7 +3,7 @@ import type { ConfigWriteResponse, ConfigKind, ConfigVersion, ConfigView } from 
 import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
-import type { Confinement } from "../model/rights/confinement.ts";
+import type { Confinement } from "../model/permissions/confinement.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
 import type { WriteOptions } from "./writes.ts";
 

@@ -5,7 +5,7 @@ import type { RunsView, RunChange } from "../model/jobs/job.ts";
 import type { ListedDeployment } from "../model/listed-deployment.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
-import type { Confinement } from "../model/rights/confinement.ts";
+import type { Confinement } from "../model/permissions/confinement.ts";
 import type { SpecVersion } from "../model/spec-version.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
 import type { DeclaredOrder } from "../model/version-order.ts";

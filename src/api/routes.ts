@@ -22,8 +22,8 @@ import type { MarksChange } from "../model/node-marks.ts";
 import type { Quota, Intent } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 import type { ProblemReport, ProblemReceipt } from "../model/reported-problems.ts";
-import type { AccessView, AccessChange } from "../model/rights/access.ts";
-import type { Role, SelfView } from "../model/rights/caller.ts";
+import type { AccessView, AccessChange } from "../model/permissions/access.ts";
+import type { Role, SelfView } from "../model/permissions/caller.ts";
 import type { Protocol, PullPolicy, DeploymentSpec } from "../model/spec.ts";
 import type {
   ValuesView,

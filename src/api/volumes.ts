@@ -3,7 +3,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { MoveRequest, MovesView, MoveView } from "../model/move.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
-import type { Confinement } from "../model/rights/confinement.ts";
+import type { Confinement } from "../model/permissions/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
 
 /** All methods reject with ProblemError. */

@@ -1,7 +1,7 @@
 /** Options and response that the API's writes share. */
 import type { Advice } from "../model/advice.ts";
 import type { DeploymentId } from "../model/ids.ts";
-import type { Confinement } from "../model/rights/confinement.ts";
+import type { Confinement } from "../model/permissions/confinement.ts";
 
 /** The response to a write, sent once the write is durable on a majority of the cohort. */
 export interface WriteResponse {

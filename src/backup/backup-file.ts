@@ -5,7 +5,7 @@
 import { runFields } from "../wire/job.ts";
 import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
 import * as v from "valibot";
-import type { AccessView } from "../model/rights/access.ts";
+import type { AccessView } from "../model/permissions/access.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";

@@ -1,6 +1,6 @@
 /** Runs one command line and returns the exit code of the process. */
 import { CommanderError } from "commander";
-import { withoutTokens } from "../model/rights/token.ts";
+import { withoutTokens } from "../model/permissions/token.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { withOwnSocket } from "../client/own-socket.ts";
 import { withEscapes } from "../manifest/plain-text.ts";

@@ -1,8 +1,8 @@
 /** Finds the current user's API socket, and explains failures to connect to it. */
 import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { accountNameError } from "../model/rights/access.ts";
-import { rootCaller } from "../model/rights/caller.ts";
+import { accountNameError } from "../model/permissions/access.ts";
+import { rootCaller } from "../model/permissions/caller.ts";
 import { usersDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
 

@@ -4,8 +4,8 @@ import type { UserChange } from "../core/cohort/commands.ts";
 import { World } from "../core/cohort/testing/played-fleet.ts";
 import { specOf } from "../core/cohort/testing/played-node.ts";
 import { defined } from "../model/assert.ts";
-import { machineProblem } from "../model/rights/confinement.ts";
-import { machineAccesses } from "../model/rights/machine-access.ts";
+import { machineProblem } from "../model/permissions/confinement.ts";
+import { machineAccesses } from "../model/permissions/machine-access.ts";
 import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
 import { formatRefusal } from "./refusal.ts";
 

@@ -30,7 +30,7 @@ import { isPlaceFor, isSystemPath } from "../model/container/system-paths.ts";
 import { isWithin } from "../model/container/tree-path.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
 import { allRows, containerRows } from "./tables/spec-fields.ts";
-import { socketDirectoryInside, socketName } from "../model/rights/program.ts";
+import { socketDirectoryInside, socketName } from "../model/permissions/program.ts";
 import { oneOffConflicts } from "./schemas/one-off-schema.ts";
 
 export interface Conflict {

@@ -2,7 +2,7 @@
 import { exactBytes } from "../format/bytes.ts";
 import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/spec.ts";
 import { mainContainerName } from "../model/template.ts";
-import { withoutHashes } from "../model/rights/password-hash.ts";
+import { withoutHashes } from "../model/permissions/password-hash.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
 import { writtenMode } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";

@@ -2,7 +2,7 @@
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { formatDuration } from "../format/duration.ts";
-import { apiScopes } from "../model/rights/program.ts";
+import { apiScopes } from "../model/permissions/program.ts";
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import * as v from "valibot";

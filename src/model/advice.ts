@@ -2,7 +2,7 @@
  * Suggested commands in structured form: one command and its target. Responses carry them as `helps`, next to
  * the human-readable hint. advice-words.ts renders them as text.
  */
-import type { Role } from "./rights/caller.ts";
+import type { Role } from "./permissions/caller.ts";
 import type { DeploymentName } from "./ids.ts";
 
 export const fleetAdviceKinds = [

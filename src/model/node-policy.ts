@@ -1,7 +1,7 @@
 /** A node's local policy: workloads that it refuses to run, whoever requests them. */
 import { imageAsWritten, ownImage } from "./images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "./images/image-name.ts";
-import { machineAccesses, type MachineAccess } from "./rights/machine-access.ts";
+import { machineAccesses, type MachineAccess } from "./permissions/machine-access.ts";
 
 export const accessKinds = ["privileged", "paths", "api"] as const;
 export type AccessKind = (typeof accessKinds)[number];

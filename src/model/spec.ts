@@ -11,7 +11,7 @@ import type { Place } from "./place.ts";
 import type { Probes, StopHook } from "./container/probe.ts";
 import type { Reach } from "./network/reach.ts";
 import type { UpdatePolicy } from "./update.ts";
-import type { ApiScope } from "./rights/program.ts";
+import type { ApiScope } from "./permissions/program.ts";
 import type { Scale } from "./scale.ts";
 import type { ConfigCopy, FromConfig } from "./config.ts";
 

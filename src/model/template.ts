@@ -1,6 +1,6 @@
 /** Template defaults, constructors, and properties derived from a template. */
 import { defined } from "./assert.ts";
-import { machineAccessOf, processRuntime } from "./rights/machine-access.ts";
+import { machineAccessOf, processRuntime } from "./permissions/machine-access.ts";
 import type { Place } from "./place.ts";
 import type { PlacementRequest } from "./placement.ts";
 import {

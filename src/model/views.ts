@@ -3,7 +3,7 @@ import type { OldCopyView } from "./move.ts";
 import type { JobView } from "./jobs/job.ts";
 import type { Advice } from "./advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
-import type { MachineAccess } from "./rights/machine-access.ts";
+import type { MachineAccess } from "./permissions/machine-access.ts";
 import type { MemberCondition, MemberStatus } from "./member.ts";
 import type { Pin } from "./images/pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./promise.ts";

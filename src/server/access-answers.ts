@@ -1,7 +1,7 @@
 /** Response schemas of the access endpoints, for the OpenAPI document. */
 import * as v from "valibot";
-import type { AccessChange, AccessView } from "../model/rights/access.ts";
-import { roles } from "../model/rights/caller.ts";
+import type { AccessChange, AccessView } from "../model/permissions/access.ts";
+import { roles } from "../model/permissions/caller.ts";
 import { countSchema as count } from "../wire/scalars.ts";
 import type { Checked } from "../wire/template.ts";
 

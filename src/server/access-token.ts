@@ -4,7 +4,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { rootCaller } from "../model/rights/caller.ts";
+import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { Authenticator } from "./requests.ts";
 

@@ -5,7 +5,7 @@
 import type { BunRequest } from "bun";
 import type { GenericSchema, InferOutput } from "valibot";
 import type { DeploymentKey } from "../api/deployments.ts";
-import type { Caller, Need } from "../model/rights/caller.ts";
+import type { Caller, Need } from "../model/permissions/caller.ts";
 import { givenUpProblem, ProblemError } from "../model/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import type { Checked } from "../wire/template.ts";
@@ -24,9 +24,9 @@ import {
   upgraded,
   type ApiServer,
 } from "./requests.ts";
-import { apiFor } from "./rights/api-for.ts";
-import { authorize } from "./rights/programs.ts";
-import { redacted } from "./rights/redact.ts";
+import { apiFor } from "./permissions/api-for.ts";
+import { authorize } from "./permissions/programs.ts";
+import { redacted } from "./permissions/redact.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
 import type { RequestObserver } from "./witness.ts";
 

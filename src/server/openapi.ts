@@ -1,6 +1,6 @@
 /** Generates the OpenAPI 3.1 document from the endpoint table and its validation schemas. */
 import type { GenericSchema } from "valibot";
-import { leastRole, type Need } from "../model/rights/caller.ts";
+import { leastRole, type Need } from "../model/permissions/caller.ts";
 import { responses } from "./answers.ts";
 import { specSchema } from "./bodies.ts";
 import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";

@@ -3,7 +3,7 @@ import type { BunRequest, Server } from "bun";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type * as v from "valibot";
 import type { DeploymentKey } from "../api/deployments.ts";
-import type { Caller } from "../model/rights/caller.ts";
+import type { Caller } from "../model/permissions/caller.ts";
 import type { Outcome } from "../model/outcome.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
 import { bodyBytesMax, checked, checkedJson, nameSchema, noQuery, type BodyRules } from "./bodies.ts";

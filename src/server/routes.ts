@@ -4,9 +4,9 @@
  */
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
-import type { Caller } from "../model/rights/caller.ts";
-import { formatCaller } from "../model/rights/access.ts";
-import { tokenHeader } from "../model/rights/token.ts";
+import type { Caller } from "../model/permissions/caller.ts";
+import { formatCaller } from "../model/permissions/access.ts";
+import { tokenHeader } from "../model/permissions/token.ts";
 import { ProblemError } from "../model/problem.ts";
 import { accessEndpoints } from "./endpoints/access-endpoints.ts";
 import { configEndpoints } from "./endpoints/config-endpoints.ts";

@@ -2,7 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { userAt } from "../../test/callers.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import * as v from "valibot";
-import { rootCaller } from "../model/rights/caller.ts";
+import { rootCaller } from "../model/permissions/caller.ts";
 import { singleContainer } from "../model/template.ts";
 import type { WatchLine } from "../model/watch.ts";
 import { responses } from "./answers.ts";

@@ -1,5 +1,5 @@
 /** Hooks that observe the lifecycle of one caller's requests, for auditing and limits. */
-import type { Caller, Need } from "../model/rights/caller.ts";
+import type { Caller, Need } from "../model/permissions/caller.ts";
 import type { Problem } from "../model/problem.ts";
 
 /** The observer of one request. */

@@ -1,7 +1,7 @@
 /** Schemas for access grants from peers, the disk and backups. */
 import * as v from "valibot";
-import { accountNameError } from "../model/rights/access.ts";
-import { roles } from "../model/rights/caller.ts";
+import { accountNameError } from "../model/permissions/access.ts";
+import { roles } from "../model/permissions/caller.ts";
 import { countSchema, nameSchema } from "./scalars.ts";
 
 export const accountSchema = v.pipe(

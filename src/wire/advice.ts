@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { deploymentAdviceKinds, fleetAdviceKinds, machineAdviceKinds, type Advice } from "../model/advice.ts";
-import { roles } from "../model/rights/caller.ts";
+import { roles } from "../model/permissions/caller.ts";
 import { countSchema, deploymentNameSchema, textSchema } from "./scalars.ts";
 import { peerRules, type Checked, type TemplateRules } from "./template.ts";
 

@@ -20,7 +20,7 @@ import {
   type Resolvers,
   type OneOff,
 } from "../model/spec.ts";
-import { apiScopes } from "../model/rights/program.ts";
+import { apiScopes } from "../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../model/config.ts";
 

@@ -5,7 +5,7 @@
  */
 import * as v from "valibot";
 import type { Advice } from "../model/advice.ts";
-import { machineAccesses } from "../model/rights/machine-access.ts";
+import { machineAccesses } from "../model/permissions/machine-access.ts";
 import { memberStatuses } from "../model/member.ts";
 import { pinOrigins, type Pin } from "../model/images/pin.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";

@@ -1,5 +1,5 @@
 /** Combines items into one notification that is small enough for every service. No I/O. */
-import { withheld } from "../../model/rights/withheld.ts";
+import { withheld } from "../../model/permissions/withheld.ts";
 import { sanitize } from "../../model/unseen.ts";
 
 export interface Item {

@@ -6,7 +6,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { problemTtlMs } from "../../model/reported-problems.ts";
-import { programCaller } from "../../model/rights/program.ts";
+import { programCaller } from "../../model/permissions/program.ts";
 import { notify } from "./notify.ts";
 
 const self = { namespace: "muster", name: "notify" };

@@ -5,7 +5,7 @@
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PastUsageView } from "../../model/usage/past-usage.ts";
 import type { Problem } from "../../model/problem.ts";
-import type { SelfView } from "../../model/rights/caller.ts";
+import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { CommandPrefixes } from "./aims.ts";
 import type { IngressLine, NetworkLine } from "./picture/picture.ts";

@@ -4,7 +4,7 @@
  * marker as the last value, under a key that only operators can write.
  */
 import { ProblemError } from "../../model/problem.ts";
-import { hasRoleIn } from "../../model/rights/caller.ts";
+import { hasRoleIn } from "../../model/permissions/caller.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

@@ -3,7 +3,7 @@ import { formatCpu } from "../../format/cpu.ts";
 import { formatJob, type JobView } from "../../model/jobs/job.ts";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
-import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
+import { hasWithheld, withheld } from "../../model/permissions/withheld.ts";
 import { formatPrerequisites } from "../../model/order.ts";
 import { formatUpdatePolicy } from "../../model/update.ts";
 import { formatPlace } from "../../model/place.ts";

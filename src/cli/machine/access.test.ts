@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { accessNamesMax, grantNamespacesMax, usersMax } from "../../model/rights/access.ts";
+import { accessNamesMax, grantNamespacesMax, usersMax } from "../../model/permissions/access.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;

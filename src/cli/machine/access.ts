@@ -6,9 +6,9 @@ import {
   formatPermission,
   type AccessChange,
   type Grant,
-} from "../../model/rights/access.ts";
-import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
-import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
+} from "../../model/permissions/access.ts";
+import { hasNamespace, roles, type Role } from "../../model/permissions/caller.ts";
+import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
 import { parseDuration } from "../../manifest/quantity.ts";

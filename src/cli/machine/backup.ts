@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import type { AccessView } from "../../model/rights/access.ts";
+import type { AccessView } from "../../model/permissions/access.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";

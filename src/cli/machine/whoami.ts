@@ -1,4 +1,4 @@
-import { formatCaller } from "../../model/rights/access.ts";
+import { formatCaller } from "../../model/permissions/access.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 

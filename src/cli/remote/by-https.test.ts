@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
-import { tokenHeader } from "../../model/rights/token.ts";
+import { tokenHeader } from "../../model/permissions/token.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { HttpsConnector } from "../../client/https/https-ways.ts";
 import { MusterClient } from "../../client/muster-client.ts";

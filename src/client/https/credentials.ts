@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import { errorMessage } from "../../model/error-message.ts";
-import { tokenBytes, tokenPattern, tokenPrefix } from "../../model/rights/token.ts";
+import { tokenBytes, tokenPattern, tokenPrefix } from "../../model/permissions/token.ts";
 import { readText } from "../../manifest/plain-text.ts";
 import { CommandFailure } from "../failures.ts";
 

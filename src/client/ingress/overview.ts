@@ -17,7 +17,7 @@ import {
 } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Json } from "../../model/programs.ts";
-import { withheld } from "../../model/rights/withheld.ts";
+import { withheld } from "../../model/permissions/withheld.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { sanitize } from "../../model/unseen.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";

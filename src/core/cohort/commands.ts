@@ -8,7 +8,7 @@ import type { RunChange } from "../../model/jobs/job.ts";
 import type { LocksChange } from "./locks/apply-locks.ts";
 import type { DueChange } from "./jobs/commands.ts";
 import type { Advice } from "../../model/advice.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { Obstacle } from "../../model/obstacle.ts";
 import type { Prerequisites } from "../../model/order.ts";

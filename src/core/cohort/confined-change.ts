@@ -7,8 +7,8 @@ import {
   machineProblem,
   privilegeProblem,
   specProblem,
-} from "../../model/rights/confinement.ts";
-import { machineAccessOf } from "../../model/rights/machine-access.ts";
+} from "../../model/permissions/confinement.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import type { Problem } from "../../model/problem.ts";
 import { hashAlone } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";

@@ -136,7 +136,7 @@ function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefin
   const why = misfit(place, siteOf(table));
   if (why !== undefined) return refuse(why);
   const other = table.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
-  // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
+  // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
   if (other !== undefined) return refuse(`with ${other.holder}, which is to be apart from ${name}`);
   const most = mostPerNode(place, name);
   return heldOf(table, need) < most ? undefined : refuse("at the limit of replicas per node");
@@ -211,7 +211,7 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
       return {
         node: table.node,
         reason: "port-taken",
-        // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
+        // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
         detail: `port ${formatHostPort(taken)} is taken by ${taken.holder}`,
       };
   }
@@ -221,7 +221,7 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
     ? {
         node: table.node,
         reason: "port-taken",
-        // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
+        // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
         detail: `${sibling.holder} has ports of the machine for itself already`,
       }
     : undefined;

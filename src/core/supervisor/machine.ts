@@ -319,7 +319,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const wasEnding = part.ending !== undefined;
     probed(instance, part, input, now);
     const { promise, container } = input;
-    // Do not reword: agents of every release redact by this text (model/rights/withheld.ts).
+    // Do not reword: agents of every release redact by this text (model/permissions/withheld.ts).
     const cause = `${input.purpose} probe: ${input.detail}`;
     const { ready } = entryOf(instance, part);
     if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });

@@ -9,7 +9,7 @@ import {
   restartPolicies,
   type ReplicaTemplate,
 } from "../../model/spec.ts";
-import { apiScopes } from "../../model/rights/program.ts";
+import { apiScopes } from "../../model/permissions/program.ts";
 import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/template.ts";
 import { parseHostname, parseRuntime, parseThreshold } from "../container-values.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "../fields.ts";

@@ -5,7 +5,7 @@
 import { parseIpv4 } from "../network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../programs.ts";
-import { withoutHashes } from "../rights/password-hash.ts";
+import { withoutHashes } from "../permissions/password-hash.ts";
 
 export interface SitePath {
   /** `/`, or `/api`: letters, digits and `-._~@` between slashes. */

@@ -34,7 +34,7 @@ export function takenPortsProblem(
   taken: readonly PortHolder[],
 ): Problem | undefined {
   if (taken.length === 0) return undefined;
-  // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
+  // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
   const reasons = new Set(taken.map((one) => `port ${one.port} is taken by ${one.holder}`));
   return {
     code: "unplaceable",

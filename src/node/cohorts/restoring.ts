@@ -2,7 +2,7 @@
  * Recreates the deployments of a restored fleet. They are created concurrently, so that they share disk
  * commits.
  */
-import type { AccessView } from "../../model/rights/access.ts";
+import type { AccessView } from "../../model/permissions/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";

@@ -4,7 +4,7 @@
  */
 import { programsDigestOf } from "../../model/programs.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import type { Problem } from "../../model/problem.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { bytesOfContent, contentOfBytes, type FileContent } from "../../model/container/file-content.ts";

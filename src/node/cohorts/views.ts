@@ -1,6 +1,6 @@
 /** Pure functions that convert a cohort member's state into API views. */
 import { advise } from "../../model/advice-words.ts";
-import { machineAccessOf } from "../../model/rights/machine-access.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { helpsField, type Advice } from "../../model/advice.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import type { GroupStatus } from "./group-status.ts";

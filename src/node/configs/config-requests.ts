@@ -37,7 +37,7 @@ import { byField } from "../../model/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { behindProblem, protocolOfCopies } from "../../model/protocol.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
 import type { Clock } from "../../ports/clock.ts";

@@ -4,8 +4,8 @@
  */
 import { configNamesOf } from "../../model/config.ts";
 import type { Problem } from "../../model/problem.ts";
-import { machineProblem } from "../../model/rights/confinement.ts";
-import { machineAccessOf } from "../../model/rights/machine-access.ts";
+import { machineProblem } from "../../model/permissions/confinement.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 

@@ -4,7 +4,7 @@
  */
 import type { ContainerChoice } from "../../api/containers.ts";
 import { advise } from "../../model/advice-words.ts";
-import { machineProblem, viewProblem, unknownReachProblem } from "../../model/rights/confinement.ts";
+import { machineProblem, viewProblem, unknownReachProblem } from "../../model/permissions/confinement.ts";
 import { hashAlone } from "../../model/spec-version.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";

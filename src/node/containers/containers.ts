@@ -6,7 +6,7 @@ import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from ".
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import { askedRestartCause } from "../../model/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";

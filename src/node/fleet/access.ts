@@ -15,9 +15,9 @@ import {
   type AccessView,
   type Grant,
   type GrantRequest,
-} from "../../model/rights/access.ts";
-import type { Caller } from "../../model/rights/caller.ts";
-import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../model/rights/token.ts";
+} from "../../model/permissions/access.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
+import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../model/permissions/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";

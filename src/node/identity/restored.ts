@@ -6,7 +6,7 @@ import type { Run } from "../../model/jobs/job.ts";
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import type { AccessView } from "../../model/rights/access.ts";
+import type { AccessView } from "../../model/permissions/access.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { NamedQuota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";

@@ -1,5 +1,5 @@
 /** The gauges that this node's replicas have reported. They live in memory, and expire unless they are reported again. */
-import type { ProgramReplica } from "../../model/rights/program.ts";
+import type { ProgramReplica } from "../../model/permissions/program.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { gaugePrefix, gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
 import type { Clock } from "../../ports/clock.ts";

@@ -6,7 +6,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { Move, MoveRequest } from "../../model/move.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";

@@ -10,7 +10,7 @@ import type { MoveSet, MoveSetVolume, MoveRequest } from "../../model/move.ts";
 import { isEverywhere } from "../../model/place.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { viewProblem, type Confinement } from "../../model/rights/confinement.ts";
+import { viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { sharedVolumesOf } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";

@@ -5,7 +5,7 @@
 import { endpointIdOf } from "../../core/supervisor/container-ids.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { InstanceReport, PromiseTerms } from "../../model/promise.ts";
-import { socketDirectoryInside, socketName, type ProgramReplica } from "../../model/rights/program.ts";
+import { socketDirectoryInside, socketName, type ProgramReplica } from "../../model/permissions/program.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { needsImages } from "../../model/template.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";

@@ -3,7 +3,7 @@
  * a shell on the host is outside that cgroup, and can reach the files of a process with the same UID through
  * /proc/PID/root. A user with the editor role could open the raw disk this way.
  */
-import { machineAccessOf } from "../../model/rights/machine-access.ts";
+import { machineAccessOf } from "../../model/permissions/machine-access.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 

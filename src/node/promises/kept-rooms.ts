@@ -92,7 +92,7 @@ export class Reservations {
     });
     if (promises.length === 0) return true;
     for (const { deployment } of displaced) this.#preemptedBy.set(deployment, holder);
-    // Do not reword: agents of every release redact by this text (server/rights/redact.ts).
+    // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
     const reason = `made room for ${holder}, which is more important`;
     withdraw(promises, reason);
     clock.at(now + drainMs, () => giveBack(promises, reason));

@@ -11,7 +11,7 @@ import {
   type ProblemReceipt,
   type ProblemReport,
 } from "../../model/reported-problems.ts";
-import type { ProgramReplica } from "../../model/rights/program.ts";
+import type { ProgramReplica } from "../../model/permissions/program.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 

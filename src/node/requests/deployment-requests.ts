@@ -20,7 +20,7 @@ import {
   specProblem,
   unknownReachProblem,
   type Confinement,
-} from "../../model/rights/confinement.ts";
+} from "../../model/permissions/confinement.ts";
 import type { Charter } from "../../model/charter.ts";
 import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";

@@ -2,7 +2,7 @@
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
+import type { Confinement } from "../../model/permissions/confinement.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { keepsOwnData } from "../../model/template.ts";
 import { sealedSpec } from "../cohorts/sealed-spec.ts";

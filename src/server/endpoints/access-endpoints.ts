@@ -1,7 +1,7 @@
 /** Endpoints that list, grant and revoke access. */
 import * as v from "valibot";
-import { roles } from "../../model/rights/caller.ts";
-import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/rights/token.ts";
+import { roles } from "../../model/permissions/caller.ts";
+import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/permissions/token.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
 import { nameSchema } from "../bodies.ts";

@@ -2,7 +2,7 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
+import { hasWithheld, withheld } from "../../model/permissions/withheld.ts";
 import { parseVersionTag, versionTag, type SpecVersion } from "../../model/spec-version.ts";
 import { withProblems } from "../../model/trouble.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";

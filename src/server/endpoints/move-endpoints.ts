@@ -3,7 +3,7 @@
  */
 import * as v from "valibot";
 import { byField } from "../../model/event.ts";
-import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import { replicasMax } from "../../model/spec.ts";
 import { nameSchema, nodeText } from "../bodies.ts";
 import { closedObject } from "../../manifest/check.ts";

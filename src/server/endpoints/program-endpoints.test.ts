@@ -3,8 +3,8 @@ import { userAt } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { problemTtlMs } from "../../model/reported-problems.ts";
-import { rootCaller } from "../../model/rights/caller.ts";
-import { programCaller } from "../../model/rights/program.ts";
+import { rootCaller } from "../../model/permissions/caller.ts";
+import { programCaller } from "../../model/permissions/program.ts";
 
 const node = await createMemoryNode();
 const root = userAt(node, rootCaller);

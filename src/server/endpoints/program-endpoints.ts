@@ -2,8 +2,8 @@
 import * as v from "valibot";
 import { ProblemError } from "../../model/problem.ts";
 import { problemLimits, problemTtlMs } from "../../model/reported-problems.ts";
-import type { Caller } from "../../model/rights/caller.ts";
-import type { ProgramReplica } from "../../model/rights/program.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
+import type { ProgramReplica } from "../../model/permissions/program.ts";
 import { sanitize } from "../../model/unseen.ts";
 import {
   gaugeLimits,

@@ -1,7 +1,7 @@
 /** The watch endpoints, which stream changes to the fleet's state. */
 import { ProblemError } from "../../model/problem.ts";
 import { programName } from "../../model/programs.ts";
-import { hasRole, type Caller } from "../../model/rights/caller.ts";
+import { hasRole, type Caller } from "../../model/permissions/caller.ts";
 import * as v from "valibot";
 import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch.ts";
 import type { NodeApi } from "../../node/node-api.ts";

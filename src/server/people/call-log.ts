@@ -3,7 +3,7 @@
  * request.
  */
 import type { Problem } from "../../model/problem.ts";
-import { withoutTokens } from "../../model/rights/token.ts";
+import { withoutTokens } from "../../model/permissions/token.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
 import type { ObservedRoute } from "../witness.ts";
 

@@ -20,7 +20,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { refused } from "../../model/outcome.ts";
-import type { Caller } from "../../model/rights/caller.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
 import { runAgainst } from "../../cli/testing/cli-harness.ts";
 import { MusterClient } from "../../client/muster-client.ts";

@@ -5,8 +5,8 @@
  * directory server. Account changes produce no notification, so accounts are polled.
  */
 import { errorMessage } from "../../model/error-message.ts";
-import { covers, type Grant } from "../../model/rights/access.ts";
-import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import { covers, type Grant } from "../../model/permissions/access.ts";
+import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { lookUpAccounts, type LookUpAccounts } from "./accounts.ts";
 import { UserSocketDirectory } from "./people-directory.ts";

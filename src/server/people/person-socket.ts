@@ -3,7 +3,7 @@
  * socket was opened for or wider ones.
  */
 import { setMaxListeners } from "node:events";
-import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import { rootCaller, type Caller } from "../../model/permissions/caller.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { ApiServer, Authenticator } from "../requests.ts";

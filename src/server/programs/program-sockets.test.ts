@@ -9,7 +9,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
-import { apiScopes } from "../../model/rights/program.ts";
+import { apiScopes } from "../../model/permissions/program.ts";
 import { needsOf, singleContainer } from "../../model/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { runAgainst } from "../../cli/testing/cli-harness.ts";

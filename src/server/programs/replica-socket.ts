@@ -3,7 +3,7 @@
  * names with `Muster-As` or `Muster-Token`.
  */
 import { ProblemError, type Problem } from "../../model/problem.ts";
-import type { Caller } from "../../model/rights/caller.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { AuditLog } from "../people/call-log.ts";
 import { connectionsMax, type UserSocketParts } from "../people/person-socket.ts";

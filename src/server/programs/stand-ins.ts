@@ -8,9 +8,9 @@ import { timingSafeEqual } from "node:crypto";
 import type { AccessApi } from "../../api/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { accountPattern, formatCaller, covers, type Grant } from "../../model/rights/access.ts";
-import type { Caller } from "../../model/rights/caller.ts";
-import { tokenHeader, unknownTokenProblem } from "../../model/rights/token.ts";
+import { accountPattern, formatCaller, covers, type Grant } from "../../model/permissions/access.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
+import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { asHeader } from "../requests.ts";
 

@@ -7,7 +7,7 @@
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { Problem } from "../../../model/problem.ts";
-import type { SelfView } from "../../../model/rights/caller.ts";
+import type { SelfView } from "../../../model/permissions/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
 import { commandPrefixesOf } from "../aims.ts";
 import { IngressPoller } from "../entrance-readings.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { Problem } from "../../../model/problem.ts";
-import type { SelfView } from "../../../model/rights/caller.ts";
+import type { SelfView } from "../../../model/permissions/caller.ts";
 import { withCommandPrefixes } from "../aims.ts";
 import { pageBytesMax, subprotocol, type DashboardUser } from "../page-messages.ts";
 import { sessionLimits, securityHeaders } from "./admission.ts";

@@ -1,5 +1,5 @@
 /** The key handler: computes the next state, and an optional effect, from an input. */
-import { hasRole, leastRole } from "../../../model/rights/caller.ts";
+import { hasRole, leastRole } from "../../../model/permissions/caller.ts";
 import { replicasMax } from "../../../model/spec.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
 import type { Input } from "./keys.ts";

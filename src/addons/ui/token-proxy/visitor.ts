@@ -9,7 +9,7 @@ import { AgentUnreachable } from "../../../client/failures.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { forHolderOf } from "../../../client/ways.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
-import { tokenHeader, unknownTokenProblem } from "../../../model/rights/token.ts";
+import { tokenHeader, unknownTokenProblem } from "../../../model/permissions/token.ts";
 import { suggestedCommands } from "../aims.ts";
 import { SharedWatch } from "../server/one-watch.ts";
 import type { PageAccess } from "../server/reach.ts";

@@ -3,7 +3,7 @@
  * tokens to protect it. A token that the agent has accepted is never delayed by unknown ones.
  */
 import { ProblemError, type Problem } from "../../../model/problem.ts";
-import { tokenPattern } from "../../../model/rights/token.ts";
+import { tokenPattern } from "../../../model/permissions/token.ts";
 import { bearerOf, digestOf } from "../server/admission.ts";
 import type { CreateTokenHolder, TokenHolder } from "./visitor.ts";
 

@@ -9,8 +9,8 @@
  * other.
  */
 import * as v from "valibot";
-import type { Grant } from "../../../model/rights/access.ts";
-import { roles } from "../../../model/rights/caller.ts";
+import type { Grant } from "../../../model/permissions/access.ts";
+import { roles } from "../../../model/permissions/caller.ts";
 import { accountSchema, grantFieldsSchema } from "../../../wire/access.ts";
 import { countSchema, nameSchema } from "../../../wire/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";

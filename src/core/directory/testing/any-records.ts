@@ -3,7 +3,7 @@
  * compiler requires a generator for each kind.
  */
 import fc from "fast-check";
-import { roles } from "../../../model/rights/caller.ts";
+import { roles } from "../../../model/permissions/caller.ts";
 import { groupIdOf } from "../../../model/ids.ts";
 import { compareText } from "../kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "../kinds/table.ts";

@@ -10,8 +10,8 @@ import { portsConflict, formatHostPort } from "../../../model/network/port-place
 import { refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { demandOf } from "../../../model/quota/quota.ts";
-import { isPrivilegedPort, type Confinement } from "../../../model/rights/confinement.ts";
-import { growthProblem, hasRaisedPriority, type Size } from "../../../model/rights/priority-growth.ts";
+import { isPrivilegedPort, type Confinement } from "../../../model/permissions/confinement.ts";
+import { growthProblem, hasRaisedPriority, type Size } from "../../../model/permissions/priority-growth.ts";
 import { deploymentName, type DeploymentSpec, type PortSpec } from "../../../model/spec.ts";
 import { needsOf, portsOf } from "../../../model/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";

@@ -47,7 +47,7 @@ export class PortClaims {
   rejectConflicts(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
     const duplicate = others.find((other) => other.ipv6 === spec.ipv6);
-    // Do not reword "taken by": agents of every release redact by this text (server/rights/redact.ts).
+    // Do not reword "taken by": agents of every release redact by this text (server/permissions/redact.ts).
     if (duplicate !== undefined)
       throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${duplicate.owner}`, {
         code: "address-taken",

@@ -16,7 +16,7 @@ import { explain } from "../../core/placement/explain.ts";
 import { quote } from "../../core/placement/quote.ts";
 import { takenPortsProblem } from "../../model/network/port-claims.ts";
 import type { PlacementRequest } from "../../model/placement.ts";
-import type { Caller } from "../../model/rights/caller.ts";
+import type { Caller } from "../../model/permissions/caller.ts";
 import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instance-probes.ts";
 import { Reservations } from "../../node/promises/kept-rooms.ts";
 import type { Clock } from "../../ports/clock.ts";

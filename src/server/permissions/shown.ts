@@ -2,7 +2,7 @@
  * Filters that remove entries of namespaces to which the caller has no access. `redact.ts` separately filters
  * the text of all responses.
  */
-import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
+import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
 import { pulledName, splitVersion } from "../../model/images/image-name.ts";
 import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";

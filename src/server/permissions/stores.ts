@@ -4,8 +4,8 @@
  */
 import { configStoreName } from "../../model/config.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
-import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
+import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
+import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";

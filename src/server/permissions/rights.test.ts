@@ -7,7 +7,7 @@ import { userAt, type User } from "../../../test/callers.ts";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
-import { rootCaller } from "../../model/rights/caller.ts";
+import { rootCaller } from "../../model/permissions/caller.ts";
 import { refused } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";

@@ -2,7 +2,7 @@
  * Builds `forbidden` errors, which state the rule and who can help. They look nothing up in other namespaces,
  * so they reveal nothing about them.
  */
-import { formatCaller } from "../../model/rights/access.ts";
+import { formatCaller } from "../../model/permissions/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Advice } from "../../model/advice.ts";
 import {
@@ -14,8 +14,8 @@ import {
   type Caller,
   type Need,
   type Role,
-} from "../../model/rights/caller.ts";
-import { isSelfOnly, type ApiScope } from "../../model/rights/program.ts";
+} from "../../model/permissions/caller.ts";
+import { isSelfOnly, type ApiScope } from "../../model/permissions/program.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 
 const rules: Readonly<Record<Need, string>> = {

@@ -2,8 +2,8 @@
  * Redaction of every JSON response, stream item and error sent to a caller who is not an operator. It depends
  * on the shape of the data and not on the route, so new routes and fields are covered automatically.
  */
-import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/rights/caller.ts";
-import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/rights/withheld.ts";
+import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
+import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/permissions/withheld.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 
 /**

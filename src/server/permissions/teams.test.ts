@@ -6,7 +6,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { userAt, type User } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
-import { rootCaller } from "../../model/rights/caller.ts";
+import { rootCaller } from "../../model/permissions/caller.ts";
 import { undeclaredVersion } from "../../model/version-order.ts";
 import { exitCodes } from "../../cli/terminal/failure.ts";
 

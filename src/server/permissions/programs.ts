@@ -3,9 +3,9 @@
  * deployment and store, and with `api: self` it has no others.
  */
 import { ProblemError } from "../../model/problem.ts";
-import { formatCaller } from "../../model/rights/access.ts";
-import { hasRole, type Caller } from "../../model/rights/caller.ts";
-import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
+import { formatCaller } from "../../model/permissions/access.ts";
+import { hasRole, type Caller } from "../../model/permissions/caller.ts";
+import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { ObservedRoute } from "../witness.ts";
 import { programRefusal, requirePermission } from "./refusals.ts";
