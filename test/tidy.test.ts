@@ -114,7 +114,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     why: "it runs the machine's tools",
   })),
   {
-    from: "src/server/people/",
+    from: "src/server/users/",
     to: "src/linux/file-lock.ts",
     why: "only one agent may own the users' sockets",
   },

@@ -11,7 +11,7 @@ import { bearerAuthenticator } from "./access-token.ts";
 import { frameBytesMax } from "../api/exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
-import { serveUserSockets, type UserSocketsOptions } from "./people/people-sockets.ts";
+import { serveUserSockets, type UserSocketsOptions } from "./users/people-sockets.ts";
 import { ProgramSockets, type ProgramsOptions } from "./programs/program-sockets.ts";
 import { problemResponse } from "./problem-status.ts";
 import { RequestMeter, type Routes } from "./request-meter.ts";

@@ -5,9 +5,9 @@
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Caller } from "../../model/permissions/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { AuditLog } from "../people/call-log.ts";
-import { connectionsMax, type UserSocketParts } from "../people/person-socket.ts";
-import { Relay } from "../people/relay.ts";
+import { AuditLog } from "../users/call-log.ts";
+import { connectionsMax, type UserSocketParts } from "../users/person-socket.ts";
+import { Relay } from "../users/relay.ts";
 import { problemOf } from "../problem-status.ts";
 import type { ApiServer } from "../requests.ts";
 import type { RequestObserverFactory } from "../witness.ts";
