@@ -2,8 +2,8 @@
 import { details, formatPlainSymptom, formatProblem } from "../../format/trouble-words.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
-import { isDeath } from "../../format/story/causes.ts";
-import { incidentsOf } from "../../format/story/episodes.ts";
+import { isDeath } from "../../format/timeline/causes.ts";
+import { incidentsOf } from "../../format/timeline/episodes.ts";
 import { problemsOfWatched, type DeploymentProblem } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { FleetState } from "./picture.ts";

@@ -2,7 +2,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
-import type { Incident } from "../../format/story/episode.ts";
+import type { Incident } from "../../format/timeline/episode.ts";
 import { problemsOf } from "../../model/trouble.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { problemFacts } from "../../format/trouble-words.ts";

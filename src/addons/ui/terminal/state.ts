@@ -1,7 +1,7 @@
 /** The state of the terminal dashboard. `frameOf` renders it and `step` applies a key. Both are pure. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
-import type { Incident } from "../../../format/story/episode.ts";
+import type { Incident } from "../../../format/timeline/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../picture/deployment-row.ts";
 import type { FleetViewModel } from "../picture/sight.ts";
 import { patternOf } from "./logs/log.ts";

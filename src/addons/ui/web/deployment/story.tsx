@@ -2,8 +2,8 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Problem } from "../../../../model/problem.ts";
-import type { Incident, Lane } from "../../../../format/story/episode.ts";
-import { incidentsOf } from "../../../../format/story/episodes.ts";
+import type { Incident, Lane } from "../../../../format/timeline/episode.ts";
+import { incidentsOf } from "../../../../format/timeline/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { DashboardState } from "../../picture/picture.ts";
 import { callServer, problemOf } from "../connection.ts";
