@@ -225,7 +225,7 @@ test("applying uses neither the CLI nor the agent", () => {
 });
 
 test("the dashboards' state needs no package and no runtime API, so it runs in a browser", () => {
-  const needed = new Set(code.filter((path) => path.startsWith("src/addons/ui/picture/") && !isTest(path)));
+  const needed = new Set(code.filter((path) => path.startsWith("src/addons/ui/state/") && !isTest(path)));
   for (const path of needed) for (const next of importsOf(path)) needed.add(next);
   expect(linesWith([...needed], /^(import|\}).* from "[^.]|^[^*/]*\b(Bun|Buffer|process)\.\w/)).toEqual([]);
 });

@@ -8,7 +8,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { ingressName } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { WatchLine } from "../../model/watch.ts";
-import type { IngressLine } from "./picture/picture.ts";
+import type { IngressLine } from "./state/picture.ts";
 
 const pollIntervalMs = 5_000;
 

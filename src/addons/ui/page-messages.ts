@@ -8,7 +8,7 @@ import type { Problem } from "../../model/problem.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import type { CommandPrefixes } from "./aims.ts";
-import type { IngressLine, NetworkLine } from "./picture/picture.ts";
+import type { IngressLine, NetworkLine } from "./state/picture.ts";
 
 export interface Named {
   readonly namespace: string;

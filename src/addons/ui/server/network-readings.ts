@@ -5,7 +5,7 @@
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { WatchLine } from "../../../model/watch.ts";
-import { networkEveryMs, DashboardState, type NetworkLine } from "../picture/picture.ts";
+import { networkEveryMs, DashboardState, type NetworkLine } from "../state/picture.ts";
 
 /** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
 const unknown: NetworkView = { nodes: [], unreachable: [] };

@@ -9,7 +9,7 @@ import { formatRunResult } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/unseen.ts";
-import type { DeploymentRow } from "../picture/deployment-row.ts";
+import type { DeploymentRow } from "../state/deployment-row.ts";
 import { formatTimeOfDay } from "./clock-words.ts";
 import type { Fleet } from "./state.ts";
 import { FleetWatcher, type WatchOptions } from "./watching.ts";

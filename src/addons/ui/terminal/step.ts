@@ -1,7 +1,7 @@
 /** The key handler: computes the next state, and an optional effect, from an input. */
 import { hasRole, leastRole } from "../../../model/permissions/caller.ts";
 import { replicasMax } from "../../../model/spec.ts";
-import type { DeploymentRow } from "../picture/deployment-row.ts";
+import type { DeploymentRow } from "../state/deployment-row.ts";
 import type { Input } from "./keys.ts";
 import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
 import { rowsMovedBy } from "./moves.ts";

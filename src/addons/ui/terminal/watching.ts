@@ -5,8 +5,8 @@ import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
 import type { DashboardOptions } from "../asking.ts";
 import { IngressPoller } from "../entrance-readings.ts";
-import { eventsKeptMax, networkEveryMs, DashboardState } from "../picture/picture.ts";
-import { viewModelOf } from "../picture/sight.ts";
+import { eventsKeptMax, networkEveryMs, DashboardState } from "../state/picture.ts";
+import { viewModelOf } from "../state/sight.ts";
 import type { Fleet } from "./state.ts";
 
 export interface WatchOptions extends DashboardOptions {

@@ -7,7 +7,7 @@ import type { Problem } from "../../../model/problem.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { formatAutoscaled, keepingNumber } from "../../../model/scale.ts";
 import { sanitize } from "../../../model/unseen.ts";
-import type { DeploymentRow } from "../picture/deployment-row.ts";
+import type { DeploymentRow } from "../state/deployment-row.ts";
 import { callServer, problemOf } from "./connection.ts";
 import { Dialog } from "./dialog.tsx";
 import { formatProblemSentences } from "./sentences.ts";

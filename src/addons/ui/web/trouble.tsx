@@ -8,7 +8,7 @@ import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";
 import { sanitize } from "../../../model/unseen.ts";
-import type { DeploymentRow, ProblemRow } from "../picture/deployment-row.ts";
+import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";

@@ -1,5 +1,5 @@
 /** Key handling for the log page. */
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { rowsMovedBy } from "../moves.ts";
 import type { Size } from "../screen.ts";
 import type { Logs, State } from "../state.ts";

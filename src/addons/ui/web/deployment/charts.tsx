@@ -12,7 +12,7 @@ import {
 } from "../../../../model/usage/past-usage.ts";
 import type { Problem } from "../../../../model/problem.ts";
 import { sanitize } from "../../../../model/unseen.ts";
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";
 import { formatTimeOfDay } from "../words.tsx";

@@ -1,5 +1,5 @@
 /** The selectors for the replica and container of a log or shell. */
-import type { DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
 import { hrefOf, type Choice, type Tab } from "../route.ts";
 
 interface Props {

@@ -1,6 +1,6 @@
 /** The page of one deployment: its problems, followed by its timeline, logs or a shell. */
 import { counted, joined } from "../../../../format/counting.ts";
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
 import { HostLink } from "../fleet/names.tsx";
 import type { Live } from "../live.ts";

@@ -5,7 +5,7 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";
 import type { StreamEnd } from "../../page-messages.ts";
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { followLogs } from "../connection.ts";
 import { hrefOf, type Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";

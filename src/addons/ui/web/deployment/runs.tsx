@@ -1,5 +1,5 @@
 /** A job's schedule, next run and latest results. */
-import type { JobRow } from "../../picture/job-row.ts";
+import type { JobRow } from "../../state/job-row.ts";
 
 const heads = ["Run", "Due", "Result"];
 

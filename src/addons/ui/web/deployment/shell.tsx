@@ -1,7 +1,7 @@
 /** A shell in a replica. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { StreamEnd } from "../../page-messages.ts";
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { problemOf } from "../connection.ts";
 import type { Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";

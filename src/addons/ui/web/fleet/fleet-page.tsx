@@ -1,7 +1,7 @@
 /** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
-import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import type { FleetViewModel } from "../../picture/sight.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
+import type { FleetViewModel } from "../../state/sight.ts";
 import { hrefOf } from "../route.ts";
 import { ProblemItem } from "../trouble.tsx";
 import { Command, More, useWithTarget } from "../words.tsx";

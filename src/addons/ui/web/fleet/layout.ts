@@ -3,8 +3,8 @@
  * column.
  */
 import { counted } from "../../../../format/counting.ts";
-import { byName } from "../../picture/deployment-row.ts";
-import type { NodeRow } from "../../picture/sight.ts";
+import { byName } from "../../state/deployment-row.ts";
+import type { NodeRow } from "../../state/sight.ts";
 
 export type Columned = Pick<NodeRow, "name" | "zone">;
 

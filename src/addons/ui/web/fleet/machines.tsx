@@ -1,6 +1,6 @@
 /** Meters for each node's used and promised resources. */
 import { formatByteSize } from "../../../../format/bytes.ts";
-import type { NodeRow, Share } from "../../picture/sight.ts";
+import type { NodeRow, Share } from "../../state/sight.ts";
 
 /** The node list, shown below the matrix if its headers are too narrow for meters. */
 export function Machines({ machines }: { readonly machines: readonly NodeRow[] }) {

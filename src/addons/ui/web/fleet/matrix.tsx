@@ -6,7 +6,7 @@ import { useMemo, useState } from "preact/hooks";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
-import { byName, type DeploymentRow, type ReplicaRow } from "../../picture/deployment-row.ts";
+import { byName, type DeploymentRow, type ReplicaRow } from "../../state/deployment-row.ts";
 import { hrefOf } from "../route.ts";
 import { More } from "../words.tsx";
 import type { Column, Layout } from "./layout.ts";

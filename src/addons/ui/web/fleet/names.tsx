@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { formatTarget, namesTable } from "../../../../client/ingress/cells.ts";
 import type { NameRow } from "../../../../client/ingress/overview.ts";
-import type { FleetViewModel } from "../../picture/sight.ts";
+import type { FleetViewModel } from "../../state/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
 import { Hint } from "../trouble.tsx";
