@@ -27,7 +27,7 @@ import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/twins.ts";
 import { fleetSnapshot, gossipedMeta, withEffectiveStatus } from "./fleet/fleet-picture.ts";
-import { Recovery } from "./founding/recovery.ts";
+import { Recovery } from "./bootstrap/recovery.ts";
 import { Following } from "./following/following.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";

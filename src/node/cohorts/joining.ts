@@ -1,5 +1,5 @@
 /** The driver of `VoterMachine`, which takes this node through the steps of joining a cohort. */
-import { VoterMachine, type VoterEffect, type VoterInput } from "../../core/founding/voter.ts";
+import { VoterMachine, type VoterEffect, type VoterInput } from "../../core/bootstrap/voter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Group } from "./group.ts";

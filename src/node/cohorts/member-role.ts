@@ -3,7 +3,7 @@ import { bootstrapTerm } from "../../core/cohort/founding.ts";
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
 import type { ConsensusEffect } from "../../core/consensus/effect.ts";
-import { isConfirmed, type Standing, type StandingEvent } from "../../core/founding/standing.ts";
+import { isConfirmed, type Standing, type StandingEvent } from "../../core/bootstrap/standing.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { MemberProgress } from "./member-progress.ts";
 

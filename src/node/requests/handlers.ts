@@ -22,7 +22,7 @@ import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Recovery } from "../founding/recovery.ts";
+import type { Recovery } from "../bootstrap/recovery.ts";
 import type { Reporter } from "../promises/reporter.ts";
 import type { Turn } from "../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../cohorts/views.ts";

@@ -8,7 +8,7 @@ import { keepsOwnData } from "../../model/template.ts";
 import { sealedSpec } from "../cohorts/sealed-spec.ts";
 import { sourceProblem } from "../containers/chosen-container.ts";
 import type { DataLocations } from "../fleet/data-places.ts";
-import { sourceDataNode } from "../founding/borrowed-data.ts";
+import { sourceDataNode } from "../bootstrap/borrowed-data.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 
 export interface OneOffPorts {

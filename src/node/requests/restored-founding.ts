@@ -1,6 +1,6 @@
 /** Builds the bootstrap request for a deployment from a backup. */
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
-import type { bootstrapCohort } from "../founding/founding.ts";
+import type { bootstrapCohort } from "../bootstrap/founding.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
 import { firstPins } from "./tags.ts";
 

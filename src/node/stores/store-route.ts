@@ -29,7 +29,7 @@ import { failedCall } from "../cohorts/ask-for-change.ts";
 import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { LookedUp } from "../fleet/directory.ts";
-import { bootstrapCohort, type BootstrapPorts } from "../founding/founding.ts";
+import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/founding.ts";
 import { missingDirectoryNodes, lookUp } from "../requests/look-up.ts";
 import { KeyedMutex } from "../requests/one-by-one.ts";
 import type { Read } from "./store-members.ts";

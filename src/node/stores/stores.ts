@@ -20,7 +20,7 @@ import {
 import { requestChange } from "../cohorts/ask-for-change.ts";
 import { callStewardForUser } from "../cohorts/steward-route.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
-import type { Recovery } from "../founding/recovery.ts";
+import type { Recovery } from "../bootstrap/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
 import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.ts";

@@ -6,14 +6,14 @@
 import type { WriteResponse } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import { RecoveryMachine } from "../../core/founding/recovery/machine.ts";
+import { RecoveryMachine } from "../../core/bootstrap/recovery/machine.ts";
 import type {
   RecoveryResponse,
   RecoveryRequest,
   RecoveryEffect,
   RecoveryInput,
-} from "../../core/founding/recovery/protocol.ts";
-import { isUntouched } from "../../core/founding/standing.ts";
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";

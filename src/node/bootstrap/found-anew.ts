@@ -12,7 +12,7 @@ import type {
   SurvivingState,
   NodeRemains,
   RecoveryRequest,
-} from "../../core/founding/recovery/protocol.ts";
+} from "../../core/bootstrap/recovery/protocol.ts";
 import { lacksDeclared } from "../../model/ancestry.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";

@@ -6,7 +6,7 @@ import type {
   CohortAddress,
   RecoveryRequest,
   StewardReply,
-} from "../../core/founding/recovery/protocol.ts";
+} from "../../core/bootstrap/recovery/protocol.ts";
 import { branchOf } from "../../model/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
 import { shortId, type GroupId } from "../../model/ids.ts";

@@ -10,8 +10,8 @@ import type {
   LineageState,
   Member,
   Survey,
-} from "../../core/founding/recovery/protocol.ts";
-import { isUntouched } from "../../core/founding/standing.ts";
+} from "../../core/bootstrap/recovery/protocol.ts";
+import { isUntouched } from "../../core/bootstrap/standing.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";

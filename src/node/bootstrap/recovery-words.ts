@@ -4,7 +4,7 @@ import type {
   SurvivingState,
   RecoveryEvent,
   RecoveryRefusal,
-} from "../../core/founding/recovery/protocol.ts";
+} from "../../core/bootstrap/recovery/protocol.ts";
 import { advise } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";

@@ -1,9 +1,9 @@
 /**
  * Asks the fleet's machines, whether up or not, which cohort of a deployment they know.
- * core/founding/witnesses.ts evaluates the responses.
+ * core/bootstrap/witnesses.ts evaluates the responses.
  */
 import { nearestIds } from "../../core/directory/guardians.ts";
-import type { WitnessResponse } from "../../core/founding/witnesses.ts";
+import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { methods } from "../../wire/calls.ts";

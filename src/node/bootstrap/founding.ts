@@ -10,7 +10,7 @@ import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
-import type { BootstrapFailure } from "../../core/founding/protocol.ts";
+import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter, CharterDeclaration } from "../../model/charter.ts";
 import { errorMessage } from "../../model/error-message.ts";
