@@ -14,7 +14,7 @@ import { pushPullMethod } from "./fleet/membership.ts";
 import type { Group } from "./cohorts/group.ts";
 import { prepareShutdown, type ShutdownOptions } from "./requests/leaving.ts";
 import type { Requests } from "./requests/requests.ts";
-import { followingChannel } from "./following/following.ts";
+import { followingChannel } from "./endpoints/following.ts";
 import type { NodeApi } from "./node-api.ts";
 import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";

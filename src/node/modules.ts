@@ -28,7 +28,7 @@ import { OwnCondition } from "./fleet/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/twins.ts";
 import { fleetSnapshot, gossipedMeta, withEffectiveStatus } from "./fleet/fleet-picture.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
-import { Following } from "./following/following.ts";
+import { Following } from "./endpoints/following.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";

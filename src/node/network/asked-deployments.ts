@@ -7,7 +7,7 @@ import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { idSchema } from "../../wire/scalars.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 /** Above this limit, the least recently resolved deployment is evicted. */

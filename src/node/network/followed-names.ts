@@ -4,7 +4,7 @@ import type { DeploymentId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import type { NameDirectory, NamedDeployment } from "../names/name-directory.ts";
 import { withTimeout } from "../turn/within.ts";
 import type { ResolvedDeployments } from "./asked-deployments.ts";

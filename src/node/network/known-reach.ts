@@ -9,7 +9,7 @@ import type { DeploymentId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import { idSchema, nameSchema, reachEntries } from "../../wire/scalars.ts";
-import type { Followed, Following } from "../following/following.ts";
+import type { Followed, Following } from "../endpoints/following.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/remembered.ts";
 
 const recordSchema = v.array(

@@ -27,7 +27,7 @@ import type {
 import { withEffectiveStatus } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { Followed, Following } from "../following/following.ts";
+import type { Followed, Following } from "../endpoints/following.ts";
 import { NameService } from "../names/name-service.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
 import { ResolvedDeployments } from "./asked-deployments.ts";

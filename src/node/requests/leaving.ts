@@ -3,7 +3,7 @@ import type { FleetApi } from "../../api/fleet.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import { withdrawAllReplicas } from "./take-out-all.ts";
 import type { Network } from "../network/network.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";

@@ -11,7 +11,7 @@ import { deploymentIdOf } from "../../wire/digest.ts";
 import type { DnsRecord } from "../../wire/dns-message.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import { FleetNames } from "../names/fleet-names.ts";
 import type { NamedDeployment } from "../names/name-directory.ts";
 import { addressOfReverse, reverseNameOf } from "../names/reverse-names.ts";

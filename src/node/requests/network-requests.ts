@@ -21,7 +21,7 @@ import { methods } from "../../wire/calls.ts";
 import { jsonAs } from "../../wire/codec.ts";
 import { nodeNetworkViewSchema } from "../../wire/network-views.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { resolveName } from "./name-requests.ts";

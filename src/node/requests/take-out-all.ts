@@ -4,7 +4,7 @@
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { PromiseTableDriver } from "../promises/book.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 
 export interface WithdrawPorts {
   readonly clock: Clock;

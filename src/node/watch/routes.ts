@@ -15,7 +15,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/digest.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { Followed, Following } from "../following/following.ts";
+import type { Followed, Following } from "../endpoints/following.ts";
 import { missingDirectoryNodes } from "../requests/look-up.ts";
 import { Notifier } from "./bell.ts";
 import { digestOf } from "./cohort-bulletin.ts";

@@ -9,7 +9,7 @@ import { idOfName } from "../../wire/digest.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { Following } from "../following/following.ts";
+import type { Following } from "../endpoints/following.ts";
 import { listDeploymentNames } from "./inquiries.ts";
 
 export interface StewardlessPorts {

@@ -1,5 +1,5 @@
 /** Reports the progress of dependencies to the deployment leaders on this node that are waiting for them. */
-import type { Followed } from "../../core/following/machine.ts";
+import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
 import type { Prerequisites, Standing } from "../../model/order.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";

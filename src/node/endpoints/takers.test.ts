@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { PendingAck } from "../../core/following/protocol.ts";
+import type { PendingAck } from "../../core/endpoints/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { EndpointListeners } from "./takers.ts";

@@ -2,8 +2,8 @@
  * Notifies this node's routing components of endpoint changes, one change at a time per deployment, and
  * acknowledges each change once they have applied it.
  */
-import type { PendingAck } from "../../core/following/protocol.ts";
-import type { Followed } from "../../core/following/machine.ts";
+import type { PendingAck } from "../../core/endpoints/protocol.ts";
+import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

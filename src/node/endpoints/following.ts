@@ -9,15 +9,15 @@ import { endpointsOf } from "../../core/cohort/endpoints.ts";
 import { bootstrapTerm } from "../../core/cohort/founding.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
-import { EndpointsMachine, type Followed } from "../../core/following/machine.ts";
-import { endpointsDefaults } from "../../core/following/options.ts";
+import { EndpointsMachine, type Followed } from "../../core/endpoints/machine.ts";
+import { endpointsDefaults } from "../../core/endpoints/options.ts";
 import {
   fullUpdateOf,
   type EndpointsEffect,
   type EndpointsInput,
   type EndpointsMessage,
   type Listing,
-} from "../../core/following/protocol.ts";
+} from "../../core/endpoints/protocol.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
