@@ -141,7 +141,7 @@ if [ "${with_tests:-no}" = yes ]; then
   need haproxy haproxy
   # A certificate authority for tests, with a DNS server.
   need pebble pebble
-  # The load generator for bench/entrance.ts.
+  # The load generator for bench/ingress.ts.
   need wrk wrk
   [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
   # An emulator and a C library for the other CPU architecture.

@@ -6,7 +6,7 @@
  * The workloads are GETs, POSTs of 1 KiB and uploads (PUT) of 1 MiB. The ingress opens a new backend
  * connection for each request with a body, and the other proxies do not.
  *
- * Run as root: `bun bench/entrance.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
+ * Run as root: `bun bench/ingress.ts [--rounds 30] [--seconds 1] [--only get|post|upload]`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
