@@ -15,7 +15,7 @@ test.each([
   ["examples/membership.ts", ["0"]],
   ["examples/membership.ts", ["65536"]],
   ["examples/membership.ts", ["7001", "other"]],
-  ["examples/keeper.ts", ["--help"]],
+  ["examples/supervisor.ts", ["--help"]],
   ["examples/consensus.ts", ["3"]],
 ])("%s with %j prints one line of usage", async (driver, words) => {
   expect(await run(driver, words)).toEqual({

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { exampleHost, runScenario } from "./keeper.ts";
+import { exampleHost, runScenario } from "./supervisor.ts";
 
 test("a replica runs again after a crash, survives an agent restart, and stops when its promise is released", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-keeper-"));

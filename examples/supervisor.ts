@@ -1,6 +1,6 @@
 /**
  * The smallest complete driver of the supervisor, with a promise table in SQLite, and containers, images and
- * network in memory. `bun examples/keeper.ts` admits a promise, crashes its container, restarts the agent on
+ * network in memory. `bun examples/supervisor.ts` admits a promise, crashes its container, restarts the agent on
  * the same table and machine, and releases the promise. The real driver is src/node/promises/book.ts.
  */
 import { mkdtempSync, rmSync } from "node:fs";
@@ -206,7 +206,7 @@ export async function runScenario(host: ExampleHost, print: (line: string) => vo
 
 if (import.meta.main) {
   if (process.argv.length > 2) {
-    console.error("usage: bun examples/keeper.ts    (it takes no arguments)");
+    console.error("usage: bun examples/supervisor.ts    (it takes no arguments)");
     process.exit(2);
   }
   const directory = mkdtempSync(join(tmpdir(), "muster-keeper-"));
