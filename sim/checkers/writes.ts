@@ -4,7 +4,7 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, creationEpochOf, type Charter } from "../../src/model/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/spec.ts";
-import { CohortCreations } from "./beginnings.ts";
+import { CohortCreations } from "./cohort-creations.ts";
 import type { World } from "../world/world.ts";
 
 /** A request as its user saw it. */

@@ -17,7 +17,7 @@ import { WriteLedger } from "../checkers/writes.ts";
 import { farLink, lanLink, World, type Doubles } from "../world/world.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
-import { PartitionSchedule } from "./partings.ts";
+import { PartitionSchedule } from "./partitions.ts";
 import { partitionedProfile, profileOf, type Profile, type Weights } from "./profile.ts";
 import { Users } from "./users.ts";
 

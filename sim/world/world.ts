@@ -46,7 +46,7 @@ import type { Transport } from "../../src/ports/transport.ts";
 import { FileSeal } from "../../src/node/identity/file-seal.ts";
 import { Keyring } from "../../src/node/identity/keyring.ts";
 import type { KeyChain } from "../../src/model/key-chain.ts";
-import { guardedTransport } from "./guarded.ts";
+import { guardedTransport } from "./guarded-transport.ts";
 import { echoSession } from "./echo.ts";
 import {
   AgentRun,
@@ -55,8 +55,8 @@ import {
   mortalTransport,
   slowRuntime,
   type Traffic,
-} from "./mortal.ts";
-import { DriftingClock } from "./tilted-clock.ts";
+} from "./agent-run.ts";
+import { DriftingClock } from "./drifting-clock.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
 /**

@@ -48,7 +48,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
   const run = (name: string, replicas: number) =>
     fleet.text("n1", "run", fleet.image, "--name", name, "-r", String(replicas), "--wait");
 
-  // sim/failover.test.ts bounds the time of a failover, in virtual time.
+  // sim/cohorts/failover.test.ts bounds the time of a failover, in virtual time.
   test("a deployment recovers from the death of a replica, of its machine and of the leader's machine", async () => {
     await run("web", 3);
     const times = rounds(1, 3);

@@ -1,6 +1,6 @@
 /**
  * Tests of upgrading a fleet from the outdated release, through the last release, to the current build. The
- * outdated binary is slow to build, so only the long run does this. sim/upgrade.test.ts tests the rules.
+ * outdated binary is slow to build, so only the long run does this. sim/fleet/upgrade.test.ts tests the rules.
  */
 import { afterAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";

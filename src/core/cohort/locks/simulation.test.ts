@@ -1,6 +1,6 @@
 /**
  * Simulates successive leaders on one log, and clients with delayed and lost messages, on clocks that drift
- * by up to 10%. Consensus is faked: an entry commits late or is lost with its leader. `sim/locks.test.ts`
+ * by up to 10%. Consensus is faked: an entry commits late or is lost with its leader. `sim/storage/locks.test.ts`
  * uses real consensus.
  */
 import { expect, test } from "bun:test";

@@ -1,0 +1,69 @@
+/**
+ * The leader's agent restarts, as in an upgrade. Its machine stays up, so the voters wait for an election
+ * timeout.
+ */
+import { expect, test } from "bun:test";
+import type { DeploymentsApi } from "../../src/api/deployments.ts";
+import { defined } from "../../src/model/assert.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { templateOf } from "../workloads/profile.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+
+const key = { namespace: "default", name: "web" };
+
+function specOf(replicas: number, secret: { readonly content?: string }) {
+  const template = templateOf("web", 0);
+  const files = [{ path: "/password", mode: 0o400, secret: true, ...secret } as const];
+  const containers = template.containers.map((container) => ({ ...container, files }));
+  return { ...key, replicas, template: { ...template, containers } };
+}
+
+const scale = (api: DeploymentsApi) => api.scale(key, 4, { requestId: "r2" });
+
+/**
+ * Returns the outcome of a write sent just as the agents of the leader and of `more` other voters are killed.
+ */
+async function written(seed: number, more: number, write = scale) {
+  const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  const at = ({ agent }: SimulatedNode) => defined(agent, "an agent").deployments;
+  try {
+    await world.boot();
+    const spec = specOf(3, { content: "sesame" });
+    await world.settle(at(world.node(1)).declare(spec, { requestId: "r1", createOnly: true }), 5_000);
+    await world.run(5_000);
+    const steward = defined(
+      world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward)),
+      "a leader",
+    );
+    const [asked, ...others] = world.live.filter((node) => node !== steward);
+    for (const node of [steward, ...others.slice(0, more)]) world.killAgent(node);
+    const askedAt = world.clock.now();
+    const answer = write(at(defined(asked, "another node"))).then((outcome) => ({
+      outcome,
+      tookMs: world.clock.now() - askedAt,
+    }));
+    await world.run(1_500);
+    if (more === 0) await world.startAgent(steward);
+    return defined(await world.settle(answer, 10_000), "an answer");
+  } finally {
+    await world.close();
+  }
+}
+
+test("a write waits for the election, even if that takes over two seconds", async () => {
+  const answers = [];
+  for (let seed = 1; seed <= 30; seed++) answers.push(await written(seed, 0));
+  expect(answers.filter(({ outcome }) => !outcome.ok)).toEqual([]);
+  expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeGreaterThan(1_950);
+});
+
+test("a declaration that first reads a secret from the leader also waits for the election", async () => {
+  const declare = (api: DeploymentsApi) => api.declare(specOf(4, {}), { requestId: "r2", createOnly: false });
+  expect((await written(1, 0, declare)).outcome).toMatchObject({ ok: true, value: { desired: 4 } });
+});
+
+test("without a majority, a write is refused within two seconds", async () => {
+  const { outcome, tookMs } = await written(1, 1);
+  expect(outcome).toMatchObject({ error: { code: "no-quorum" } });
+  expect(tookMs).toBeLessThan(2_000);
+});

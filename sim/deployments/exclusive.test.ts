@@ -1,0 +1,196 @@
+/**
+ * `guarantee: exclusive`: at most one instance of a replica runs under any fault, provided that clock rates
+ * are off by at most 10%.
+ */
+import { describe, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { leaseMs, leaseWaitMs } from "../../src/model/lease.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { seeds } from "../../test/rounds.ts";
+import { ExclusiveChecker } from "../checkers/exclusive.ts";
+import { isolate, exclusiveStorm } from "../workloads/exclusive.ts";
+import { templateOf } from "../workloads/profile.ts";
+import { lanLink, World, type Running, type SimulatedNode } from "../world/world.ts";
+
+const key = { namespace: "default", name: "web" };
+
+/** Runs `play` on three nodes with one exclusive replica. `holder` is the replica's node. */
+async function withReplica(
+  clockRates: readonly number[],
+  play: (world: World, holder: SimulatedNode) => Promise<void>,
+): Promise<readonly string[]> {
+  const world = new World({
+    ...{ seed: 11, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults },
+    clockRates,
+  });
+  const checker = new ExclusiveChecker(world);
+  try {
+    await world.boot();
+    const agent = defined(world.node(1).agent, "an agent");
+    const spec = { ...key, replicas: 1, template: templateOf("web", 0), guarantee: "exclusive" } as const;
+    const declared = await world.settle(
+      agent.deployments.declare(spec, { requestId: "r1", createOnly: true }),
+      5_000,
+    );
+    expect(declared?.ok).toBe(true);
+    expect(await world.until(() => world.running().length === 1, 3_000)).toBe(true);
+    await world.run(20_000);
+    await play(world, one(world).node);
+    return [...checker.violations];
+  } finally {
+    await world.close();
+  }
+}
+
+function one(world: World): Running {
+  return defined(world.running()[0], "a replica that runs");
+}
+
+const right = [1, 1, 1];
+
+describe("an exclusive replica", () => {
+  test("starts on another node once the failed node's lease has expired", async () => {
+    const violations = await withReplica(right, async (world, holder) => {
+      const from = world.clock.now();
+      world.powerOff(holder);
+      expect(await world.until(() => world.running().length > 0, 30_000)).toBe(true);
+      const afterMs = world.clock.now() - from;
+      expect(afterMs).toBeGreaterThan(leaseWaitMs - leaseMs / 2);
+      expect(afterMs).toBeLessThan(leaseWaitMs + 5_000);
+    });
+    expect(violations).toEqual([]);
+  });
+
+  test("stops on a partitioned node before it starts on another", async () => {
+    const violations = await withReplica(right, async (world, holder) => {
+      isolate(world, holder);
+      expect(await world.until(() => world.running().length === 0, leaseMs)).toBe(true);
+      expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
+      expect(one(world).node).not.toBe(holder);
+      world.net.healAll();
+      await world.run(20_000);
+      expect(world.running().length).toBe(1);
+    });
+    expect(violations).toEqual([]);
+  });
+
+  test.each([
+    ["killed", (world: World, holder: SimulatedNode) => world.killAgent(holder)],
+    ["stopped", (world: World, holder: SimulatedNode) => world.stopAgent(holder, 25_000)],
+  ])("stops even if its node's agent is %s", async (_how, hurt) => {
+    const violations = await withReplica(right, async (world, holder) => {
+      isolate(world, holder);
+      hurt(world, holder);
+      expect(await world.until(() => world.running().length === 0, leaseMs + 100)).toBe(true);
+      expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
+      await world.run(20_000);
+    });
+    expect(violations).toEqual([]);
+  });
+
+  test("keeps running while its agent restarts", async () => {
+    await withReplica(right, async (world, holder) => {
+      const { promise } = one(world);
+      world.killAgent(holder);
+      await world.run(500);
+      await world.startAgent(holder);
+      await world.run(30_000);
+      expect(one(world).promise).toBe(promise);
+    });
+  });
+
+  test("does not start without a quorum, and starts when the quorum returns", async () => {
+    await withReplica(right, async (world) => {
+      for (const node of world.nodes) world.powerOff(node);
+      await world.startAgent(world.node(2));
+      await world.run(60_000);
+      expect(world.running()).toEqual([]);
+      await world.startAgent(world.node(1));
+      // The third node has not been seen since the restart, and it takes a while until it counts as lost.
+      expect(await world.until(() => world.running().length === 1, 60_000)).toBe(true);
+    });
+  });
+});
+
+test("after quorum loss, an exclusive replica starts only when a user accepts that it may run twice", async () => {
+  const violations = await withReplica(right, async (world) => {
+    const last = world.node(3);
+    for (const node of world.nodes) if (node !== last) world.powerOff(node);
+    await world.run(30_000);
+    expect(world.running()).toEqual([]);
+    const recover = async (mayRunTwice: boolean) =>
+      world.settle(defined(last.agent, "an agent").deployments.recover(key, mayRunTwice), 5_000);
+    expect(await recover(false)).toMatchObject({
+      ok: false,
+      error: {
+        code: "conflict",
+        next: expect.stringContaining("muster recover web -n default --may-run-twice"),
+      },
+    });
+    expect(await recover(true)).toMatchObject({ ok: true });
+    expect(await world.until(() => world.running().length === 1, 30_000)).toBe(true);
+    expect(await recover(true)).toMatchObject({ ok: false, error: { code: "conflict" } });
+  });
+  expect(violations).toEqual([]);
+});
+
+test("recovery fails cleanly when several nodes do not respond to its query", async () => {
+  const unheard: unknown[] = [];
+  const hear = (reason: unknown): void => void unheard.push(reason);
+  process.on("unhandledRejection", hear);
+  try {
+    await withReplica(right, async (world) => {
+      const last = world.node(3);
+      isolate(world, last);
+      const agent = defined(last.agent, "an agent");
+      const answer = await world.settle(agent.deployments.recover(key, true), 5_000);
+      expect(answer).toMatchObject({ ok: false, error: { code: "unreachable" } });
+      await world.run(2_000);
+    });
+  } finally {
+    process.off("unhandledRejection", hear);
+  }
+  expect(unheard).toEqual([]);
+});
+
+test("W9 detects two instances when the lease guard is killed with its agent", async () => {
+  const violations = await withReplica(right, async (world, holder) => {
+    isolate(world, holder);
+    world.killAgent(holder);
+    for (const { spec } of holder.machine.all()) holder.guard.release(spec.id.replace(/-0-0$/, ""));
+    expect(await world.until(() => world.running().length === 2, 20_000)).toBe(true);
+  });
+  expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs with tokens/)]);
+});
+
+test("no slot has two instances under any fault, and all replicas run in the end", async () => {
+  for (const seed of seeds(4, 20))
+    expect({ seed, problems: (await exclusiveStorm(seed)).problems }).toEqual({ seed, problems: [] });
+});
+
+test("if the fleet's first node leaves early, the remaining nodes act as witnesses for each other", async () => {
+  const world = new World({ seed: 3, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  try {
+    await world.boot();
+    world.leave(world.node(1));
+    expect(await world.until(() => world.node(1).isGone, 10_000)).toBe(true);
+    await world.run(12_000);
+    const declare = async (name: string) => {
+      const { deployments } = defined(world.node(2).agent, "an agent");
+      const template = templateOf(name, 0);
+      const spec = {
+        ...{ namespace: "default", name, replicas: 1, template },
+        guarantee: "exclusive",
+      } as const;
+      return world.settle(deployments.declare(spec, { requestId: name, createOnly: true }), 10_000);
+    };
+    world.powerOff(world.node(4));
+    await world.run(5_000);
+    expect(await declare("web")).toMatchObject({ ok: true });
+    world.powerOff(world.node(3));
+    await world.run(5_000);
+    expect(await declare("shop")).toMatchObject({ ok: false, error: { code: "no-quorum" } });
+  } finally {
+    await world.close();
+  }
+});

@@ -1,0 +1,108 @@
+import { expect, test } from "bun:test";
+import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
+import { createRng } from "../../src/core/rng.ts";
+import type { Clock } from "../../src/ports/clock.ts";
+import {
+  TransportError,
+  type PeerAddress,
+  type Transport,
+  type TransportHandlers,
+} from "../../src/ports/transport.ts";
+import { RelayTransport } from "../../src/node/peers/detours.ts";
+
+const clock: Clock = {
+  now: () => performance.now(),
+  wallMs: () => Date.now(),
+  at: (when, callback) => {
+    const timer = setTimeout(callback, Math.max(0, when - performance.now()));
+    return () => clearTimeout(timer);
+  },
+};
+const [a, b, c] = ["a", "b", "c"].map((letter) => ({ id: letter.repeat(32), addresses: [`${letter}:7`] }));
+const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
+const text = (from: Uint8Array): string => new TextDecoder().decode(from);
+
+/** Creates three nodes. The link between `a` and `c` is down, so `b` relays for them. */
+async function cutApart(forgottenByC?: string) {
+  const network = new MemoryNetwork({ clock, rng: createRng(1) }, { link: perfectLink });
+  const heard: string[] = [];
+  const posted = Promise.withResolvers<void>();
+  const handlers = (name: string): TransportHandlers => ({
+    datagram: () => {},
+    post: (from, channel, payload) => {
+      heard.push(`${name}: ${channel} ${text(payload)} from ${from[0]}`);
+      posted.resolve();
+    },
+    call: async (from, method, payload) => {
+      if (method === "bad") throw new Error("no such thing");
+      return bytes(`${name} got ${text(payload)} from ${from[0]}`);
+    },
+    open: async (from, method, header, stream) => {
+      await stream.write(bytes(`${name} opened ${method} ${text(header)} for ${from[0]}`));
+      for await (const chunk of stream.incoming) await stream.write(chunk);
+      await stream.finish();
+    },
+  });
+  const start = async (peer: PeerAddress | undefined, far: PeerAddress | undefined): Promise<Transport> => {
+    const transport = new RelayTransport({
+      transport: network.transport(peer ?? { id: "", addresses: [] }),
+      through: (id) => (id === far?.id ? b : undefined),
+      keyring: { isForgotten: (id) => peer === c && id === forgottenByC },
+    });
+    await transport.start(handlers(peer?.id[0] ?? ""));
+    return transport;
+  };
+  const near = await start(a, c);
+  await start(b, undefined);
+  await start(c, a);
+  network.cut(a?.id ?? "", c?.id ?? "");
+  const far = c ?? { id: "", addresses: [] };
+  return { network, near, far, heard, posted: posted.promise };
+}
+
+test("posts and calls are relayed around a broken link, and the receiver sees the original sender", async () => {
+  const { near, far, heard, posted } = await cutApart();
+  expect(text(await near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 }))).toBe("c got hello from a");
+  near.post(far, "raft", bytes("beat"));
+  await posted;
+  expect(heard).toEqual(["c: raft beat from a"]);
+});
+
+test("a forgotten node is rejected through a relay too, even if the relay does not know that it was forgotten", async () => {
+  const { near, far, heard } = await cutApart(a?.id);
+  const asked = near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 });
+  expect(await asked.catch(String)).toContain("the caller has been removed from the fleet");
+  near.post(far, "raft", bytes("beat"));
+  const stream = await near.open(far, "s", bytes("x"), { timeoutMs: 1_000 });
+  const chunks = (async () => {
+    for await (const chunk of stream.incoming) heard.push(text(chunk));
+  })();
+  expect(await chunks.catch(() => "broken")).toBe("broken");
+  expect(heard).toEqual([]);
+});
+
+test("an error on the target node is reported as remote, and a relay failure as unreachable", async () => {
+  const { network, near, far } = await cutApart();
+  const errorOf = async (method: string) =>
+    near.call(far, method, bytes(""), { timeoutMs: 200 }).then(
+      () => undefined,
+      (error: unknown) => (error instanceof TransportError ? error.info : error),
+    );
+  expect(await errorOf("bad")).toEqual({
+    code: "remote",
+    peer: far.id,
+    detail: expect.stringContaining("no such thing"),
+  });
+  network.crashAgent(far.id);
+  expect(await errorOf("m")).toMatchObject({ code: "unreachable", peer: far.id });
+});
+
+test("a relayed stream carries data in both directions and closes at both ends", async () => {
+  const { near, far } = await cutApart();
+  const stream = await near.open(far, "exec", bytes("web"), { timeoutMs: 1_000 });
+  await stream.write(bytes("input"));
+  await stream.finish();
+  const got: string[] = [];
+  for await (const chunk of stream.incoming) got.push(text(chunk));
+  expect(got).toEqual(["c opened exec web for a", "input"]);
+});

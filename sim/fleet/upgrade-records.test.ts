@@ -1,0 +1,75 @@
+/** Migration of the directory rows that 0.1.0 or 0.2.0 wrote to disk. */
+import { expect, test } from "bun:test";
+import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
+import { joinRows } from "../../src/core/directory/rows.ts";
+import { defined } from "../../src/model/assert.ts";
+import { singleContainer } from "../../src/model/template.ts";
+import { oldFormOf } from "../../src/node/fleet/legacy-directory/records.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import type { StoreWrite } from "../../src/ports/store.ts";
+import { decodeAs, encode } from "../../src/wire/codec.ts";
+import { lanLink, World } from "../world/world.ts";
+
+const mounts = [
+  { kind: "volume", volume: "data", target: "/data", readOnly: false, shared: true },
+  { kind: "volume", volume: "own", target: "/own", readOnly: false },
+] as const;
+const spec = {
+  namespace: "shop",
+  name: "web",
+  replicas: 1,
+  template: singleContainer({ image: "web", mounts }),
+};
+
+test.each([
+  ["one row for each entry", false],
+  ["one row for a whole index, as in format 1", true],
+])("legacy rows with %s are rewritten at the next start", async (_what, isWhole) => {
+  const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  const node = world.node(1);
+  const store = () => defined(node.store, "a store");
+  const agent = () => defined(node.agent, "an agent");
+  const rows = async () => {
+    const stored = defined(await world.settle(store().scan("directory"), 1_000), "rows");
+    return stored.map(({ key, value }) => ({ key, record: decodeAs(recordSchema, value) }));
+  };
+  const put = (key: string, record: object): StoreWrite => ({
+    kind: "put",
+    table: "directory",
+    key,
+    value: encode(record),
+  });
+  try {
+    await world.boot();
+    await world.settle(agent().deployments.declare(spec, { requestId: "r", createOnly: false }), 10_000);
+    await world.run(10_000);
+    const current = await rows();
+    const kinds = new Set(current.map(({ record }) => record.kind));
+    expect(kinds).toEqual(new Set(["charter", "data-places", "index", "namespaces", "volume-home"]));
+
+    const legacy = joinRows(current.map(({ record }) => record)).flatMap((record): readonly StoreWrite[] => {
+      const old = defined(oldFormOf(record), "a legacy form");
+      if (old.kind === "charter" || isWhole) return [put(`${old.kind}:${old.key}`, old)];
+      return old.entries.map((entry) => put(`index:${old.key}:${entry.name}`, { ...old, entries: [entry] }));
+    });
+    const writes: readonly StoreWrite[] = [
+      ...current.map(({ key }): StoreWrite => ({ kind: "delete", table: "directory", key })),
+      ...legacy,
+      { kind: "put", table: "node", key: "known-namespaces", value: encode([["shop", 2]]) },
+    ];
+    await world.settle(store().commit(writes), 1_000);
+    world.killAgent(node);
+    await world.startAgent(node);
+    await world.run(100);
+    expect((await rows()).map(({ key }) => key)).toEqual(current.map(({ key }) => key));
+    await world.run(10_000);
+    // The legacy pair says that the namespace was opened after the directory's entry.
+    const namespaces = await world.settle(agent().namespaces.list(), 5_000);
+    expect(namespaces).toEqual([{ name: "shop", isOpen: true, deployments: 1 }]);
+    const isOther = ({ key }: { readonly key: string }): boolean => !key.startsWith("namespaces:");
+    expect((await rows()).filter(isOther)).toEqual(current.filter(isOther));
+    expect(world.failures).toEqual([]);
+  } finally {
+    await world.close();
+  }
+});
