@@ -5,17 +5,17 @@
  */
 import { mkdirSync, readFileSync, rmdirSync, writeFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
-import { BundleMetas } from "../src/adapters/runtimes/monitored/bundle-metas.ts";
+import { BundleMetas } from "../src/adapters/runtimes/monitored/bundle/metadata-cache.ts";
 import {
   bundlePaths,
   createBundle,
   runtimeDirectories,
   type BundlePaths,
-} from "../src/adapters/runtimes/monitored/bundle.ts";
+} from "../src/adapters/runtimes/monitored/bundle/layout.ts";
 import { readCgroupTree } from "../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
 import { startConmon } from "../src/adapters/runtimes/monitored/conmon.ts";
 import { KeyedLock } from "../src/linux/keyed-lock.ts";
-import { AppArmor } from "../src/adapters/runtimes/oci/apparmor.ts";
+import { AppArmor } from "../src/adapters/runtimes/oci/security/apparmor.ts";
 import { openMachine, type Machine } from "../src/adapters/runtimes/oci/machine.ts";
 import { fillBundle, openBundle } from "../src/adapters/runtimes/oci/make-bundle.ts";
 import { Sandboxes } from "../src/adapters/runtimes/oci/sandbox.ts";

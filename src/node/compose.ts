@@ -4,18 +4,18 @@ import { join } from "node:path";
 import { CniFabric } from "../adapters/fabrics/cni/cni-fabric.ts";
 import { pluginDirectories, readCniNetwork } from "../adapters/fabrics/cni/cni-network.ts";
 import { CniPlugins } from "../adapters/fabrics/cni/cni-plugins.ts";
-import { machineNetwork } from "../adapters/fabrics/host/kernel/foreign-networks.ts";
+import { machineNetwork } from "../adapters/fabrics/host/kernel/host-networks.ts";
 import { HostFabric, hostFabricDefaults } from "../adapters/fabrics/host/host-fabric.ts";
 import { HostOverlay, hostOverlayDefaults } from "../adapters/fabrics/host/host-overlay.ts";
-import { openNetworkCalls } from "../adapters/fabrics/host/kernel/network-calls.ts";
-import { interfacePrefix } from "../adapters/fabrics/host/own-names.ts";
+import { openNetworkCalls } from "../adapters/fabrics/host/kernel/network-syscalls.ts";
+import { interfacePrefix } from "../adapters/fabrics/host/kernel-names.ts";
 import { PacketFilter } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 import { HostNameServer, hostNameServerDefaults } from "../adapters/names/host-name-server.ts";
 import { OciImageStore, ociImageStoreDefaults } from "../adapters/images/oci/oci-image-store.ts";
 import {
   cgroupParentDefaults,
   openCgroupParent,
-} from "../adapters/runtimes/monitored/cgroups/group-place.ts";
+} from "../adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
 import { ociRuntime, ociRuntimeDefaults } from "../adapters/runtimes/oci/oci-runtime.ts";
 import { processRuntime, processRuntimeDefaults } from "../adapters/runtimes/process/process-runtime.ts";
@@ -66,8 +66,8 @@ import { restoreFleet } from "./cohorts/restoring.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { NodeOptions } from "./options.ts";
 import { logDefaults } from "./log-options.ts";
-import { defaultWireguardPort } from "../adapters/fabrics/host/tunnel/wireguard-port.ts";
-import { wireguardProblem } from "../adapters/fabrics/host/tunnel/wireguard-fault.ts";
+import { defaultWireguardPort } from "../adapters/fabrics/host/wireguard/wireguard-port.ts";
+import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 import { startProblem } from "./start-problem.ts";
 
 export interface RunningNode {

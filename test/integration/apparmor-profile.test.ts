@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { AppArmor, appArmorDefaults } from "../../src/adapters/runtimes/oci/apparmor.ts";
+import { AppArmor, appArmorDefaults } from "../../src/adapters/runtimes/oci/security/apparmor.ts";
 import { canRun } from "./machine-needs.ts";
 import { makeOciRig, silentLogger } from "./oci-rig.ts";
 

@@ -2,7 +2,7 @@
  * Tests of broken NIC checksum offload. An nftables rule on the path simulates it by corrupting checksums.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { ChecksumOffload } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
+import { ChecksumOffload } from "../../src/adapters/fabrics/host/kernel/checksum-offload.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

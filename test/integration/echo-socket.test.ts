@@ -1,6 +1,6 @@
 /** Tests of ICMP echo sockets, on loopback in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/tunnel/echo-socket.ts";
+import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/peers/echo-socket.ts";
 import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

@@ -15,8 +15,8 @@ import {
   hostOverlayDefaults,
   type HostOverlayOptions,
 } from "../../src/adapters/fabrics/host/host-overlay.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";

@@ -8,7 +8,7 @@ import type { HostFabricOptions } from "../../src/adapters/fabrics/host/host-fab
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 
-import { ManagedTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
+import { ManagedTable } from "../../src/adapters/fabrics/host/services/managed-table.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import { openNetwork } from "./fabric-rig.ts";
 

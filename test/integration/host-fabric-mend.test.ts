@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
-import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/own-names.ts";
+import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";

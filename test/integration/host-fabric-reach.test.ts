@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ipv4Bytes, ipv6Bytes } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
 import { NetlinkSocket, netlinkFamily } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";

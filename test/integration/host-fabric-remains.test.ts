@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
-import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
+import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";

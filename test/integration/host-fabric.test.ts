@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
+import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";

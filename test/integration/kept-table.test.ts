@@ -1,10 +1,10 @@
 /** Tests that a managed nftables table is fully restored whenever another program flushes it. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import { repairEach } from "../../src/adapters/fabrics/host/mending.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { repairEach } from "../../src/adapters/fabrics/host/repair-steps.ts";
 import { replaceRulesScript, runNft } from "../../src/adapters/fabrics/host/nft-table.ts";
-import { ManagedTable } from "../../src/adapters/fabrics/host/services/kept-table.ts";
+import { ManagedTable } from "../../src/adapters/fabrics/host/services/managed-table.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 

@@ -2,10 +2,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
-import { framed, unframed } from "../../src/adapters/names/packet-head.ts";
+import { framed, unframed } from "../../src/adapters/names/dns-header.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { responseWith, hostResolverAddress } from "../contract/name-server-suite.ts";
 import { quiet, run } from "./fabric-rig.ts";

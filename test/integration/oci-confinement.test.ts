@@ -17,7 +17,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
+import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";
 import {
   type ContainerRuntime,

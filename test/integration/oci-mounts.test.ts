@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
+import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import type { ContainerMount, ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { openStartGate } from "../../src/adapters/runtimes/oci/start-gate.ts";
-import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
+import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import { defined } from "../../src/model/assert.ts";
 import { hasThreads } from "../../src/adapters/runtimes/monitored/processes.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";

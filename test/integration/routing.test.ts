@@ -1,7 +1,7 @@
 /** Tests of adding, listing and deleting addresses, routes and rules in the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
 import {
   addAddress,
   addRoute,

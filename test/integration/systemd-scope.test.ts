@@ -11,13 +11,13 @@ import {
   cgroupParentDefaults,
   openCgroupParent,
   type CgroupParentOptions,
-} from "../../src/adapters/runtimes/monitored/cgroups/group-place.ts";
+} from "../../src/adapters/runtimes/monitored/cgroups/cgroup-parent.ts";
 import {
   cgroupProcesses,
   readCgroupTree,
   removeCgroup,
 } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
-import { createCgroup } from "../../src/adapters/runtimes/monitored/cgroups/make-cgroup.ts";
+import { createCgroup } from "../../src/adapters/runtimes/monitored/cgroups/create-cgroup.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { silentLogger } from "./oci-rig.ts";

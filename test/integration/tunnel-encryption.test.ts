@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
-import { parseAdvertisedKey } from "../../src/adapters/fabrics/host/tunnel/wireguard-key.ts";
+import { parseAdvertisedKey } from "../../src/adapters/fabrics/host/wireguard/wireguard-key.ts";
 import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

@@ -2,10 +2,13 @@
  * A test rig with machines on one switch, each with a fabric namespace and one replica. It provides what the
  * tunnel needs from the fabric, entirely in network namespaces, and leaves the host's network alone.
  */
-import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
+import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/sysctls.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
-import { openNetworkCalls, type NetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import type { EncryptionOptions } from "../../src/adapters/fabrics/host/tunnel/encryption.ts";
+import {
+  openNetworkCalls,
+  type NetworkCalls,
+} from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import type { EncryptionOptions } from "../../src/adapters/fabrics/host/wireguard/encryption.ts";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { Tunnel, tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";

@@ -13,9 +13,9 @@ import {
   machineResolversDefaults,
   type MachineResolversOptions,
 } from "./machine-resolvers.ts";
-import { servfailFor } from "./packet-head.ts";
-import { currentNetworkNamespace, QueryHolder, type Within } from "./question-holder.ts";
-import { DnsSockets } from "./question-sockets.ts";
+import { servfailFor } from "./dns-header.ts";
+import { currentNetworkNamespace, QueryHolder, type Within } from "./query-holder.ts";
+import { DnsSockets } from "./dns-sockets.ts";
 
 export interface HostNameServerPorts {
   readonly clock: Clock;

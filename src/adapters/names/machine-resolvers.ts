@@ -7,7 +7,7 @@ import { Semaphore } from "../../linux/permits.ts";
 import { nameserversOf } from "../../linux/resolv-conf.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { isTruncated, isFailure } from "./packet-head.ts";
+import { isTruncated, isFailure } from "./dns-header.ts";
 import { ResolverSockets } from "./resolver-sockets.ts";
 
 export interface MachineResolversOptions {

@@ -1,6 +1,6 @@
 /** An in-memory DNS server, for simulated replicas and tests. */
 import type { NameQuestion, NameReply, NameServer } from "../../ports/name-server.ts";
-import { servfailFor } from "./packet-head.ts";
+import { servfailFor } from "./dns-header.ts";
 
 type Reply = (question: NameQuestion) => Promise<NameReply>;
 

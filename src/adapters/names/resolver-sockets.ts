@@ -4,7 +4,7 @@
  */
 import type { udp } from "bun";
 import type { Clock } from "../../ports/clock.ts";
-import { framed, transactionIdOf, isResponseTo, unframed, withTransactionId } from "./packet-head.ts";
+import { framed, transactionIdOf, isResponseTo, unframed, withTransactionId } from "./dns-header.ts";
 
 type Datagrams = udp.ConnectedSocket<"buffer">;
 

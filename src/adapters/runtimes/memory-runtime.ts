@@ -10,7 +10,7 @@ import {
   type ContainerUsage,
   type LogReadOptions,
 } from "../../ports/container-runtime.ts";
-import { endedSession } from "./ended-session.ts";
+import { endedSession } from "./failed-exec-session.ts";
 import { MemoryExecSession } from "./memory-exec-session.ts";
 import { MemoryAttachment } from "./memory-attachment.ts";
 import type { MemoryContainer, MemoryMachine } from "./memory-machine.ts";

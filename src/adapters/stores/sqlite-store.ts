@@ -19,9 +19,9 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { StoreError, type Store, type StoreTable, type StoreWrite } from "../../ports/store.ts";
-import { preallocateWal, hasFreeSpace, keepFreePages, keepWalIfLowOnSpace } from "./reserve.ts";
+import { preallocateWal, hasFreeSpace, keepFreePages, keepWalIfLowOnSpace } from "./disk-reserve.ts";
 import { SqliteTables } from "./sqlite-tables.ts";
-import { wipeWal } from "./wipe.ts";
+import { wipeWal } from "./wal-wipe.ts";
 
 export const storeFileName = "muster.db";
 /** Contains the PID of the process that has the store open. Meaningless while the store is closed. */

@@ -16,7 +16,7 @@ export const unitMark = "# Written by muster install; muster uninstall removes i
  * Returns the unit file. Reasons for its settings:
  *
  * - `KillMode=process` and `Delegate`: container monitors run in the unit's cgroup and must outlive the
- *   agent. Containers run in a separate scope; see group-place.ts.
+ *   agent. Containers run in a separate scope; see cgroup-parent.ts.
  * - `ConditionFileIsExecutable`: if the binary is removed, the unit is skipped instead of failing every
  *   second.
  * - `Restart=on-failure`: an agent that leaves its fleet exits with 0 and must not be restarted.

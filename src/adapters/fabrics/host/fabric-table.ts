@@ -7,7 +7,7 @@
  */
 import { replicaGateway } from "../../../ports/fabric.ts";
 import { replaceRulesScript } from "./nft-table.ts";
-import { interfacePrefix } from "./own-names.ts";
+import { interfacePrefix } from "./kernel-names.ts";
 
 export const fabricTable = "muster";
 /** The fabric's end of the veth pair to the host. */

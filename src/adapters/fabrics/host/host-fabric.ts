@@ -30,16 +30,16 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { canonicalIpv6, isIpv6 } from "./kernel/addresses.ts";
-import { EndpointAllocator, matchesSpec } from "./endpoints/endpoint-allotment.ts";
+import { EndpointAllocator, matchesSpec } from "./endpoints/endpoint-allocator.ts";
 import { EndpointRecords, endpointOf, type EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { removeEndpoint } from "./endpoints/endpoint-removal.ts";
 import { failed } from "./fabric-failure.ts";
-import { OverlayAddressesFile } from "./fleet-place.ts";
-import type { KernelHandles } from "./ground.ts";
+import { OverlayAddressesFile } from "./overlay-addresses.ts";
+import type { KernelHandles } from "./kernel-handles.ts";
 import { Ipv4Pool } from "./endpoints/ipv4-pool.ts";
-import { ManagedFabric, type FabricDns } from "./kept-fabric.ts";
+import { ManagedFabric, type FabricDns } from "./managed-fabric.ts";
 import { runNft } from "./nft-table.ts";
-import { hostNetworkRules } from "./way-to-machine.ts";
+import { hostNetworkRules } from "./host-network-mode.ts";
 
 export interface HostFabricPorts {
   readonly clock: Clock;

@@ -23,14 +23,14 @@ import type {
   ServicePlace,
 } from "../../../ports/overlay.ts";
 import type { PacketTraceRequest, PacketStep } from "../../../ports/overlay.ts";
-import { OffloadWorkaround } from "./card-cure.ts";
+import { OffloadWorkaround } from "./offload-workaround.ts";
 import { uplink } from "./fabric-table.ts";
-import type { ManagedFabric } from "./kept-fabric.ts";
-import { LingeringReplicas } from "./endpoints/left-replicas.ts";
+import type { ManagedFabric } from "./managed-fabric.ts";
+import { LingeringReplicas } from "./endpoints/lingering-replicas.ts";
 import { heldAddresses } from "./kernel/routing.ts";
-import { repairEach } from "./mending.ts";
+import { repairEach } from "./repair-steps.ts";
 import { dropTable } from "./nft-table.ts";
-import { interfacePrefix, tableName, wireguardLink } from "./own-names.ts";
+import { interfacePrefix, tableName, wireguardLink } from "./kernel-names.ts";
 import { Gate, removeGate } from "./rules/gate.ts";
 import { NamespaceRules } from "./rules/namespace-rules.ts";
 import type { LocalReplica } from "./rules/rule-elements.ts";

@@ -12,7 +12,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
 import type { PacketFilter } from "./kernel/packet-filter.ts";
-import { ManagedTable, type NetfilterAccess } from "./services/kept-table.ts";
+import { ManagedTable, type NetfilterAccess } from "./services/managed-table.ts";
 import { loopbackResolver } from "./kernel/uplink.ts";
 
 export interface NodeTablePorts {

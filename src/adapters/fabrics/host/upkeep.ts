@@ -5,7 +5,7 @@
 import { type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { OverlayView } from "../../../ports/overlay.ts";
-import { PartialRepairError } from "./mending.ts";
+import { PartialRepairError } from "./repair-steps.ts";
 
 export interface UpkeepPorts {
   readonly clock: Clock;

@@ -31,7 +31,7 @@ import {
   type ParsedConfig,
   type Platform,
 } from "./manifest.ts";
-import { processorVariant } from "./processor.ts";
+import { processorVariant } from "./cpu-variant.ts";
 import { choosePlatform, formatPlatform, platformRank } from "./platform.ts";
 import { formatReference, type ImageReference } from "./reference.ts";
 import { sha256 } from "./digest.ts";

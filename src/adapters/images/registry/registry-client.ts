@@ -4,7 +4,7 @@ import { digestMismatch, sha256 } from "../oci/digest.ts";
 import type { BlobSink, ImageSource } from "../oci/image-source.ts";
 import { acceptedTypes, badManifest, type Descriptor, manifestBytesMax } from "../oci/manifest.ts";
 import { isDigest, type ImageReference } from "../oci/reference.ts";
-import { throwIfTransient, requireSuccess } from "./registry-answer.ts";
+import { throwIfTransient, requireSuccess } from "./registry-errors.ts";
 import { readAll, TransientFailure } from "./registry-http.ts";
 import type { RegistrySession } from "./registry-session.ts";
 

@@ -5,7 +5,7 @@ import { ImageError } from "../../../ports/image-store.ts";
 import { Semaphore } from "../../../linux/permits.ts";
 import { type Descriptor, mediaTypeOf } from "../oci/manifest.ts";
 import type { ImageReference } from "../oci/reference.ts";
-import { requireSuccess } from "./registry-answer.ts";
+import { requireSuccess } from "./registry-errors.ts";
 import type { PushedImage } from "./registry-messages.ts";
 import type { RegistryRequest, RegistrySession } from "./registry-session.ts";
 

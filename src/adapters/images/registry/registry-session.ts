@@ -9,7 +9,7 @@ import { chooseChallenge } from "./challenge.ts";
 import type { FoundLogin } from "./credential-helper.ts";
 import type { DockerCredentials } from "./credentials.ts";
 import type { ImageReference } from "../oci/reference.ts";
-import { throwIfTransient, quotedSuffix, errorTextOf } from "./registry-answer.ts";
+import { throwIfTransient, quotedSuffix, errorTextOf } from "./registry-errors.ts";
 import {
   type Exchange,
   type HttpMethod,

@@ -2,7 +2,7 @@
 import { closeSync, statSync, writeSync } from "node:fs";
 import type { Subprocess } from "bun";
 import { defined } from "../../../model/assert.ts";
-import type { BundlePaths, RuntimeDirectories } from "./bundle.ts";
+import type { BundlePaths, RuntimeDirectories } from "./bundle/layout.ts";
 
 export interface ConmonOptions {
   readonly conmonPath: string;

@@ -5,8 +5,8 @@
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
-import type { BundleMetas } from "./bundle-metas.ts";
-import type { BundleMeta, BundlePaths, RuntimeDirectories } from "./bundle.ts";
+import type { BundleMetas } from "./bundle/metadata-cache.ts";
+import type { BundleMeta, BundlePaths, RuntimeDirectories } from "./bundle/layout.ts";
 import type { CgroupTree } from "./cgroups/cgroups.ts";
 import type { ConmonResult, ConmonOptions, WaitingConmon } from "./conmon.ts";
 

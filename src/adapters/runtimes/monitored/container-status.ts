@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
-import { readMeta, readPid, type BundlePaths } from "./bundle.ts";
+import { readMeta, readPid, type BundlePaths } from "./bundle/layout.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
 import { pidExists, livesInCgroup, livesWithArgument } from "./processes.ts";
 

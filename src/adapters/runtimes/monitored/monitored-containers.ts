@@ -1,7 +1,7 @@
 /**
  * Daemonless container runtime. Each container has its own conmon, which outlives the agent.
  *
- * All state is on disk (bundle.ts). A container's directory is created first and removed last, so after a
+ * All state is on disk (layout.ts). A container's directory is created first and removed last, so after a
  * crash any partial container is listed and `remove` can clean it up.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -24,7 +24,7 @@ import {
 } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { copyIn, copyOut, type CopyTarget } from "../copy/copy-process.ts";
-import { BundleMetas } from "./bundle-metas.ts";
+import { BundleMetas } from "./bundle/metadata-cache.ts";
 import {
   bundlePaths,
   createBundle,
@@ -33,7 +33,7 @@ import {
   readPid,
   runtimeDirectories,
   type RuntimeDirectories,
-} from "./bundle.ts";
+} from "./bundle/layout.ts";
 import { readUsage } from "./cgroups/cgroup-usage.ts";
 import {
   oomKills,
@@ -45,9 +45,9 @@ import {
 import { startConmon } from "./conmon.ts";
 import type { ContainerKind, MonitoredContainer, HostState, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
-import { DiskWatch } from "./disk-watch.ts";
-import { ExitWatch } from "./exit-watch.ts";
-import { InotifyWatcher } from "./file-news.ts";
+import { DiskWatch } from "./watchers/disk-watch.ts";
+import { ExitWatch } from "./watchers/exit-watch.ts";
+import { InotifyWatcher } from "./watchers/inotify.ts";
 import { readContainerLog } from "./logs/container-log.ts";
 import { inheritLog } from "./logs/inherited-log.ts";
 import { LogChanges } from "./logs/log-changes.ts";
@@ -57,8 +57,8 @@ import { asRuntimeError, describeFailure, failed, notRunning, unavailable } from
 import { attachTo } from "./sessions/attach.ts";
 import { tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/spec.ts";
-import { writtenVolumes } from "./written-volumes.ts";
-import { rewriteFile } from "./declared-file.ts";
+import { writtenVolumes } from "./bundle/written-volumes.ts";
+import { rewriteFile } from "./bundle/declared-file.ts";
 
 export interface MonitoredContainersPorts {
   readonly clock: Clock;

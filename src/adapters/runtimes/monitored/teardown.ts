@@ -1,7 +1,7 @@
 /** Removes a container in any state, including after a crash. Every step is idempotent. */
 import { rm } from "node:fs/promises";
 import { type Clock, pause } from "../../../ports/clock.ts";
-import { readPid, type BundlePaths } from "./bundle.ts";
+import { readPid, type BundlePaths } from "./bundle/layout.ts";
 import { cgroupProcesses, killCgroup, removeCgroup, type CgroupTree } from "./cgroups/cgroups.ts";
 import type { MonitoredContainer } from "./container-kind.ts";
 import {

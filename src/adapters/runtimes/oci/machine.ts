@@ -1,11 +1,11 @@
 /** Detects the host's features once: OCI runtimes, cgroups, limits and capabilities. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import type { RuntimeError } from "../../../ports/container-runtime.ts";
-import { ownCapabilities } from "../monitored/capabilities.ts";
+import { ownCapabilities } from "../monitored/process-config/capabilities.ts";
 import { hasSwapLimit, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
-import { openFiles } from "../monitored/open-files.ts";
+import { openFiles } from "../monitored/process-config/open-files.ts";
 import { unavailable } from "../monitored/runtime-failure.ts";
-import { KernelMounts } from "./kernel-mounts.ts";
+import { KernelMounts } from "./mounts/kernel-mounts.ts";
 import { locateRuntime, runtimeProgram, type RuntimeProgram } from "./runtime-program.ts";
 
 /** The host's detected features, and open handles to it. */

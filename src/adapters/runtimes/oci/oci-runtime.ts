@@ -8,7 +8,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
-import { isContainerId } from "../monitored/bundle.ts";
+import { isContainerId } from "../monitored/bundle/layout.ts";
 import type { ConmonResult } from "../monitored/conmon.ts";
 import type {
   ContainerKind,
@@ -23,14 +23,14 @@ import {
 } from "../monitored/monitored-containers.ts";
 import { isProcessOf, sendSignal, SIGKILL } from "../monitored/processes.ts";
 import { badCommand, badSpec, describeFailure, failed } from "../monitored/runtime-failure.ts";
-import { AppArmor } from "./apparmor.ts";
-import { copyLocation } from "./copy-place.ts";
+import { AppArmor } from "./security/apparmor.ts";
+import { copyLocation } from "./copy-location.ts";
 import { execInContainer } from "./exec.ts";
 import { openMachine, type Machine } from "./machine.ts";
 import { fillBundle, openBundle } from "./make-bundle.ts";
 import { RuntimeCommands } from "./runtime-commands.ts";
 import { Sandboxes } from "./sandbox.ts";
-import { removeStaged, stagingDirectory } from "./staging.ts";
+import { removeStaged, stagingDirectory } from "./mounts/staging.ts";
 
 export interface OciRuntimePorts {
   readonly clock: Clock;

@@ -12,9 +12,9 @@ import { existsSync, mkdirSync, rmSync, statfsSync, statSync, writeFileSync } fr
 import { join } from "node:path";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
 import { sharedMemoryBytesDefault } from "../../../model/template.ts";
-import type { BundleMetas } from "../monitored/bundle-metas.ts";
-import { listIds } from "../monitored/bundle.ts";
-import type { KernelMounts } from "./kernel-mounts.ts";
+import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
+import { listIds } from "../monitored/bundle/layout.ts";
+import type { KernelMounts } from "./mounts/kernel-mounts.ts";
 
 export interface Sandbox {
   /** Path of the IPC namespace, for the OCI runtime to join. */

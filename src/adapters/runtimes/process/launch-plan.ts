@@ -2,10 +2,14 @@
 import type { ExecRequest } from "../../../model/container/exec.ts";
 import { treeNeedsOf } from "../../../model/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
-import { resolveImageUser } from "../monitored/image-user.ts";
-import { capabilityNumber, grantCapabilities, ownCapabilities } from "../monitored/capabilities.ts";
-import { defaultPath, execEnvironment, withDefaults } from "../monitored/environment.ts";
-import { rlimitsOf } from "../monitored/ulimits.ts";
+import { resolveImageUser } from "../monitored/process-config/image-user.ts";
+import {
+  capabilityNumber,
+  grantCapabilities,
+  ownCapabilities,
+} from "../monitored/process-config/capabilities.ts";
+import { defaultPath, execEnvironment, withDefaults } from "../monitored/process-config/environment.ts";
+import { rlimitsOf } from "../monitored/process-config/ulimits.ts";
 import type { LaunchRequest } from "./launch-request.ts";
 import { findProgram, whyNoDirectory } from "./program-path.ts";
 

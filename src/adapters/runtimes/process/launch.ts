@@ -9,7 +9,7 @@ import { constants } from "node:os";
 import * as v from "valibot";
 import { cString, openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { openFiles } from "../monitored/open-files.ts";
+import { openFiles } from "../monitored/process-config/open-files.ts";
 import { launchRequestSchema, type LaunchRequest } from "./launch-request.ts";
 
 /** The shell's exit code for a program that exists but cannot be executed. */

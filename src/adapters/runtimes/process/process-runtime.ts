@@ -11,9 +11,9 @@ import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts"
 import type { Clock } from "../../../ports/clock.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { endedSession } from "../ended-session.ts";
-import { readPid, type BundlePaths } from "../monitored/bundle.ts";
-import { createCgroup } from "../monitored/cgroups/make-cgroup.ts";
+import { endedSession } from "../failed-exec-session.ts";
+import { readPid, type BundlePaths } from "../monitored/bundle/layout.ts";
+import { createCgroup } from "../monitored/cgroups/create-cgroup.ts";
 import type { CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import type { ConmonResult } from "../monitored/conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "../monitored/container-kind.ts";

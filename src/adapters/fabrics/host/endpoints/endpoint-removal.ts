@@ -6,7 +6,7 @@
 import { runProgram } from "../../../../linux/run-program.ts";
 import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import type { KernelHandles } from "../ground.ts";
+import type { KernelHandles } from "../kernel-handles.ts";
 
 /** Time allowed for the kernel to destroy a namespace. After that, its link is deleted explicitly. */
 const linkGoneTimeoutMs = 100;

@@ -7,17 +7,17 @@ import { addressFamilies, type AddressFamily } from "../../../../model/network/e
 import { replicaGateway } from "../../../../ports/fabric.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
 import { dockerResolver, internalGroup } from "../fabric-table.ts";
-import type { FabricNamespace } from "../fabric-space.ts";
-import type { FabricVeth } from "../joint.ts";
+import type { FabricNamespace } from "../fabric-namespace.ts";
+import type { FabricVeth } from "../fabric-veth.ts";
 import { addressBytes } from "../kernel/addresses.ts";
-import { addVethPair } from "../kernel/link-pairs.ts";
+import { addVethPair } from "../kernel/veth-pair.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
-import { writeSysctl } from "../kernel/machine-network.ts";
-import type { NetworkCalls } from "../kernel/network-calls.ts";
+import { writeSysctl } from "../kernel/sysctls.ts";
+import type { NetworkCalls } from "../kernel/network-syscalls.ts";
 import { NetlinkSocket } from "../kernel/netlink.ts";
 import type { NetworkNamespaces } from "../kernel/network-namespace.ts";
-import { interfaceGroup, replicaLink } from "../own-names.ts";
-import { forwardingSysctls } from "../way-to-machine.ts";
+import { interfaceGroup, replicaLink } from "../kernel-names.ts";
+import { forwardingSysctls } from "../host-network-mode.ts";
 import {
   addAddress,
   addRoute,

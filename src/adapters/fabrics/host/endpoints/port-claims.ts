@@ -12,9 +12,9 @@ import { anyPort, type PortSpec } from "../../../../model/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import type { NetworkCalls } from "../kernel/network-calls.ts";
+import type { NetworkCalls } from "../kernel/network-syscalls.ts";
 import { listenerName } from "../kernel/listening-sockets.ts";
-import { tablePrefix } from "../own-names.ts";
+import { tablePrefix } from "../kernel-names.ts";
 import type { PacketFilter } from "../kernel/packet-filter.ts";
 import { machineSets } from "../services/service-tables.ts";
 

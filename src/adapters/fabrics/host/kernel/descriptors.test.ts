@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { NetlinkSocket, netlinkFamily } from "./netlink.ts";
-import { openNetworkCalls, type NetworkCalls } from "./network-calls.ts";
+import { openNetworkCalls, type NetworkCalls } from "./network-syscalls.ts";
 import { NetworkNamespaces } from "./network-namespace.ts";
 
 test.each([

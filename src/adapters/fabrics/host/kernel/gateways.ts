@@ -3,7 +3,7 @@
  * which case its gateway is unresponsive too. The state comes from the kernel's neighbour table, and ARP
  * probes are sent on request. IPv4 only. A gateway without a neighbour entry is not evaluated.
  */
-import type { NetworkCalls } from "./network-calls.ts";
+import type { NetworkCalls } from "./network-syscalls.ts";
 import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
 import { tableText } from "./uplink.ts";
 

@@ -4,7 +4,7 @@ import { constants } from "node:os";
 import { ptr } from "bun:ffi";
 import type { HostPort } from "../../../../model/network/port-place.ts";
 import { addressBytes } from "./addresses.ts";
-import type { NetworkCalls } from "./network-calls.ts";
+import type { NetworkCalls } from "./network-syscalls.ts";
 
 const closeOnExec = 0o2_000_000;
 const listening = "0A";

@@ -8,7 +8,7 @@
 import { constants } from "node:os";
 import { ptr } from "bun:ffi";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
-import type { NetworkCalls } from "./network-calls.ts";
+import type { NetworkCalls } from "./network-syscalls.ts";
 
 const addressFamilyNetlink = 16;
 const rawCloseOnExec = 3 | 0o2_000_000;

@@ -5,7 +5,7 @@ import { dirname } from "node:path";
 import { ptr } from "bun:ffi";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import { assert } from "../../../../model/assert.ts";
-import type { NetworkCalls } from "./network-calls.ts";
+import type { NetworkCalls } from "./network-syscalls.ts";
 
 const newNetworkNamespace = 0x4000_0000;
 const bind = 4096;

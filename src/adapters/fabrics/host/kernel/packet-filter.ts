@@ -4,7 +4,7 @@
  */
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
-import type { NetworkCalls } from "./network-calls.ts";
+import type { NetworkCalls } from "./network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/port-place.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
@@ -18,8 +18,8 @@ import {
   getConnection,
   isUdp,
   replicaOf,
-} from "./tracked-connection.ts";
-import { tablePrefix } from "../own-names.ts";
+} from "./conntrack.ts";
+import { tablePrefix } from "../kernel-names.ts";
 
 const tables = 10;
 const getTable = (tables << 8) | 1;

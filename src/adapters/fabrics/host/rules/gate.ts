@@ -16,7 +16,7 @@ import {
   type RoutingRule,
 } from "../kernel/routing.ts";
 import { replaceRulesScript } from "../nft-table.ts";
-import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { refusingChain } from "./rule-table.ts";
 
 /** The mark is set only during the route lookup. */

@@ -4,8 +4,8 @@
  */
 import type { DeploymentId, DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import type { ElementChange } from "../services/kept-elements.ts";
-import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
+import type { ElementChange } from "../services/managed-elements.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { ruleElements, type LocalReplica, type RuleElements } from "./rule-elements.ts";
 import { openSenders, ruleSets, ruleTable } from "./rule-table.ts";
 

@@ -12,7 +12,7 @@ import type { DeploymentName } from "../../../../model/ids.ts";
 import { namespaceNumberOf } from "../../../../wire/digest.ts";
 import { machineMark } from "../fabric-table.ts";
 import { replaceRulesScript } from "../nft-table.ts";
-import { interfacePrefix } from "../own-names.ts";
+import { interfacePrefix } from "../kernel-names.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import { allowedMark, senderMark } from "./sender-mark.ts";
 

@@ -7,9 +7,9 @@ import { placeOf } from "../../../../model/network/port-place.ts";
 import type { PortSpec } from "../../../../model/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
-import { portsInUse, sockDiagFamily } from "../kernel/diagnosed-sockets.ts";
-import type { ElementChange } from "./kept-elements.ts";
-import { ManagedTable, type NetfilterAccess } from "./kept-table.ts";
+import { portsInUse, sockDiagFamily } from "../kernel/sock-diag.ts";
+import type { ElementChange } from "./managed-elements.ts";
+import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";
 import { portElements, portKey } from "./service-elements.ts";
 import { machineSets } from "./service-tables.ts";
 

@@ -5,7 +5,7 @@
 import type { PortSpec, Protocol } from "../../../../model/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
-import type { ElementChange } from "./kept-elements.ts";
+import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
 
 interface AddressPair {

@@ -8,15 +8,15 @@ import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { PacketTraceRequest, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
-import type { KernelHandles } from "../ground.ts";
-import { interfacePrefix } from "../own-names.ts";
+import type { KernelHandles } from "../kernel-handles.ts";
+import { interfacePrefix } from "../kernel-names.ts";
 import type { Balancer } from "../services/balancer.ts";
 import { slotsMax } from "../services/service-tables.ts";
 import { tunnelLinks } from "../tunnel/kernel-entry.ts";
 import type { Tunnel } from "../tunnel/tunnel.ts";
-import { linkTowards } from "./kernel-ways.ts";
-import { ping, inMilliseconds, tryConnection, type PacketSource } from "./real-packets.ts";
-import { ReplicaChecks } from "./replica-look.ts";
+import { linkTowards } from "./route-lookup.ts";
+import { ping, inMilliseconds, tryConnection, type PacketSource } from "./probes.ts";
+import { ReplicaChecks } from "./replica-checks.ts";
 
 export interface PacketTracePorts {
   readonly clock: Clock;

@@ -4,9 +4,9 @@
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import { uint32 } from "../kernel/netlink.ts";
-import { repairEach } from "../mending.ts";
-import type { ElementChange } from "../services/kept-elements.ts";
-import { ManagedTable, type NetfilterAccess } from "../services/kept-table.ts";
+import { repairEach } from "../repair-steps.ts";
+import type { ElementChange } from "../services/managed-elements.ts";
+import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import {
   blockSet,
   entrySet,

@@ -7,7 +7,7 @@ import { ptr } from "bun:ffi";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import { findAttribute } from "../kernel/netlink.ts";
-import { openNetworkCalls } from "../kernel/network-calls.ts";
+import { openNetworkCalls } from "../kernel/network-syscalls.ts";
 
 const addressFamilyNetlink = 16;
 const rawNotBlocking = 3 | 0o2_000_000 | 0o4_000;

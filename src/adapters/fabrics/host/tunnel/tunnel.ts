@@ -17,17 +17,17 @@ import type {
   OverlayPath,
 } from "../../../../ports/overlay.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
-import type { NetfilterAccess } from "../services/kept-table.ts";
-import { Encryption, type EncryptionOptions } from "./encryption.ts";
+import type { NetfilterAccess } from "../services/managed-table.ts";
+import { Encryption, type EncryptionOptions } from "../wireguard/encryption.ts";
 import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 import { KernelTables } from "./kernel-tables.ts";
 import { MemberFilter } from "./member-filter.ts";
 import { OwnedEntries } from "./owned-entries.ts";
-import { PeerTable } from "./peer-book.ts";
-import { PeerDiscovery } from "./peer-talk.ts";
-import { PeerNumbers } from "./peer-numbers.ts";
-import { PeerPaths } from "./peer-paths.ts";
-import { PeerLiveness } from "./peer-pulse.ts";
+import { PeerTable } from "../peers/peer-table.ts";
+import { PeerDiscovery } from "../peers/discovery.ts";
+import { PeerNumbers } from "../peers/peer-numbers.ts";
+import { PeerPaths } from "../peers/path-mtu.ts";
+import { PeerLiveness } from "../peers/liveness.ts";
 import { TableWatch } from "./table-watch.ts";
 import { TunnelDevices } from "./tunnel-devices.ts";
 import {
@@ -41,7 +41,7 @@ import {
   replicaEntries,
 } from "./tunnel-entries.ts";
 
-import { parseAdvertisedKey } from "./wireguard-key.ts";
+import { parseAdvertisedKey } from "../wireguard/wireguard-key.ts";
 
 export interface TunnelPorts {
   readonly clock: Clock;

@@ -11,7 +11,7 @@ import { fstatSync } from "node:fs";
 import { constants } from "node:os";
 import { ArchiveError, displayName, type TarEntry, type TarSink } from "../../../../linux/tar-reader.ts";
 import { hasErrno } from "../../../../linux/libc.ts";
-import { toArchiveError } from "./blame.ts";
+import { toArchiveError } from "./syscall-errors.ts";
 import { type LayerPath, parseLayerPath, parseWhiteout } from "./layer-path.ts";
 import { copyUp } from "./copy-up.ts";
 import { type FileSyscalls, nodeTypes, openFlags } from "../../../../linux/tree-calls.ts";

@@ -25,7 +25,7 @@ import { errorMessage } from "../../../../model/error-message.ts";
 import type { Image } from "../../../../model/images/image.ts";
 import { ownImage } from "../../../../model/images/own-image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
-import { certificateBundle, librariesOf, sourcesOf, type PathMapping } from "./ingredients.ts";
+import { certificateBundle, librariesOf, sourcesOf, type PathMapping } from "./host-files.ts";
 
 const program = "/usr/local/bin/muster";
 const engine = "/usr/local/lib/muster/bun";

@@ -3,7 +3,7 @@ import { existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { LogLine } from "../../../../model/container/log-line.ts";
 import type { LogReadOptions } from "../../../../ports/container-runtime.ts";
-import { watchDirectory } from "../watch-directory.ts";
+import { watchDirectory } from "../watchers/watch-directory.ts";
 import { keptPath, logFiles, openLog, type LogFile, type OpenLog } from "./log-files.ts";
 import { LogLineReader } from "./log-line.ts";
 

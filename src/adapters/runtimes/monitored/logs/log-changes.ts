@@ -3,7 +3,7 @@
  * one per 20 ms for each log, so that rapid rotation cannot overload the agent.
  */
 import type { Clock } from "../../../../ports/clock.ts";
-import type { InotifyWatcher } from "../file-news.ts";
+import type { InotifyWatcher } from "../watchers/inotify.ts";
 
 const pauseMs = 20;
 const logName = "log";

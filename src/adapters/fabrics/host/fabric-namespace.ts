@@ -1,0 +1,195 @@
+/**
+ * The fabric: a network namespace between the host and its replicas. It contains the node's end of every
+ * replica's veth pair, so traffic between replicas bypasses the host firewall, and the agent may repair
+ * anything in it.
+ *
+ * A bind mount keeps the namespace alive while the node needs it. Removing the namespace destroys its
+ * contents and the veth pair to the host.
+ */
+import { defined } from "../../../model/assert.ts";
+import { type Clock, pause } from "../../../ports/clock.ts";
+import { fabricTable, fabricTableRules } from "./fabric-table.ts";
+import type { FabricVeth } from "./fabric-veth.ts";
+import { restoreSysctls, writeSysctl } from "./kernel/sysctls.ts";
+import type { NetworkCalls } from "./kernel/network-syscalls.ts";
+import { NetlinkSocket, netlinkFamily } from "./kernel/netlink.ts";
+import type { NetworkNamespaces } from "./kernel/network-namespace.ts";
+import { runNft } from "./nft-table.ts";
+import { ManagedTable } from "./services/managed-table.ts";
+import type { FabricSide } from "./tunnel/tunnel.ts";
+
+export interface FabricNamespacePorts {
+  readonly clock: Clock;
+  readonly libc: NetworkCalls;
+  readonly namespaces: NetworkNamespaces;
+  readonly veth: FabricVeth;
+}
+
+export interface FabricNamespaceOptions {
+  /** Path of the namespace's bind mount. */
+  readonly path: string;
+}
+
+/** The fabric's sysctls. Values under `default` apply to every link created later. */
+const settings: readonly (readonly [string, string])[] = [
+  ["ipv6/conf/all/disable_ipv6", "0"],
+  ["ipv6/conf/default/disable_ipv6", "0"],
+  ["ipv6/conf/default/accept_dad", "0"],
+  // The agent assigns link-local addresses itself. Otherwise the kernel would generate another one for each
+  // replica.
+  ["ipv6/conf/default/addr_gen_mode", "1"],
+  ["ipv4/ip_forward", "1"],
+  ["ipv6/conf/all/forwarding", "1"],
+  // Rejections inherit the fwmark of the rejected packet. There may be no other route to a replica that this
+  // node never connects to.
+  ["ipv4/fwmark_reflect", "1"],
+  ["ipv6/fwmark_reflect", "1"],
+  // The nftables rules validate source addresses instead. `rp_filter` would drop packets whose return path is
+  // through another node.
+  ["ipv4/conf/all/rp_filter", "0"],
+  ["ipv4/conf/default/rp_filter", "0"],
+  // Ignore router advertisements and redirects, with which a replica could attract all traffic.
+  ["ipv6/conf/default/accept_ra", "0"],
+  ["ipv6/conf/default/accept_redirects", "0"],
+  ["ipv4/conf/all/accept_redirects", "0"],
+  ["ipv4/conf/default/accept_redirects", "0"],
+  ["ipv4/conf/all/send_redirects", "0"],
+  ["ipv4/conf/default/send_redirects", "0"],
+  // Replicas send ARP requests for the gateway address, which may be assigned to the host instead of the
+  // fabric.
+  ["ipv4/conf/default/proxy_arp", "1"],
+];
+
+/** Time allowed for the kernel to destroy the namespace. After that, the veth pair is deleted explicitly. */
+const goneTimeoutMs = 500;
+const pollMs = 4;
+
+interface Inside {
+  readonly routing: NetlinkSocket;
+  readonly changes: NetlinkSocket;
+  readonly table: ManagedTable;
+}
+
+export class FabricNamespace implements FabricSide {
+  readonly #ports: FabricNamespacePorts;
+  readonly path: string;
+  /** Incremented each time the namespace is created. Sockets opened in an earlier namespace are unusable. */
+  number = 0;
+  #inside: Inside | undefined;
+  #isWritten: Promise<unknown> | undefined;
+  #removal: Promise<void> = Promise.resolve();
+
+  constructor(ports: FabricNamespacePorts, options: FabricNamespaceOptions) {
+    this.#ports = ports;
+    this.path = options.path;
+  }
+
+  /** A routing socket in the fabric, or undefined if the fabric does not exist. */
+  get routing(): NetlinkSocket | undefined {
+    return this.#open()?.routing;
+  }
+
+  get exists(): boolean {
+    return this.#ports.namespaces.exists(this.path);
+  }
+
+  /** Returns true if the fabric's links, addresses, routes or rules changed since the last call. */
+  hasChanged(): boolean {
+    return this.#inside?.changes.drainNotifications() !== false;
+  }
+
+  within<T>(open: () => T): T {
+    return this.#ports.namespaces.within(this.path, open);
+  }
+
+  runNft = (script: string): Promise<void> => this.within(() => runNft(script));
+
+  openNetlink = (family: number): NetlinkSocket =>
+    this.within(() => new NetlinkSocket(this.#ports.libc, family));
+
+  /** Resolves when a removed fabric is completely gone. A new fabric reuses its names. */
+  async waitForRemoval(): Promise<void> {
+    await this.#removal;
+  }
+
+  /**
+   * Creates the namespace and its veth pair to the host, or the missing parts. Returns a description of each
+   * repair.
+   */
+  ensure(mtuBytes: number): readonly string[] {
+    const { veth, namespaces } = this.#ports;
+    const isNew = !namespaces.exists(this.path);
+    if (isNew) {
+      this.close();
+      namespaces.create(this.path, () => {});
+      this.number += 1;
+    }
+    const { routing } = defined(this.#open(), "the namespace just made");
+    const repairs = veth.ensure(routing, this.path, mtuBytes);
+    return isNew ? [] : repairs;
+  }
+
+  /** Resolves when the fabric's nftables table is written. Each agent run writes it again. */
+  async ensureFilter(): Promise<void> {
+    this.#isWritten ??= defined(this.#open(), "a fabric")
+      .table.write(fabricTableRules())
+      .catch((error: unknown) => {
+        this.#isWritten = undefined;
+        throw error;
+      });
+    await this.#isWritten;
+  }
+
+  /** Restores the nftables table if something else changed it. Returns a description of each repair. */
+  async repairFilter(): Promise<readonly string[]> {
+    await this.ensureFilter();
+    return (await this.#inside?.table.repair()) ?? [];
+  }
+
+  /** Restores the sysctls. Returns a description of each one that had changed. */
+  restoreSettings(): readonly string[] {
+    return this.#open() === undefined ? [] : this.within(() => restoreSysctls(settings));
+  }
+
+  /**
+   * Removes the namespace and its contents. If a process keeps the namespace alive, at least the veth pair is
+   * deleted. Idempotent.
+   */
+  async remove(): Promise<void> {
+    const { clock, veth, namespaces } = this.#ports;
+    this.close();
+    namespaces.remove(this.path);
+    const leave = async (): Promise<void> => {
+      for (const deadline = clock.now() + goneTimeoutMs; veth.exists;) {
+        if (clock.now() >= deadline) return veth.delete();
+        await pause(clock, pollMs);
+      }
+    };
+    this.#removal = leave();
+    await this.#removal;
+  }
+
+  close(): void {
+    this.#inside?.routing.close();
+    this.#inside?.changes.close();
+    this.#inside?.table.close();
+    this.#inside = undefined;
+    this.#isWritten = undefined;
+  }
+
+  #open(): Inside | undefined {
+    if (this.#inside !== undefined || !this.#ports.namespaces.exists(this.path)) return this.#inside;
+    // The agent that created the namespace may have crashed before it set the sysctls.
+    this.within(() => {
+      for (const [name, value] of settings) writeSysctl(name, value);
+    });
+    const changes = this.openNetlink(netlinkFamily.route);
+    changes.subscribe();
+    this.#inside = {
+      routing: this.openNetlink(netlinkFamily.route),
+      changes,
+      table: new ManagedTable(this, { table: fabricTable, sets: [] }),
+    };
+    return this.#inside;
+  }
+}

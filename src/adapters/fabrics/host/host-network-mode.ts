@@ -1,0 +1,46 @@
+/**
+ * Forwarding for replicas with host networking. Such a replica has an ordinary endpoint with its own
+ * addresses, and the endpoint's namespace forwards all incoming traffic to the host. DNS, probes, services
+ * and isolation rules need no special case.
+ *
+ * The host sees the replica's address as the client, because replies must return through this namespace. The
+ * replica's DNS queries also pass through here to the node's DNS server, which identifies the replica by that
+ * address.
+ */
+import { replicaGateway } from "../../../ports/fabric.ts";
+import { vethIpv4 } from "./fabric-table.ts";
+import { replaceRulesScript } from "./nft-table.ts";
+import { vethAddresses } from "./kernel-names.ts";
+
+/**
+ * Sysctls set in the namespace before it has a link. The order matters, because enabling forwarding resets
+ * the others.
+ */
+export const forwardingSysctls: readonly (readonly [string, string])[] = [
+  ["ipv4/ip_forward", "1"],
+  ["ipv6/conf/all/forwarding", "1"],
+  ["ipv4/conf/all/send_redirects", "0"],
+  ["ipv4/conf/default/send_redirects", "0"],
+];
+
+const nameServerPort = 53;
+
+/** Returns the `nft` script for the endpoint's namespace. `key` is the fabric's key. */
+export function hostNetworkRules(key: string): string {
+  const arrived = "fib daddr type local meta l4proto { tcp, udp }";
+  return replaceRulesScript("muster", [
+    "chain arriving { type nat hook prerouting priority dstnat; policy accept;",
+    // The host's packets to replicas have the gateway address as their source.
+    `ip saddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport ${nameServerPort} dnat ip to ${replicaGateway.ipv4}`,
+    `meta nfproto ipv4 ${arrived} dnat ip to ${vethIpv4.machine}`,
+    `meta nfproto ipv6 ${arrived} dnat ip6 to ${vethAddresses(key).machine}`,
+    "}",
+    "chain leaving { type nat hook postrouting priority srcnat; policy accept;",
+    "ct status dnat masquerade",
+    "}",
+    "chain said { type filter hook output priority filter; policy accept;",
+    // Packets leave on the link they arrived on, which would trigger redirects that bypass this namespace.
+    "icmpv6 type nd-redirect drop",
+    "}",
+  ]);
+}

@@ -1,0 +1,118 @@
+/**
+ * The kernel resources that an agent holds open for replica networking: sockets, namespaces and nftables
+ * tables.
+ */
+import { join } from "node:path";
+import type { Protocol } from "../../../model/spec.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { Listener } from "../../../ports/fabric.ts";
+import { listenersOf, sockDiagFamily } from "./kernel/sock-diag.ts";
+import type { EndpointRecords } from "./endpoints/endpoint-records.ts";
+import { EndpointWiring } from "./endpoints/endpoint-wiring.ts";
+import { FabricNamespace } from "./fabric-namespace.ts";
+import type { OverlayAddressesFile } from "./overlay-addresses.ts";
+import { FabricVeth } from "./fabric-veth.ts";
+import { openNetworkCalls } from "./kernel/network-syscalls.ts";
+import { NetlinkSocket } from "./kernel/netlink.ts";
+import { NetworkNamespaces } from "./kernel/network-namespace.ts";
+import { heldAddresses } from "./kernel/routing.ts";
+import { runNft } from "./nft-table.ts";
+import { NodeTable } from "./node-table.ts";
+import { interfaceGroup, interfacePrefix, tableName } from "./kernel-names.ts";
+import { PacketFilter } from "./kernel/packet-filter.ts";
+import { PortClaims } from "./endpoints/port-claims.ts";
+import type { NetfilterAccess } from "./services/managed-table.ts";
+
+export interface KernelHandlesPorts {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly records: EndpointRecords;
+  readonly place: OverlayAddressesFile;
+}
+
+export interface KernelHandlesOptions {
+  readonly key: string;
+  readonly statePath: string;
+  readonly closedPorts: readonly number[];
+  readonly resolverPath: string;
+}
+
+export interface KernelHandles {
+  /** Routing socket in the host namespace, where the agent runs. */
+  readonly machine: NetlinkSocket;
+  readonly machineSide: NetfilterAccess;
+  readonly packetFilter: PacketFilter;
+  readonly namespaces: NetworkNamespaces;
+  readonly veth: FabricVeth;
+  readonly space: FabricNamespace;
+  readonly wiring: EndpointWiring;
+  readonly table: NodeTable;
+  readonly claims: PortClaims;
+  /**
+   * Returns true if links, addresses, routes or rules changed in the host or the fabric since the last call.
+   */
+  hasChanged(): boolean;
+  /**
+   * Returns the listening sockets in the network namespace at `path`, or in the host namespace if `path` is
+   * undefined.
+   */
+  listenersIn(path: string | undefined, protocols: readonly Protocol[]): readonly Listener[];
+  close(): void;
+}
+
+export function openKernelHandles(
+  { clock, log, records, place }: KernelHandlesPorts,
+  options: KernelHandlesOptions,
+): KernelHandles {
+  const { key, statePath } = options;
+  const libc = openNetworkCalls();
+  const machineSide = { runNft, openNetlink: (family: number) => new NetlinkSocket(libc, family) };
+  const machine = new NetlinkSocket(libc);
+  const lists = new NetlinkSocket(libc);
+  lists.enableStrictCheck();
+  const changes = new NetlinkSocket(libc);
+  changes.subscribe();
+  const packetFilter = new PacketFilter(libc);
+  const namespaces = new NetworkNamespaces(libc);
+  const veth = new FabricVeth({ machine, lists, place: () => place.place }, { key });
+  const ports = { clock, libc, machine, namespaces, veth };
+  const space = new FabricNamespace(ports, { path: join(statePath, "fabric") });
+  const table = new NodeTable(
+    {
+      log,
+      packetFilter,
+      side: machineSide,
+      records: () => records.all(),
+      ownAddresses: () => heldAddresses(machine),
+    },
+    { ...options, table: tableName(key), interfaceGroup: interfaceGroup(key), interfacePrefix },
+  );
+  return {
+    machine,
+    machineSide,
+    packetFilter,
+    namespaces,
+    veth,
+    space,
+    table,
+    wiring: new EndpointWiring({ ...ports, space }, { key }),
+    claims: new PortClaims({ libc, packetFilter }, { table: tableName(key) }),
+    // No short-circuit: both sockets must be drained, or old notifications would be reported by the next
+    // call.
+    hasChanged: () => [changes.drainNotifications(), space.hasChanged()].includes(true),
+    listenersIn: (path, protocols) => {
+      const open = (): NetlinkSocket => new NetlinkSocket(libc, sockDiagFamily);
+      const socket = path === undefined ? open() : namespaces.within(path, open);
+      try {
+        return listenersOf(socket, protocols);
+      } finally {
+        socket.close();
+      }
+    },
+    close: () => {
+      for (const open of [space, table, changes, machine, lists, packetFilter, namespaces, libc])
+        open.close();
+    },
+  };
+}

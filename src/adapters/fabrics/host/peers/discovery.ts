@@ -1,0 +1,79 @@
+/**
+ * Background discovery of peers: probes their path MTU and WireGuard connectivity, and applies the results.
+ */
+import type { Clock } from "../../../../ports/clock.ts";
+import type { Logger } from "../../../../ports/logger.ts";
+import type { NodeId } from "../../../../model/ids.ts";
+import type { OverlayPeer } from "../../../../ports/overlay.ts";
+import type { PeerTable } from "./peer-table.ts";
+import type { PeerPaths } from "./path-mtu.ts";
+
+export interface PeerDiscoveryPorts {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly paths: PeerPaths;
+  readonly peers: PeerTable;
+}
+
+export interface DiscoveryCallbacks {
+  /** Returns the tunnel's current prefix and MTU. */
+  size(): { readonly fleetPrefix: string; readonly mtuBytes: number };
+  /** Called when new path results are available. */
+  onMeasured(): void;
+  /** Called when traffic to these nodes switches to WireGuard. */
+  secured(nodes: readonly NodeId[]): void;
+}
+
+export class PeerDiscovery {
+  readonly #ports: PeerDiscoveryPorts;
+  readonly #tunnel: DiscoveryCallbacks;
+  #isReprobing = false;
+  #turn = 0;
+  #isClosed = false;
+
+  constructor(ports: PeerDiscoveryPorts, tunnel: DiscoveryCallbacks) {
+    this.#ports = ports;
+    this.#tunnel = tunnel;
+  }
+
+  async discover(targets: readonly OverlayPeer[]): Promise<void> {
+    const { clock, log, paths, peers } = this.#ports;
+    try {
+      const { fleetPrefix, mtuBytes } = this.#tunnel.size();
+      if (targets.length > 0) {
+        const found = await paths.measure(fleetPrefix, targets, mtuBytes);
+        if (this.#isClosed) return;
+        peers.recordMeasurement(found, mtuBytes, clock.now());
+        this.#tunnel.onMeasured();
+      }
+      const unsecured = peers.unsecured();
+      if (unsecured.length === 0) return;
+      const answered = await paths.secured(fleetPrefix, unsecured);
+      if (this.#isClosed) return;
+      peers.secure(answered, clock.now());
+      this.#tunnel.secured(answered.map(({ node }) => node));
+      // Probe the MTU again, because WireGuard makes the packets larger on the same path.
+      if (answered.length > 0) await this.discover(answered);
+    } catch (error) {
+      log.warn("could not probe the paths to other machines", { error: String(error) });
+    }
+  }
+
+  /**
+   * Probes all unresponsive peers, and one other in rotation, because a path MTU may have shrunk. Rounds do
+   * not overlap: with many unresponsive peers, a round outlasts the repair interval.
+   */
+  async reprobe(): Promise<void> {
+    if (this.#isReprobing) return;
+    this.#isReprobing = true;
+    const { peers } = this.#ports;
+    this.#turn += 1;
+    const inTurn = peers.all().filter((_, index, all) => index === this.#turn % all.length);
+    await this.discover([...new Set([...peers.unresponsive(), ...inTurn])]);
+    this.#isReprobing = false;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+}

@@ -1,0 +1,22 @@
+import { expect, test } from "bun:test";
+import type { Logger } from "../../../../ports/logger.ts";
+import { netlinkFamily, NetlinkSocket } from "../kernel/netlink.ts";
+import { openNetworkCalls } from "../kernel/network-syscalls.ts";
+import { PeerTable } from "./peer-table.ts";
+import { PeerPaths } from "./path-mtu.ts";
+import { PeerLiveness } from "./liveness.ts";
+
+test("failing to open a socket is logged and does not crash the agent", async () => {
+  const said: string[] = [];
+  const say = (words: string): void => void said.push(words);
+  const log: Logger = { debug: say, info: say, warn: say, error: say, child: () => log };
+  const within = (): never => {
+    throw new Error("too many open files");
+  };
+  const clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
+  const machine = new NetlinkSocket(openNetworkCalls(), netlinkFamily.route);
+  const peers = new PeerTable(new PeerPaths({ clock, machine, within }), () => {});
+  await new PeerLiveness({ clock, log, peers, within }).beat("fd685dc9");
+  machine.close();
+  expect(said).toEqual(["could not probe other machines"]);
+});

@@ -1,0 +1,160 @@
+/** Path MTU discovery for each peer, from the local routes and links and from echo probes. */
+import { nodeAddress } from "../../../../model/network/address.ts";
+import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
+import type { NetlinkSocket } from "../kernel/netlink.ts";
+import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-echo.ts";
+import { addressBytes, familyOf, isWithin, securedAddress } from "../tunnel/tunnel-entries.ts";
+import { overheadBytes, pathTo, securedBytes } from "../tunnel/underlay.ts";
+
+/**
+ * Minimum MTU for IPv6 (RFC 8200, section 5). The kernel removes the IPv6 addresses of a link with a smaller
+ * MTU.
+ */
+export const mtuMinBytes = 1_280;
+const mtuMaxBytes = 65_535 - overheadBytes[6];
+/** Number of packet sizes probed per round on a path that drops large packets. */
+const triesAtOnce = 16;
+
+export interface PeerPathsPorts extends PeerEchoPorts {
+  /** Routing socket in the host namespace. */
+  readonly machine: NetlinkSocket;
+}
+
+/**
+ * The MTU inside the tunnel, or the reason why the peer is unusable. `mtuBytes` is undefined while the host
+ * has no route to the peer.
+ */
+export type PathCheck =
+  | { readonly mtuBytes: number | undefined; readonly source?: string | undefined }
+  | { readonly problem: string };
+
+export class PeerPaths {
+  readonly #ports: PeerPathsPorts;
+  #echo: PeerEcho | undefined;
+  #last: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(ports: PeerPathsPorts) {
+    this.#ports = ports;
+  }
+
+  check(peer: OverlayPeer, { fleetPrefix, block }: OverlayPlace): PathCheck {
+    const { name, address } = peer;
+    // One of the two nodes is about to choose another block.
+    if (peer.block === block)
+      return { problem: `${name} has claimed the IPv4 addresses of this node, ${block}` };
+    const bytes = addressBytes(address);
+    if (bytes === undefined)
+      return { problem: `${name} has the address ${address}, which is not an IP address` };
+    // The tunnel's own packets would be routed into the tunnel.
+    if (bytes.startsWith(fleetPrefix) || (familyOf(bytes) === 4 && isWithin(bytes, peer.block)))
+      return {
+        problem: `${name} advertises ${address}, which is an address inside the fleet's network`,
+      };
+    const path = pathTo(this.#ports.machine, bytes);
+    if (path === undefined) return { mtuBytes: undefined };
+    if (path.isLocal) return { problem: `${name} advertises ${address}, which is this machine` };
+    const family = familyOf(bytes);
+    const overhead = overheadBytes[family];
+    if (path.mtuBytes - overhead < mtuMinBytes)
+      return {
+        problem: `the path to ${name} (${address}) has an MTU of ${path.mtuBytes} bytes, but the network between machines needs ${mtuMinBytes + overhead}`,
+      };
+    // Inside WireGuard, nodes use IPv6 addresses. If the WireGuard overhead does not fit as well, its packets
+    // are fragmented.
+    const whole = peer.key === undefined ? overhead : overheadBytes[6] + securedBytes[family];
+    const mtuBytes = Math.max(mtuMinBytes, Math.min(path.mtuBytes - whole, mtuMaxBytes));
+    return { mtuBytes, source: path.source };
+  }
+
+  /** Returns the peers that reply over WireGuard, which proves that both sides have each other's key. */
+  async secured(fleetPrefix: string, peers: readonly OverlayPeer[]): Promise<readonly OverlayPeer[]> {
+    const echoes = new Map(
+      peers.map((peer) => [peer, { address: securedAddress(fleetPrefix, peer.node), bytes: smallestBytes }]),
+    );
+    const answered = await this.#serialize((echo) => echo.exchange([...echoes.values()]));
+    return [...echoes].filter(([, echo]) => answered?.has(echo)).map(([peer]) => peer);
+  }
+
+  /**
+   * Probes each peer's fabric. Resolves with the largest packet size, up to `mtuBytes`, that got a reply: 0
+   * if only small packets did, and undefined if none did.
+   */
+  async measure(
+    fleetPrefix: string,
+    peers: readonly OverlayPeer[],
+    mtuBytes: number,
+  ): Promise<ReadonlyMap<OverlayPeer, number | undefined>> {
+    const found = await this.#serialize((echo) => this.#measure(echo, fleetPrefix, peers, mtuBytes));
+    return found ?? new Map();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#echo?.close();
+  }
+
+  /** Runs exchanges one at a time. Resolves with undefined after `close`. */
+  #serialize<T>(exchange: (echo: PeerEcho) => Promise<T>): Promise<T | undefined> {
+    const before = this.#last;
+    const result = (async () => {
+      await before;
+      if (this.#isClosed) return undefined;
+      this.#echo ??= new PeerEcho(this.#ports);
+      return exchange(this.#echo);
+    })();
+    this.#last = result.catch(() => {});
+    return result;
+  }
+
+  async #measure(
+    echo: PeerEcho,
+    fleetPrefix: string,
+    peers: readonly OverlayPeer[],
+    mtuBytes: number,
+  ): Promise<ReadonlyMap<OverlayPeer, number | undefined>> {
+    const found = new Map<OverlayPeer, number | undefined>();
+    const addressOf = ({ node }: OverlayPeer): string =>
+      addressBytes(nodeAddress(fleetPrefix, node, "fabric")) ?? "";
+    const small = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: smallestBytes }]));
+    const fullSize = new Map(peers.map((peer) => [peer, { address: addressOf(peer), bytes: mtuBytes }]));
+    const answered = await echo.exchange([...small.values(), ...fullSize.values()]);
+    let lossy: OverlayPeer[] = [];
+    for (const [peer, full] of fullSize)
+      if (answered.has(full)) found.set(peer, mtuBytes);
+      else if (answered.has(small.get(peer) ?? full)) lossy.push(peer);
+      else found.set(peer, undefined);
+    // A single local link may be the cause for all peers, so the size found for the first is tried on the
+    // others.
+    for (let bytes = mtuBytes; lossy[0] !== undefined;) {
+      const passes = await this.#narrow(echo, { address: addressOf(lossy[0]), bytes });
+      found.set(lossy[0], passes);
+      if (passes > 0) bytes = passes;
+      const others = new Map(lossy.slice(1).map((peer) => [peer, { address: addressOf(peer), bytes }]));
+      const fitting = await echo.exchange([...others.values()]);
+      for (const [peer, echo] of others) if (fitting.has(echo)) found.set(peer, bytes);
+      lossy = [...others.keys()].filter((peer) => !found.has(peer));
+    }
+    return found;
+  }
+
+  /**
+   * Searches for the path MTU by probing evenly spaced sizes and narrowing the interval. A black hole gives
+   * no hint of its size.
+   */
+  async #narrow(echo: PeerEcho, lost: Echo): Promise<number> {
+    let passes = mtuMinBytes - 1;
+    let fails = lost.bytes;
+    while (fails - passes > 1) {
+      const step = Math.max(1, Math.ceil((fails - passes) / triesAtOnce));
+      const tries: Echo[] = [];
+      for (let bytes = passes + 1; bytes < fails; bytes += step) tries.push({ ...lost, bytes });
+      const answered = await echo.exchange(tries);
+      const best = Math.max(passes, ...[...answered.keys()].map(({ bytes }) => bytes));
+      if (best < mtuMinBytes) return 0;
+      fails = Math.min(fails, best + step);
+      passes = best;
+    }
+    return passes;
+  }
+}

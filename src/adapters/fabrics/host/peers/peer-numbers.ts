@@ -1,0 +1,54 @@
+/**
+ * The numbers that identify peers in this node's connection marks. A connection keeps its mark for its
+ * lifetime, so a restarted agent recovers the numbers from the kernel, and a freed number is reused as late
+ * as possible.
+ */
+import type { NodeId } from "../../../../model/ids.ts";
+import type { KernelEntry } from "../tunnel/kernel-entry.ts";
+import { addressOf, numberOfTable, peersMax } from "../tunnel/tunnel-entries.ts";
+
+export class PeerNumbers {
+  readonly #numbers = new Map<NodeId, number>();
+  /** Numbers assigned by the previous agent run, by the peer's fabric address. */
+  readonly #earlier = new Map<string, number>();
+  #last = 0;
+
+  learn(entries: Iterable<KernelEntry>): void {
+    for (const entry of entries) {
+      if (entry.kind !== "route" || entry.via === undefined) continue;
+      const number = numberOfTable(entry.table);
+      if (number === undefined) continue;
+      this.#earlier.set(entry.via, number);
+      this.#last = Math.max(this.#last, number);
+    }
+  }
+
+  all(): ReadonlyMap<NodeId, number> {
+    return this.#numbers;
+  }
+
+  /** Returns a peer's stable number, or undefined if the numbers are exhausted. */
+  take(fleetPrefix: string, node: NodeId): number | undefined {
+    const known = this.#numbers.get(node) ?? this.#earlier.get(addressOf(fleetPrefix, node, "fabric"));
+    const number = known ?? this.#free();
+    if (number !== undefined) this.#numbers.set(node, number);
+    return number;
+  }
+
+  /** Frees the numbers of all peers that are not in `nodes`. */
+  keepOnly(nodes: ReadonlyMap<NodeId, unknown>): void {
+    this.#earlier.clear();
+    for (const node of [...this.#numbers.keys()]) if (!nodes.has(node)) this.#numbers.delete(node);
+  }
+
+  #free(): number | undefined {
+    const taken = new Set([...this.#numbers.values(), ...this.#earlier.values()]);
+    for (let step = 1; step <= peersMax; step += 1) {
+      const number = ((this.#last + step - 1) % peersMax) + 1;
+      if (taken.has(number)) continue;
+      this.#last = number;
+      return number;
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,301 @@
+/** The table of tunnel peers, with the state of the path to each. */
+import type { Instant } from "../../../../core/machine.ts";
+import type { NodeId } from "../../../../model/ids.ts";
+import type { OverlayPeer, OverlayPlace, OverlayPath } from "../../../../ports/overlay.ts";
+import { atNextAddress } from "./peer-address.ts";
+import { mtuMinBytes, type PathCheck, type PeerPaths } from "./path-mtu.ts";
+import { parseAdvertisedKey } from "../wireguard/wireguard-key.ts";
+import { addressBytes, macOf, type ReachedPeer } from "../tunnel/tunnel-entries.ts";
+
+interface KnownPeer {
+  /** The peer as the fleet advertises it. */
+  readonly advertised: OverlayPeer;
+  /** The same peer, with the address that is currently in use. */
+  peer: OverlayPeer;
+  /** When the current address was chosen. */
+  movedAt: Instant;
+  hasReplied: boolean;
+  readonly sources: readonly string[];
+  path: PathCheck;
+  /**
+   * The largest packet that gets a reply, on a path that silently drops larger ones. 0 if even the minimum
+   * MTU fails.
+   */
+  pathMtuBytes: number | undefined;
+  /** When the peer stopped replying. Undefined while it replies, or before the first probe. */
+  unresponsiveSince: Instant | undefined;
+  /** The last round-trip time to the peer's fabric. */
+  roundTripMs: number | undefined;
+  probedAt: Instant;
+  /** When a packet from the peer last arrived. */
+  receivedAt: Instant;
+  /** When traffic to the peer switched to WireGuard. */
+  securedAt: Instant | undefined;
+}
+
+/**
+ * How long a peer's unencrypted packets are still accepted, because it may switch to WireGuard later than
+ * this node.
+ */
+const plainGraceMs = 60_000;
+
+const nothingKnown = {
+  hasReplied: false,
+  pathMtuBytes: undefined,
+  unresponsiveSince: undefined,
+  roundTripMs: undefined,
+  probedAt: -Infinity,
+  receivedAt: -Infinity,
+} as const;
+
+/** How long to wait for a reply before trying the next address. */
+const addressTimeoutMs = 3_000;
+
+/** Peers checked per round. Each check takes two netlink requests. */
+const checksPerRound = 100;
+
+export class PeerTable {
+  readonly #paths: PeerPaths;
+  /** Called when a peer becomes unresponsive or recovers. */
+  readonly #pathsChanged: () => void;
+  readonly #peers = new Map<NodeId, KnownPeer>();
+  #nextCheck = 0;
+
+  constructor(paths: PeerPaths, pathsChanged: () => void) {
+    this.#paths = paths;
+    this.#pathsChanged = pathsChanged;
+  }
+
+  /** Replaces all peers. Returns the removed ones, and the new or changed ones. */
+  set(
+    wanted: ReadonlyMap<NodeId, OverlayPeer>,
+    place: OverlayPlace,
+    now: Instant,
+    /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
+    earlier: ReadonlySet<string>,
+  ): { readonly gone: readonly NodeId[]; readonly fresh: readonly OverlayPeer[] } {
+    const unresponsive = this.unresponsive().length;
+    const gone = [...this.#peers.keys()].filter((node) => !wanted.has(node));
+    for (const node of gone) this.#peers.delete(node);
+    const changed = [...wanted.values()].filter(
+      (told) => !isSame(this.#peers.get(told.node)?.advertised, told),
+    );
+    const fresh = changed.map((advertised) => {
+      const known = this.#peers.get(advertised.node);
+      const peer = atNextAddress(advertised, undefined, (one) => this.#isUsable(one, place));
+      const sources = [advertised.address, ...(advertised.otherAddresses ?? [])]
+        .map(addressBytes)
+        .filter((address) => address !== undefined);
+      const path = this.#paths.check(peer, place);
+      const before = known?.peer.key === peer.key ? known?.securedAt : undefined;
+      const securedAt = before ?? (peer.key !== undefined && earlier.has(macOf(peer.node)) ? now : undefined);
+      this.#peers.set(peer.node, {
+        advertised,
+        peer,
+        sources,
+        path,
+        securedAt,
+        movedAt: now,
+        ...nothingKnown,
+      });
+      return peer;
+    });
+    // New and changed peers have not been probed yet, so the set of unresponsive peers may have shrunk.
+    if (this.unresponsive().length !== unresponsive) this.#pathsChanged();
+    return { gone, fresh };
+  }
+
+  /** Returns the peer if packets can be sent to it. */
+  reached(node: NodeId): ReachedPeer | undefined {
+    const known = this.#peers.get(node);
+    if (known === undefined || "problem" in known.path) return undefined;
+    return { ...known.peer, isSecured: known.securedAt !== undefined };
+  }
+
+  /** Returns the peers that have a key but are not reached over WireGuard yet. */
+  unsecured(): readonly OverlayPeer[] {
+    return [...this.#peers.values()]
+      .filter(({ peer, securedAt }) => peer.key !== undefined && securedAt === undefined)
+      .map(({ peer }) => peer);
+  }
+
+  secure(peers: readonly OverlayPeer[], now: Instant): void {
+    for (const peer of peers) {
+      const known = this.#peers.get(peer.node);
+      if (known?.peer === peer) known.securedAt = now;
+    }
+  }
+
+  /** Returns the peers whose traffic is unencrypted, with the reason. */
+  plain(): readonly { readonly peer: string; readonly reason: string }[] {
+    return [...this.#peers.values()]
+      .filter(({ securedAt }) => securedAt === undefined)
+      .map(({ peer: { name, key } }) => ({ peer: name, reason: plainReason(key) }));
+  }
+
+  all(): readonly OverlayPeer[] {
+    return [...this.#peers.values()].map(({ peer }) => peer);
+  }
+
+  unresponsive(): readonly OverlayPeer[] {
+    return [...this.#peers.values()]
+      .filter(({ unresponsiveSince }) => unresponsiveSince !== undefined)
+      .map(({ peer }) => peer);
+  }
+
+  /** Returns the responsive peers that were last probed at or before `since`, oldest first. */
+  due(since: Instant): readonly OverlayPeer[] {
+    return [...this.#peers.values()]
+      .filter(
+        ({ path, unresponsiveSince, probedAt }) =>
+          !("problem" in path) && unresponsiveSince === undefined && probedAt <= since,
+      )
+      .toSorted((a, b) => a.probedAt - b.probedAt)
+      .map(({ peer }) => peer);
+  }
+
+  recordReply(peer: OverlayPeer, askedAt: Instant, roundTripMs: number): void {
+    const known = this.#peers.get(peer.node);
+    if (known?.peer !== peer) return;
+    known.probedAt = askedAt;
+    known.roundTripMs = roundTripMs;
+    known.hasReplied = true;
+    this.#setUnresponsive(known, undefined);
+  }
+
+  /** Records a failed probe. Returns true if the peer was not already unresponsive. */
+  recordTimeout(peer: OverlayPeer, askedAt: Instant): boolean {
+    const known = this.#peers.get(peer.node);
+    if (known?.peer !== peer) return false;
+    const isNews = known.unresponsiveSince === undefined;
+    known.probedAt = askedAt;
+    known.roundTripMs = undefined;
+    this.#setUnresponsive(known, known.unresponsiveSince ?? askedAt);
+    return isNews;
+  }
+
+  /** Records that packets arrived from the peers that match `isHeard`. */
+  recordReceived(isHeard: (peer: OverlayPeer) => boolean, now: Instant): void {
+    for (const known of this.#peers.values()) if (isHeard(known.peer)) known.receivedAt = now;
+  }
+
+  isHeard(node: NodeId, since: Instant): boolean {
+    return (this.#peers.get(node)?.receivedAt ?? -Infinity) > since;
+  }
+
+  /** Returns the last probe result of each peer that has been probed. `port` is the VXLAN port. */
+  paths(port: number): readonly OverlayPath[] {
+    return [...this.#peers.values()]
+      .filter(
+        ({ roundTripMs, unresponsiveSince }) => roundTripMs !== undefined || unresponsiveSince !== undefined,
+      )
+      .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, securedAt }) => ({
+        node: peer.node,
+        address: peer.address,
+        port: securedAt === undefined ? port : (parseAdvertisedKey(peer.key ?? "")?.port ?? port),
+        ...(unresponsiveSince === undefined
+          ? { roundTripMs, isHeard: true }
+          : { roundTripMs: undefined, isHeard: receivedAt > unresponsiveSince }),
+      }));
+  }
+
+  /** Returns the addresses that may send unencrypted packets, in hexadecimal. */
+  sources(now: Instant): readonly string[] {
+    return [...this.#peers.values()]
+      .filter(({ securedAt }) => securedAt === undefined || now - securedAt < plainGraceMs)
+      .flatMap(({ sources }) => sources);
+  }
+
+  /**
+   * Rechecks the paths of the next batch of peers, because an MTU, address or route may have changed. A peer
+   * that has never replied moves to its next address. Returns the peers whose path changed.
+   */
+  recheckPaths(place: OverlayPlace, now: Instant): readonly OverlayPeer[] {
+    const round = [...this.#peers.values()].slice(this.#nextCheck, this.#nextCheck + checksPerRound);
+    this.#nextCheck = round.length < checksPerRound ? 0 : this.#nextCheck + checksPerRound;
+    return round
+      .filter((known) => {
+        const before = JSON.stringify([known.peer.address, known.path]);
+        if (
+          !known.hasReplied &&
+          now - known.movedAt > addressTimeoutMs &&
+          known.unresponsiveSince !== undefined
+        ) {
+          const next = atNextAddress(known.advertised, known.peer.address, (one) =>
+            this.#isUsable(one, place),
+          );
+          if (next.address !== known.peer.address) Object.assign(known, { peer: next, movedAt: now });
+        }
+        known.path = this.#paths.check(known.peer, place);
+        if (JSON.stringify([known.peer.address, known.path]) === before) return false;
+        known.pathMtuBytes = undefined;
+        return true;
+      })
+      .map(({ peer }) => peer);
+  }
+
+  #isUsable(peer: OverlayPeer, place: OverlayPlace): boolean {
+    const look = this.#paths.check(peer, place);
+    return !("problem" in look) && look.mtuBytes !== undefined;
+  }
+
+  /** Records the result of `PeerPaths.measure` for packets up to `mtuBytes`. */
+  recordMeasurement(
+    found: ReadonlyMap<OverlayPeer, number | undefined>,
+    mtuBytes: number,
+    now: Instant,
+  ): void {
+    for (const [peer, bytes] of found) {
+      const known = this.#peers.get(peer.node);
+      if (known?.peer !== peer) continue;
+      this.#setUnresponsive(known, bytes === undefined ? (known.unresponsiveSince ?? now) : undefined);
+      known.hasReplied ||= bytes !== undefined;
+      if (bytes !== undefined && bytes < mtuBytes) known.pathMtuBytes = bytes;
+    }
+  }
+
+  #setUnresponsive(known: KnownPeer, since: Instant | undefined): void {
+    const isNews = (known.unresponsiveSince === undefined) !== (since === undefined);
+    known.unresponsiveSince = since;
+    if (isNews) this.#pathsChanged();
+  }
+
+  /** Returns the largest MTU that works for all peers. */
+  mtuBytes(): number | undefined {
+    let least: number | undefined;
+    for (const { path, pathMtuBytes } of this.#peers.values()) {
+      if ("problem" in path) continue;
+      for (const bytes of [path.mtuBytes, pathMtuBytes])
+        if (bytes !== undefined && bytes >= mtuMinBytes) least = Math.min(bytes, least ?? bytes);
+    }
+    return least;
+  }
+
+  /** Returns human-readable descriptions of path problems. */
+  problems(): readonly string[] {
+    return [...this.#peers.values()].map(problemOf).filter((problem) => problem !== undefined);
+  }
+}
+
+function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
+  if (one === undefined || one.address !== other.address || one.block !== other.block) return false;
+  return (
+    one.name === other.name &&
+    one.key === other.key &&
+    String(one.otherAddresses) === String(other.otherAddresses)
+  );
+}
+
+function plainReason(key: string | undefined): string {
+  if (key === undefined) return "it does not encrypt";
+  const port = parseAdvertisedKey(key)?.port;
+  return `no reply over WireGuard yet; if this persists, check that firewalls allow UDP port ${port} in both directions`;
+}
+
+function problemOf({ peer, path, pathMtuBytes }: KnownPeer): string | undefined {
+  const who = `${peer.name} (${peer.address})`;
+  if ("problem" in path) return path.problem;
+  if (path.mtuBytes === undefined) return `this machine has no route to ${who}`;
+  if (pathMtuBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;
+  return undefined;
+}

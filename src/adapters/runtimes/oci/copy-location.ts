@@ -1,0 +1,71 @@
+/**
+ * Maps a container path to a host path when no process exposes the container's mounts, because it has exited
+ * or runs under gVisor. A mounted path is accessed through its source. Nothing is mounted for a copy, since a
+ * malicious filesystem could redirect the mount.
+ */
+import { readdirSync, statSync } from "node:fs";
+import { join, posix } from "node:path";
+import * as v from "valibot";
+import { commandName } from "../../../model/advice-words.ts";
+import type { Advice } from "../../../model/advice.ts";
+import { isMountTree } from "./mounts/staging.ts";
+
+export type CopyLocation =
+  | { readonly ok: true; readonly root: string; readonly path: string }
+  | { readonly ok: false; readonly detail: string; readonly helps?: readonly Advice[] };
+
+const mountsSchema = v.object({
+  mounts: v.array(
+    v.object({
+      destination: v.string(),
+      type: v.string(),
+      source: v.string(),
+      options: v.array(v.string()),
+    }),
+  ),
+});
+
+export interface CopyLocationInput {
+  /** The overlay's merged directory. */
+  readonly merged: string;
+  /** The text of config.json. */
+  readonly config: string;
+  /** Absolute path in the container. */
+  readonly path: string;
+  readonly isWriting: boolean;
+  /** True under gVisor, which mounts its own tmpfs over an empty /tmp. */
+  readonly isSandboxed: boolean;
+}
+
+export function copyLocation({
+  merged,
+  config,
+  path,
+  isWriting,
+  isSandboxed,
+}: CopyLocationInput): CopyLocation {
+  const clean = posix.normalize(path);
+  const isIn = (directory: string): boolean => `${clean}/`.startsWith(`${directory}/`);
+  const memory = (directory: string): CopyLocation => ({
+    ok: false,
+    detail: `${directory} is a tmpfs that only the container can see; while it runs, use ${commandName("exec")} with tar`,
+    helps: [{ kind: "exec" }],
+  });
+  const mount = v.parse(mountsSchema, JSON.parse(config)).mounts.findLast((one) => isIn(one.destination));
+  if (mount?.type === "tmpfs") return memory(mount.destination);
+  if (mount?.type === "bind" && statSync(mount.source, { throwIfNoEntry: false })?.isDirectory() === true) {
+    if (isWriting && mount.options.includes("ro") && !isMountTree(mount.source))
+      return { ok: false, detail: `${mount.destination} is read-only` };
+    return { ok: true, root: mount.source, path: clean.slice(mount.destination.length) || "/" };
+  }
+  if (isSandboxed && isIn("/tmp") && isEmptyDirectory(join(merged, "tmp"))) return memory("/tmp");
+  return { ok: true, root: merged, path };
+}
+
+function isEmptyDirectory(path: string): boolean {
+  try {
+    return readdirSync(path).length === 0;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,103 @@
+/**
+ * The AppArmor profile for containers, used if the kernel has AppArmor enabled, as on Debian and Ubuntu. The
+ * profile is defense in depth: capabilities and mounts already enforce the same rules, but it still protects
+ * the host if an OCI runtime bug leaves a kernel setting writable.
+ */
+import { readIfExists } from "../../../../linux/files.ts";
+import { runProgram } from "../../../../linux/run-program.ts";
+import { isWithin } from "../../../../model/container/tree-path.ts";
+import type { ContainerSpec } from "../../../../ports/container-runtime.ts";
+import type { Logger } from "../../../../ports/logger.ts";
+
+const profileName = "muster-container";
+
+/**
+ * With no `mount` rule, mounting is denied. A container's own view of the denied paths is read-only anyway.
+ */
+const profile = `profile ${profileName} flags=(attach_disconnected,mediate_deleted) {
+  file,
+  capability,
+  network,
+  unix,
+  dbus,
+  signal,
+  ptrace,
+  umount,
+
+  deny /proc/{kcore,kmem,mem,sysrq-trigger} rwklx,
+  deny /proc/{acpi,bus,fs,irq,scsi,sys}/** wklx,
+  deny /sys/** wklx,
+}
+`;
+
+const loadTimeoutMs = 30_000;
+
+export interface AppArmorOptions {
+  /** A file that contains Y if AppArmor is enabled. */
+  readonly enabled: string;
+  /** A file with the names of all profiles that are loaded. */
+  readonly profiles: string;
+  /** Command line that loads a profile from stdin. */
+  readonly parser: readonly [string, ...string[]];
+}
+
+export const appArmorDefaults: AppArmorOptions = {
+  enabled: "/sys/module/apparmor/parameters/enabled",
+  profiles: "/sys/kernel/security/apparmor/profiles",
+  parser: ["apparmor_parser", "--replace", "--skip-cache"],
+};
+
+export class AppArmor {
+  readonly #log: Pick<Logger, "warn">;
+  readonly #options: AppArmorOptions;
+  readonly #isOn: boolean;
+  /** The result of loading the profile. The first load replaces any profile left by another release. */
+  #loading: Promise<boolean> | undefined;
+
+  constructor({ log }: { readonly log: Pick<Logger, "warn"> }, options = appArmorDefaults) {
+    this.#log = log;
+    this.#options = options;
+    this.#isOn = readIfExists(options.enabled)?.startsWith("Y") === true;
+  }
+
+  /** Returns the profile name for a container, or undefined if none applies or it cannot be loaded. */
+  async profileFor(spec: ContainerSpec, capabilities: readonly string[]): Promise<string | undefined> {
+    if (!this.#isOn || needsUnconfined(spec, capabilities)) return undefined;
+    // Reload if needed: cleanup tools unload profiles that have no file under /etc.
+    if (this.#loading !== undefined && (await this.#loading) && !this.#isLoaded()) this.#loading = undefined;
+    this.#loading ??= this.#load();
+    return (await this.#loading) ? profileName : undefined;
+  }
+
+  #isLoaded(): boolean {
+    return readIfExists(this.#options.profiles)?.includes(`${profileName} (`) === true;
+  }
+
+  async #load(): Promise<boolean> {
+    const failure = await loadProfile(this.#options.parser).catch((error: unknown) => String(error));
+    if (failure === undefined) return true;
+    this.#log.warn("containers run without an AppArmor profile", { error: failure });
+    return false;
+  }
+}
+
+/** Returns whether the spec requests privileges that the profile would block. */
+function needsUnconfined(
+  { privileged, allSystemCalls, mounts = [] }: ContainerSpec,
+  capabilities: readonly string[],
+): boolean {
+  return (
+    privileged === true ||
+    allSystemCalls === true ||
+    capabilities.includes("CAP_SYS_ADMIN") ||
+    mounts.some(({ target }) => isWithin(target, "/sys"))
+  );
+}
+
+/** Loads the profile. Returns an error message, or undefined on success. */
+async function loadProfile(parser: AppArmorOptions["parser"]): Promise<string | undefined> {
+  const [program] = parser;
+  if (Bun.which(program) === null) return `${program} is not installed; it is in the package apparmor`;
+  const { exitCode, stderr } = await runProgram(parser, { input: profile, timeoutMs: loadTimeoutMs });
+  return exitCode === 0 ? undefined : stderr.trim();
+}

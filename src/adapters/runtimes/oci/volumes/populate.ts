@@ -1,0 +1,159 @@
+/**
+ * Populates an empty volume with the owner, mode and content that the image has at its mount point, as Docker
+ * and Podman do. Programs that do not run as root rely on this.
+ */
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  statSync,
+} from "node:fs";
+import { rm } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { isErrno } from "../../../../linux/files.ts";
+import type { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { runProgram } from "../../../../linux/run-program.ts";
+import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
+import type { BundlePaths } from "../../monitored/bundle/layout.ts";
+import { followInside } from "../../monitored/bundle/resolve-in-root.ts";
+import { badSpec } from "../../monitored/runtime-failure.ts";
+import type { KernelMounts } from "../mounts/kernel-mounts.ts";
+import { mountOverlay } from "../mounts/overlay.ts";
+import { isSubpathMount, openSubpath } from "./subpaths.ts";
+
+const permissionBits = 0o7777;
+
+type Volume = Extract<ContainerMount, { readonly kind: "bind" }>;
+
+/** A volume, or a subpath of one. */
+interface Fillable {
+  readonly source: string;
+  readonly target: string;
+  /**
+   * Path of the completed copy, next to the volume. If it exists after a crash, the next container finishes
+   * moving it in.
+   */
+  readonly whole: string;
+}
+
+/**
+ * Populates the spec's empty volumes. Call before mounting the container's root, so that owners are not yet
+ * ID-mapped.
+ */
+export async function fillVolumes(
+  spec: ContainerSpec,
+  paths: BundlePaths,
+  { mounts, fills }: { readonly mounts: KernelMounts; readonly fills: KeyedLock },
+): Promise<void> {
+  const volumes = (spec.mounts ?? []).filter(
+    (mount): mount is Volume => mount.kind === "bind" && mount.isVolume === true,
+  );
+  // Lock the volumes, so that containers that share one wait until it is populated.
+  const sources = [...new Set(volumes.map(({ source }) => source))].toSorted();
+  const fillAll = sources.reduceRight(
+    (next, source) => () => fills.run(source, next),
+    async () => {
+      const wholes = volumes.filter((volume) => !isSubpathMount(volume));
+      await fillEmpty(
+        spec,
+        wholes.map((volume) => ({ ...volume, whole: completedCopyOf(volume) })),
+        paths,
+        mounts,
+      );
+      // Subpaths come last, because creating one makes its volume non-empty.
+      for (const part of volumes.filter(isSubpathMount)) {
+        using place = openSubpath(spec.id, part);
+        const fillable = { source: place.path, target: part.target, whole: completedCopyOf(part) };
+        if (statSync(place.path).isDirectory()) await fillEmpty(spec, [fillable], paths, mounts);
+      }
+    },
+  );
+  await fillAll();
+}
+
+async function fillEmpty(
+  spec: ContainerSpec,
+  volumes: readonly Fillable[],
+  paths: BundlePaths,
+  mounts: KernelMounts,
+): Promise<void> {
+  for (const { source, whole } of volumes) if (existsSync(whole)) await moveIn(whole, source);
+  const empty = volumes.filter(({ source }) => readdirSync(source).length === 0);
+  if (empty.length === 0) return;
+  const aside = join(paths.directory, "fill");
+  const [upper = "", work = ""] = ["upper", "work"].map((name) => join(aside, name));
+  for (const directory of [upper, work]) mkdirSync(directory, { recursive: true, mode: 0o700 });
+  mountOverlay(mounts, paths.merged, { layers: spec.layers, upper, work });
+  try {
+    for (const [index, volume] of empty.entries()) {
+      const found = followInside(paths.merged, volume.target);
+      if (found?.stat.isDirectory() !== true) continue;
+      await fill(spec.id, join(paths.merged, found.path), volume, join(aside, `copy-${index}`));
+    }
+  } finally {
+    mounts.unmount(paths.merged);
+    await rm(aside, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Copies the image's directory aside, then moves its entries into the volume. The volume's directory is kept,
+ * because other containers may have it open. Copying directly into it is unsafe: a running replica could
+ * plant a symlink to host files.
+ */
+async function fill(
+  id: string,
+  from: string,
+  { source: volume, whole }: Fillable,
+  copy: string,
+): Promise<void> {
+  await copyTree(id, from, copy);
+  if (tryRename(copy, whole)) return moveIn(whole, volume);
+  // The volumes are on another filesystem. With this prefix, the next volume removal cleans up after a crash.
+  const beside = join(dirname(whole), `.removed-${Bun.randomUUIDv7()}`);
+  try {
+    await copyTree(id, from, beside);
+    if (tryRename(beside, whole)) await moveIn(whole, volume);
+  } finally {
+    await rm(beside, { recursive: true, force: true });
+  }
+}
+
+function completedCopyOf({ source, subpath }: Volume): string {
+  const part = subpath === undefined ? "" : `.${Bun.hash(subpath).toString(16)}`;
+  return join(dirname(source), `.filling-${basename(source)}${part}`);
+}
+
+async function moveIn(whole: string, volume: string): Promise<void> {
+  for (const name of readdirSync(whole)) {
+    const place = join(volume, name);
+    // Skip entries that another container has created meanwhile. A volume that is itself a mount point stays
+    // empty.
+    if (lstatSync(place, { throwIfNoEntry: false }) === undefined) tryRename(join(whole, name), place);
+  }
+  const { uid, gid, mode } = statSync(whole);
+  chownSync(volume, uid, gid);
+  chmodSync(volume, mode & permissionBits);
+  await rm(whole, { recursive: true, force: true });
+}
+
+/** Renames `from` to `to`. Returns false if they are on different filesystems. */
+function tryRename(from: string, to: string): boolean {
+  try {
+    renameSync(from, to);
+    return true;
+  } catch (error) {
+    if (isErrno(error, "EXDEV")) return false;
+    throw error;
+  }
+}
+
+export async function copyTree(id: string, from: string, to: string): Promise<void> {
+  const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
+  if (exitCode !== 0)
+    throw badSpec(id, `the image's files could not be copied to a volume: ${stderr.trim()}`);
+}
