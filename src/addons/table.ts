@@ -1,9 +1,9 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
-import { ingress } from "./ingress/entrance.ts";
+import { ingress } from "./ingress/ingress.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { nats } from "./nats/nats.ts";
 import { notify } from "./notify/notify.ts";
-import type { Addon } from "./shipped.ts";
+import type { Addon } from "./addon.ts";
 import { tasks } from "./tasks/tasks.ts";
 import { ui } from "./ui/ui.ts";
 

@@ -1,9 +1,9 @@
 import { Option } from "@commander-js/extra-typings";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
-import type { DashboardOptions } from "../addons/ui/asking.ts";
-import { showLines } from "../addons/ui/terminal/lines.ts";
-import { runTerminalDashboard } from "../addons/ui/terminal/show-screen.ts";
-import type { WatchOptions } from "../addons/ui/terminal/watching.ts";
+import type { DashboardOptions } from "../addons/ui/dashboard-options.ts";
+import { showLines } from "../addons/ui/terminal/line-mode.ts";
+import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
+import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
 import { withOwnSocket } from "../client/own-socket.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
@@ -41,7 +41,7 @@ export function registerUi(program: Program, context: CliContext): void {
       // An unreachable agent fails the command here, before the terminal is touched or an empty page is served.
       const self = await asking.client.self();
       if (flags.web !== true) return showInTerminal({ ...asking, self }, flags.lines === true, context);
-      const { runWebDashboard } = await import("../addons/ui/server/show-page.ts");
+      const { runWebDashboard } = await import("../addons/ui/server/run.ts");
       await runWebDashboard({
         ...asking,
         isReadOnly: flags.readOnly === true,

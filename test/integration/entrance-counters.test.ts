@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { textLines } from "../../src/client/text-lines.ts";
 import { readCounters } from "../../src/addons/ingress/counters.ts";
-import { serveStatus } from "../../src/addons/ingress/status-port.ts";
+import { serveStatus } from "../../src/addons/ingress/status-server.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 

@@ -7,7 +7,7 @@ import { connect } from "node:tls";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { ingressKey as self } from "../../src/model/ingress/status.ts";
 import { keyOf } from "../../src/addons/ingress/certificates/stored.ts";
-import { runController } from "../../src/addons/ingress/feeder.ts";
+import { runController } from "../../src/addons/ingress/controller.ts";
 import { selfSigned } from "../../src/addons/ingress/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";

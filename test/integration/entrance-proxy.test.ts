@@ -20,7 +20,7 @@ import {
   desiredStateOf,
   type DesiredStateInputs,
   type DesiredState,
-} from "../../src/addons/ingress/wanted.ts";
+} from "../../src/addons/ingress/desired-state.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";

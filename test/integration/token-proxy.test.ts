@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { textLines } from "../../src/client/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Logger } from "../../src/ports/logger.ts";
-import { withCommandPrefixes } from "../../src/addons/ui/aims.ts";
+import { withCommandPrefixes } from "../../src/addons/ui/command-prefixes.ts";
 import { serveTokenProxy, type TokenProxy } from "../../src/addons/ui/token-proxy/token-proxy.ts";
-import { requestHeaders } from "../../src/addons/ui/token-proxy/passage.ts";
-import { concurrencyLimits, tokenHolderFactory } from "../../src/addons/ui/token-proxy/visitor.ts";
-import { unknownTokenLimits } from "../../src/addons/ui/token-proxy/visitors.ts";
+import { requestHeaders } from "../../src/addons/ui/token-proxy/http-proxy.ts";
+import { concurrencyLimits, tokenHolderFactory } from "../../src/addons/ui/token-proxy/token-holder.ts";
+import { unknownTokenLimits } from "../../src/addons/ui/token-proxy/admission.ts";
 import { subprotocol } from "../../src/addons/ui/page-messages.ts";
-import { securityHeaders } from "../../src/addons/ui/server/admission.ts";
+import { securityHeaders } from "../../src/addons/ui/server/authentication.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 

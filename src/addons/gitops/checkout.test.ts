@@ -12,7 +12,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { GitRepository } from "../../../test/git-repository.ts";
-import type { Values } from "../shipped.ts";
+import type { Values } from "../addon.ts";
 import { fetchScript } from "./checkout.ts";
 import { readCommit } from "./declarations.ts";
 import { fetchVariables, gitops } from "./gitops.ts";

@@ -7,7 +7,7 @@ import { refuseUnreadPrune } from "../../applying/unread.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { RunContext, Values } from "../shipped.ts";
+import type { RunContext, Values } from "../addon.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 

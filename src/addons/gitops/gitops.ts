@@ -2,7 +2,7 @@
  * The GitOps add-on, which keeps a namespace in sync with a git repository. Documented in
  * docs/guides/gitops.md.
  */
-import type { RunContext, Addon, Values } from "../shipped.ts";
+import type { RunContext, Addon, Values } from "../addon.ts";
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
 import { sparseCheckOut } from "./sparse.ts";

@@ -4,7 +4,7 @@
  */
 import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/store.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 
 const pollMs = 2_000;
 

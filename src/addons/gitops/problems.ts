@@ -4,7 +4,7 @@
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { Instance } from "../shipped.ts";
+import type { Instance } from "../addon.ts";
 import type { Status } from "./status.ts";
 
 /** How long pruning may wait for the commit's deployments before that is reported as a problem. */

@@ -7,7 +7,7 @@ import { notYet, waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { Values } from "../shipped.ts";
+import type { Values } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { refusePlainToken } from "./gitops.ts";
 import { problemsOf } from "./problems.ts";

@@ -16,7 +16,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { decide, type DesiredDeployment } from "./decide.ts";
 import { readCommit, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";

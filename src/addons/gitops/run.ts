@@ -1,7 +1,7 @@
 /** The add-on's main loop, which runs one reconcile round per polling interval. */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { watchPause } from "./pause.ts";
 import { problemsOf } from "./problems.ts";

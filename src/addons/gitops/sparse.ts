@@ -4,7 +4,7 @@
  */
 import { join, normalize } from "node:path";
 import { isCovered, neededPaths, outermost } from "../../applying/needed-paths.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import { checkOut, type Checkout } from "./checkout.ts";
 import { pathsOf, readCommit } from "./declarations.ts";
 

@@ -6,7 +6,7 @@ import * as v from "valibot";
 import { formatAge } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { Instance } from "../shipped.ts";
+import type { Instance } from "../addon.ts";
 
 export const statusKey = "status";
 

@@ -1,7 +1,7 @@
 /** The health of each replica of a site, as HAProxy reports it. */
 import type { BackendStatus, NameStatus } from "../../model/ingress/status.ts";
 import type { ServerState } from "./haproxy/master.ts";
-import type { Backend } from "./wanted.ts";
+import type { Backend } from "./desired-state.ts";
 
 /** Keeps the status small for a deployment with many hosts and replicas. */
 const listedMax = 64;

@@ -2,7 +2,7 @@
 import { siteValues } from "../../model/ingress/site-values.ts";
 import { httpsPort } from "../../model/ingress/site.ts";
 import { statusPort } from "../../model/ingress/status.ts";
-import type { Parameter, Values } from "../shipped.ts";
+import type { Parameter, Values } from "../addon.ts";
 
 export interface Listening {
   readonly http: number;

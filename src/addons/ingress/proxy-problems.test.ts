@@ -4,7 +4,7 @@ import type { BackendStatus } from "../../model/ingress/status.ts";
 import { backendFields, type SiteHealth } from "./backend-health.ts";
 import { listeningOf } from "./listening.ts";
 import { failingMs, ProxyProblems } from "./proxy-problems.ts";
-import { claimsOf } from "./wanted.ts";
+import { claimsOf } from "./desired-state.ts";
 
 function siteWith(...states: readonly BackendStatus["state"][]): SiteHealth[] {
   const { claims } = claimsOf("shop/web", routeOf(["shop.test/api"], 80, []), listeningOf({}));

@@ -2,7 +2,7 @@
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import { gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 
 export interface Report {
   readonly problems: readonly ProgramProblem[];

@@ -9,7 +9,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Values } from "../shipped.ts";
+import type { Values } from "../addon.ts";
 import { nodeMessage } from "./messages.ts";
 import { nats } from "./nats.ts";
 

@@ -1,7 +1,7 @@
 /**
  * The NATS add-on, which publishes the fleet's events to a NATS server. Documented in docs/guides/nats.md.
  */
-import { namespacesParameter, type Addon } from "../shipped.ts";
+import { namespacesParameter, type Addon } from "../addon.ts";
 
 function expecting(form: RegExp, description: string): (value: string) => string | undefined {
   return (value) => (form.test(value) ? undefined : `expected ${description}`);

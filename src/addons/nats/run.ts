@@ -11,7 +11,7 @@ import { NodeEventTracker } from "../../client/streams/node-news.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch.ts";
-import { namespacesIn, type RunContext } from "../shipped.ts";
+import { namespacesIn, type RunContext } from "../addon.ts";
 import { deploymentMessage, nodeMessage, type Message, type StreamPosition } from "./messages.ts";
 import { openStream, PermanentError, type Stream } from "./stream.ts";
 

@@ -18,7 +18,7 @@ import {
   nanos,
   type NatsConnection,
 } from "@nats-io/transport-node";
-import type { Values } from "../shipped.ts";
+import type { Values } from "../addon.ts";
 import { StreamPosition, type Message } from "./messages.ts";
 
 /** A configuration error that retrying cannot fix. */

@@ -6,7 +6,7 @@ import { isDeath } from "../../format/timeline/causes.ts";
 import { incidentsOf } from "../../format/timeline/episodes.ts";
 import { problemsOfWatched, type DeploymentProblem } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { FleetState } from "./picture.ts";
+import type { FleetState } from "./fleet-state.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment";

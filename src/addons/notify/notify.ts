@@ -2,7 +2,7 @@
  * The notify add-on, which sends batched webhook notifications about the fleet's problems. Documented in
  * docs/guides/notify.md.
  */
-import { namespacesIn, namespacesParameter, type Parameter, type Addon, type Values } from "../shipped.ts";
+import { namespacesIn, namespacesParameter, type Parameter, type Addon, type Values } from "../addon.ts";
 import { notify as run, type Settings } from "./run.ts";
 import { services, urlFault, type Service } from "./services.ts";
 

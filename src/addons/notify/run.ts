@@ -8,11 +8,11 @@ import { ProblemReporter, type ProgramProblem } from "../../client/problem-repor
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
-import { eventsKept, FleetState } from "./picture.ts";
+import { eventsKept, FleetState } from "./fleet-state.ts";
 import { postOf, verdictOf, type WebhookResponse, type Post, type Receiver } from "./services.ts";
-import { Notifier, type Ledger, type Timing } from "./teller.ts";
+import { Notifier, type Ledger, type Timing } from "./notifier.ts";
 
 export interface Settings extends Timing {
   readonly receivers: readonly Receiver[];

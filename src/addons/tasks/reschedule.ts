@@ -6,7 +6,7 @@
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import { isInterrupted, taskIn } from "./task.ts";
 
 const retryMs = 1_000;

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { Values } from "../shipped.ts";
+import type { Values } from "../addon.ts";
 import { TaskApi } from "./task-api.ts";
 import type { Task } from "./task.ts";
 

@@ -9,7 +9,7 @@ import { readAtMost } from "../../client/bounded-input.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { RunContext } from "../shipped.ts";
+import type { RunContext } from "../addon.ts";
 import { deploymentOf, invalid, manifestOf, readTask, taskIn, type Task } from "./task.ts";
 
 const bodyBytesMax = 64 * 1024;

@@ -5,7 +5,7 @@
 import { ofRegistry } from "../../model/images/own-image.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { ManifestFields } from "../shipped.ts";
+import type { ManifestFields } from "../addon.ts";
 
 const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 } as const;
 /** Go's zero time. */

@@ -3,7 +3,7 @@
  * add-on listens on each node's loopback. It has editor permissions in one namespace only.
  */
 import { isIP } from "node:net";
-import type { Addon } from "../shipped.ts";
+import type { Addon } from "../addon.ts";
 import { rescheduleTasks } from "./reschedule.ts";
 import { TaskApi } from "./task-api.ts";
 

@@ -7,15 +7,15 @@ import type { PastUsageView } from "../../model/usage/past-usage.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch.ts";
-import type { CommandPrefixes } from "./aims.ts";
-import type { IngressLine, NetworkLine } from "./state/picture.ts";
+import type { CommandPrefixes } from "./command-prefixes.ts";
+import type { IngressLine, NetworkLine } from "./state/dashboard-state.ts";
 
 export interface Named {
   readonly namespace: string;
   readonly name: string;
 }
 
-/** The requests that the page may send, each as `POST /ask/NAME`. server/questions.ts handles them. */
+/** The requests that the page may send, each as `POST /ask/NAME`. addons/ui/server/request-handlers.ts handles them. */
 export interface PageRequests {
   /** Returns a deployment's whole retained history. The watch has only the latest events. */
   readonly history: { readonly given: Named; readonly answer: readonly HistoryEvent[] };

@@ -6,7 +6,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { siteValues } from "../../model/ingress/site-values.ts";
 import { ingressProgram } from "../../model/ingress/site.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { Addon, Values } from "../shipped.ts";
+import type { Addon, Values } from "../addon.ts";
 
 const port = 8000;
 const graceMs = 3_000;
@@ -65,7 +65,7 @@ export const ui: Addon = {
     // Imported lazily, because every command loads the add-on table and most need no server.
     const [{ serveTokenProxy }, { tokenHolderFactory: clientsOf }, { pageFiles }] = await Promise.all([
       import("./token-proxy/token-proxy.ts"),
-      import("./token-proxy/visitor.ts"),
+      import("./token-proxy/token-holder.ts"),
       import("./server/page-files.ts"),
     ]);
     const proxy = serveTokenProxy({

@@ -6,7 +6,7 @@ import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts"
 import { configNamesOf } from "../../model/config.ts";
 import { limitsOf } from "../../model/quota/quota.ts";
 import { removalMarkerKey } from "../../model/store.ts";
-import type { Addon } from "../../addons/shipped.ts";
+import type { Addon } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
 import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";

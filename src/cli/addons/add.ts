@@ -2,7 +2,7 @@ import { ProblemError } from "../../model/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { withoutControlChars } from "../../model/unseen.ts";
-import type { Instance } from "../../addons/shipped.ts";
+import type { Instance } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
 import { apply } from "../../applying/apply.ts";
 import { AgentUnreachable } from "../../client/failures.ts";

@@ -7,7 +7,7 @@ import type { Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import type { InstallContext, Instance, Addon, Values } from "../../addons/shipped.ts";
+import type { InstallContext, Instance, Addon, Values } from "../../addons/addon.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { nearest } from "../../manifest/nearest.ts";

@@ -5,7 +5,7 @@ import { pauseKey } from "../../model/store.ts";
 import { sanitize } from "../../model/unseen.ts";
 import { readPause } from "../../addons/gitops/pause.ts";
 import { readStatus, statusLines } from "../../addons/gitops/status.ts";
-import type { Instance } from "../../addons/shipped.ts";
+import type { Instance } from "../../addons/addon.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";

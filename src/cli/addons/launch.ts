@@ -2,7 +2,7 @@
  * The container command of an add-on. It passes the parameters of `muster add` to the replica, and is parsed
  * to read them back from the declaration.
  */
-import type { Instance, Values } from "../../addons/shipped.ts";
+import type { Instance, Values } from "../../addons/addon.ts";
 
 /** First argument of the command. Stored specs of every release contain it, so it must not change. */
 export const launchSubcommand = "internal-program";

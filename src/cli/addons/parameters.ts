@@ -1,5 +1,5 @@
 /** Parsing and validation of the `KEY=VALUE` arguments of `muster add`. */
-import type { Parameter, Addon, Values } from "../../addons/shipped.ts";
+import type { Parameter, Addon, Values } from "../../addons/addon.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { nearest } from "../../manifest/nearest.ts";
 import { onlyLineOf } from "../configs/given-content.ts";

@@ -1,7 +1,7 @@
 /** The entry point of an add-on's container. */
 import { join } from "node:path";
 import { withoutControlChars } from "../../model/unseen.ts";
-import type { Addon, Values } from "../../addons/shipped.ts";
+import type { Addon, Values } from "../../addons/addon.ts";
 import { addonTable } from "../../addons/table.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { socketOf } from "../root.ts";

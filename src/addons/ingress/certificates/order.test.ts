@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Authorization, Order } from "acme-client";
-import { AuthorityError } from "./authority.ts";
+import { AuthorityError } from "./acme-client.ts";
 import { afterFailure } from "./order.ts";
 import { failureOf } from "./validation.ts";
 

@@ -1,7 +1,7 @@
 /** The certificate parameters of `muster add ingress`, documented in docs/guides/certificates.md. */
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
-import type { InstallContext, Parameter, Values } from "../../shipped.ts";
+import type { InstallContext, Parameter, Values } from "../../addon.ts";
 
 export interface Settings {
   /** The URL of the CA's ACME directory. */

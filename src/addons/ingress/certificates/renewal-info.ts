@@ -4,7 +4,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
-import { AuthorityError, type Authority } from "./authority.ts";
+import { AuthorityError, type Authority } from "./acme-client.ts";
 import { dayMs } from "./served.ts";
 import type { Stored } from "./stored.ts";
 

@@ -3,9 +3,9 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
-import { AuthorityError, problemOf } from "./authority.ts";
+import { AuthorityError, problemOf } from "./acme-client.ts";
 import type { Dns } from "./dns.ts";
-import { callDnsHook } from "./hook.ts";
+import { callDnsHook } from "./dns-hook.ts";
 import type { OrderDependencies } from "./order.ts";
 import type { ChallengeType, Stored } from "./stored.ts";
 

@@ -1,5 +1,5 @@
 /** The access log, which writes one JSON line per request to the proxy's standard output. */
-import type { Parameter, Values } from "../../shipped.ts";
+import type { Parameter, Values } from "../../addon.ts";
 import { when } from "./syntax.ts";
 
 const modes = ["off", "on", "queries"] as const;

@@ -5,7 +5,7 @@ import { readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { sleep } from "../../../client/sleep.ts";
 import type { IngressControllerStatus } from "../../../model/ingress/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import type { Backend, Certificate, DesiredState } from "../wanted.ts";
+import type { Backend, Certificate, DesiredState } from "../desired-state.ts";
 import { fileNames, replacedKey } from "./configuration.ts";
 import { Draining } from "./draining.ts";
 import { filesOf, hostOfFile, listLine } from "./files.ts";

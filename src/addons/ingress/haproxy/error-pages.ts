@@ -1,5 +1,5 @@
 /** Custom pages for the errors that the proxy itself sends. A replica's responses are never replaced. */
-import type { Parameter, Values } from "../../shipped.ts";
+import type { Parameter, Values } from "../../addon.ts";
 import { respondWith } from "./syntax.ts";
 
 /** HTML by status code. */

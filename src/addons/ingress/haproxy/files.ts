@@ -1,5 +1,5 @@
 /** Renders the desired state as the files that HAProxy reads on a start or reload. */
-import type { Backend, Certificate, Entry, DesiredState } from "../wanted.ts";
+import type { Backend, Certificate, Entry, DesiredState } from "../desired-state.ts";
 import { fileNames, fixedBackends } from "./configuration.ts";
 import { pageFile } from "./error-pages.ts";
 import { checkingRule, backendPlaceholder } from "./passwords.ts";

@@ -1,5 +1,5 @@
 /** The parameters of the ingress that set the proxy's access log and error pages. */
-import type { Parameter, Values } from "../../shipped.ts";
+import type { Parameter, Values } from "../../addon.ts";
 import { accessLogOf, accessLogParameter, type AccessLog } from "./access-log.ts";
 import { errorPageParameters, errorPagesOf, type ErrorPages } from "./error-pages.ts";
 

@@ -4,7 +4,7 @@ import type { Json } from "../../../model/programs.ts";
 import type { Route } from "../../../model/route.ts";
 import { listeningFault, listeningOf } from "../listening.ts";
 import { settle } from "../../../model/ingress/owners.ts";
-import { claimsOf, desiredStateOf, type DesiredState } from "../wanted.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "../desired-state.ts";
 import { valueOf } from "./files.ts";
 import type { Worker } from "./master.ts";
 import { withBackup } from "./servers.ts";

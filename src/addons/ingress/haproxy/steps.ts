@@ -2,7 +2,7 @@
  * Computes the runtime API commands that bring a worker to the desired state. The functions are pure, and the
  * worker's state is read again each time.
  */
-import { accessRestrictionsOf, type Backend, type DesiredState } from "../wanted.ts";
+import { accessRestrictionsOf, type Backend, type DesiredState } from "../desired-state.ts";
 import { fixedBackends, spares } from "./configuration.ts";
 import { closedFor, valueOf } from "./files.ts";
 import type { ServerState, Worker } from "./master.ts";

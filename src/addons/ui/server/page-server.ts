@@ -3,12 +3,12 @@ import type { Server } from "bun";
 import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
 import { pageBytesMax } from "../page-messages.ts";
-import { isLoopbackHost, isCrossOrigin, Sessions } from "./admission.ts";
-import { fileHandler, json, errorResponse } from "./answers.ts";
-import { SharedWatch } from "./one-watch.ts";
+import { isLoopbackHost, isCrossOrigin, Sessions } from "./authentication.ts";
+import { fileHandler, json, errorResponse } from "./responses.ts";
+import { SharedWatch } from "./shared-watch.ts";
 import type { PageFiles } from "./page-files.ts";
-import { parsed, problemFor, type PageAccess } from "./reach.ts";
-import { handlePageRequest, socketHandler, type SocketHandlers, type PageSession } from "./visit.ts";
+import { parsed, problemFor, type PageAccess } from "./page-access.ts";
+import { handlePageRequest, socketHandler, type SocketHandlers, type PageSession } from "./page-session.ts";
 
 export const serverLimits = { streams: 128, questions: 64 };
 

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
 import type { StreamEnd, PageLogLine } from "../page-messages.ts";
 import type { PageSocket } from "./page-socket.ts";
-import { countSchema, namedEntries, nameSchema, parsed, authorize, type PageAccess } from "./reach.ts";
+import { countSchema, namedEntries, nameSchema, parsed, authorize, type PageAccess } from "./page-access.ts";
 
 /** Runs one stream. `first` is the page's first message. */
 export type ReplicaStream = (access: PageAccess, page: PageSocket, first: string) => Promise<StreamEnd>;

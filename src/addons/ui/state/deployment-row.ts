@@ -22,7 +22,7 @@ import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import { formatPublishedPorts } from "../../../format/published-words.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
-import type { DashboardState } from "./picture.ts";
+import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 
 /** Resource usage. Undefined means unknown. */

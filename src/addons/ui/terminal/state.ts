@@ -3,7 +3,7 @@ import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { Incident } from "../../../format/timeline/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../state/deployment-row.ts";
-import type { FleetViewModel } from "../state/sight.ts";
+import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
 

@@ -4,7 +4,7 @@ import { replicasMax } from "../../../model/spec.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import type { Input } from "./keys.ts";
 import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
-import { rowsMovedBy } from "./moves.ts";
+import { rowsMovedBy } from "./scroll-keys.ts";
 import type { Size } from "./screen.ts";
 import { bodySize, sheetOf } from "./screens/frame.ts";
 import { lastFirstMachine, tableCapacity } from "./screens/fleet-table.ts";

@@ -7,15 +7,15 @@
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problem.ts";
-import { isCrossOrigin } from "../server/admission.ts";
-import { fileHandler, json, errorResponse } from "../server/answers.ts";
+import { isCrossOrigin } from "../server/authentication.ts";
+import { fileHandler, json, errorResponse } from "../server/responses.ts";
 import type { PageFiles } from "../server/page-files.ts";
-import { problemFor } from "../server/reach.ts";
-import { handlePageRequest, socketHandler, type SocketHandlers } from "../server/visit.ts";
-import { proxyRequest } from "./passage.ts";
-import { isSession, proxySession } from "./session-passage.ts";
-import type { CreateTokenHolder } from "./visitor.ts";
-import { TokenHolders } from "./visitors.ts";
+import { problemFor } from "../server/page-access.ts";
+import { handlePageRequest, socketHandler, type SocketHandlers } from "../server/page-session.ts";
+import { proxyRequest } from "./http-proxy.ts";
+import { isSession, proxySession } from "./websocket-proxy.ts";
+import type { CreateTokenHolder } from "./token-holder.ts";
+import { TokenHolders } from "./admission.ts";
 
 export interface TokenProxyOptions {
   /** The public host name, in lower case. */

@@ -7,12 +7,12 @@ import { sanitize } from "../../../model/unseen.ts";
 import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
-import { SignIn } from "./kept-out.tsx";
+import { SignIn } from "./sign-in.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
 import { fleetHref, hrefOf, routeOf, type Route } from "./route.ts";
 import { formatProblemSentences } from "./sentences.ts";
-import { CommandPrefixContext, formatTimeOfDay } from "./words.tsx";
+import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
 
 export function App() {
   const { live, loss } = useLive();

@@ -2,8 +2,8 @@
 import { useEffect, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import type { DashboardUser } from "../page-messages.ts";
-import { DashboardState } from "../state/picture.ts";
-import { viewModelOf, type FleetViewModel } from "../state/sight.ts";
+import { DashboardState } from "../state/dashboard-state.ts";
+import { viewModelOf, type FleetViewModel } from "../state/view-model.ts";
 import { watch } from "./connection.ts";
 
 export interface Live {

@@ -2,7 +2,7 @@
 import { render } from "preact";
 import { App } from "./app.tsx";
 import { signIn } from "./connection.ts";
-import { SignIn } from "./kept-out.tsx";
+import { SignIn } from "./sign-in.tsx";
 
 const problem = await signIn();
 render(problem === undefined ? <App /> : <SignIn problem={problem} />, document.body);

@@ -1,7 +1,7 @@
 /** Streams a deployment's log while the log page is open. */
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import { sleep } from "../../../../client/sleep.ts";
-import { formatFailure } from "../failure-words.ts";
+import { formatFailure } from "../format-failure.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
 

@@ -1,6 +1,6 @@
 /** Key handling for the log page. */
 import type { DeploymentRow } from "../../state/deployment-row.ts";
-import { rowsMovedBy } from "../moves.ts";
+import { rowsMovedBy } from "../scroll-keys.ts";
 import type { Size } from "../screen.ts";
 import type { Logs, State } from "../state.ts";
 import type { LogBatch } from "./follow.ts";

@@ -5,7 +5,7 @@
 import { counted } from "../../../../format/counting.ts";
 import { dim, hardWrap, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
-import { formatTimeOfDay } from "../clock-words.ts";
+import { formatTimeOfDay } from "../format-time.ts";
 import { patternOf, type LogEntry } from "./log.ts";
 
 export interface PagerState {

@@ -7,7 +7,7 @@ import type { Incident } from "../../../../format/timeline/episode.ts";
 import type { Help } from "../../../../model/trouble.ts";
 import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
-import { formatTimeOrDate } from "../clock-words.ts";
+import { formatTimeOrDate } from "../format-time.ts";
 import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { selectedReplica, enterable, type State } from "../state.ts";

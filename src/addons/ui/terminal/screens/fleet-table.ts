@@ -5,7 +5,7 @@
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import type { Cell, DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
-import type { NodeRow } from "../../state/sight.ts";
+import type { NodeRow } from "../../state/view-model.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import { selectedRow, listedRows, type State } from "../state.ts";

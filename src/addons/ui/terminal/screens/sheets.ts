@@ -2,7 +2,7 @@
 import { namesTable } from "../../../../client/ingress/cells.ts";
 import { addingHelp } from "../../../../client/ingress/troubles.ts";
 import { formatByteSize } from "../../../../format/bytes.ts";
-import type { Share } from "../../state/sight.ts";
+import type { Share } from "../../state/view-model.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
 import { listedRows, type State } from "../state.ts";
 

@@ -15,7 +15,7 @@ import { sanitize } from "../../../../model/unseen.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";
-import { formatTimeOfDay } from "../words.tsx";
+import { formatTimeOfDay } from "../widgets.tsx";
 import { curveOf, xOf } from "./curve.ts";
 
 /**

@@ -4,10 +4,10 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
-import type { NodeRow } from "../../state/sight.ts";
+import type { NodeRow } from "../../state/view-model.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
-import { More } from "../words.tsx";
+import { More } from "../widgets.tsx";
 
 export function Cohort({
   row,

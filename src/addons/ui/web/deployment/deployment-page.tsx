@@ -2,16 +2,16 @@
 import { counted, joined } from "../../../../format/counting.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
-import { HostLink } from "../fleet/names.tsx";
+import { HostLink } from "../fleet/hosts.tsx";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
-import { ProblemItem } from "../trouble.tsx";
+import { ProblemItem } from "../problem.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort, Replicas } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
-import { Timeline } from "./story.tsx";
+import { Timeline } from "./timeline.tsx";
 
 interface Props {
   readonly live: Live;

@@ -3,8 +3,8 @@
  */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { formatTimeOfDay } from "../words.tsx";
-import type { BufferedLine } from "./kept-log.ts";
+import { formatTimeOfDay } from "../widgets.tsx";
+import type { BufferedLine } from "./log-buffer.ts";
 
 /** Number of lines to render initially, and to add each time the user scrolls to the top. */
 const linesAtOnce = 500;

@@ -9,8 +9,8 @@ import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { followLogs } from "../connection.ts";
 import { hrefOf, type Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";
-import { ReplicaPicker, requestOf } from "./choosing.tsx";
-import { emptyLog, logText, withLines, type BufferedLine, type LogBuffer } from "./kept-log.ts";
+import { ReplicaPicker, requestOf } from "./replica-picker.tsx";
+import { emptyLog, logText, withLines, type BufferedLine, type LogBuffer } from "./log-buffer.ts";
 import { LogBox } from "./log-box.tsx";
 
 export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly choice: Choice }) {

@@ -5,7 +5,7 @@ import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { problemOf } from "../connection.ts";
 import type { Choice } from "../route.ts";
 import { formatProblemSentences } from "../sentences.ts";
-import { ReplicaPicker, requestOf } from "./choosing.tsx";
+import { ReplicaPicker, requestOf } from "./replica-picker.tsx";
 
 export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; readonly choice: Choice }) {
   const place = useRef<HTMLDivElement>(null);

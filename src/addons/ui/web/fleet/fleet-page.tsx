@@ -1,14 +1,14 @@
 /** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
-import type { FleetViewModel } from "../../state/sight.ts";
+import type { FleetViewModel } from "../../state/view-model.ts";
 import { hrefOf } from "../route.ts";
-import { ProblemItem } from "../trouble.tsx";
-import { Command, More, useWithTarget } from "../words.tsx";
+import { ProblemItem } from "../problem.tsx";
+import { Command, More, useWithTarget } from "../widgets.tsx";
 import { layoutOf } from "./layout.ts";
-import { Machines } from "./machines.tsx";
+import { Machines } from "./nodes.tsx";
 import { Matrix } from "./matrix.tsx";
-import { IngressTable } from "./names.tsx";
+import { IngressTable } from "./hosts.tsx";
 
 interface Props {
   readonly viewModel: FleetViewModel;

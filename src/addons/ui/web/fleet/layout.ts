@@ -4,7 +4,7 @@
  */
 import { counted } from "../../../../format/counting.ts";
 import { byName } from "../../state/deployment-row.ts";
-import type { NodeRow } from "../../state/sight.ts";
+import type { NodeRow } from "../../state/view-model.ts";
 
 export type Columned = Pick<NodeRow, "name" | "zone">;
 

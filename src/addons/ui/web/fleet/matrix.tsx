@@ -8,9 +8,9 @@ import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { byName, type DeploymentRow, type ReplicaRow } from "../../state/deployment-row.ts";
 import { hrefOf } from "../route.ts";
-import { More } from "../words.tsx";
+import { More } from "../widgets.tsx";
 import type { Column, Layout } from "./layout.ts";
-import { Meters } from "./machines.tsx";
+import { Meters } from "./nodes.tsx";
 
 interface Props {
   readonly rows: readonly DeploymentRow[];

@@ -1,0 +1,134 @@
+/**
+ * The ingress controller's state: routes, host owners and certificates.
+ *
+ * A copy is saved next to the proxy's files. A restarted controller loads it, so that nothing is dropped
+ * while the agent or the store is unavailable.
+ */
+import { existsSync, readFileSync } from "node:fs";
+import type { InvalidItem } from "../../model/ingress/status.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import type { Route } from "../../model/route.ts";
+import type { Certified } from "./certificates/challenges.ts";
+import type { Served } from "./certificates/served.ts";
+import { writeAtomically } from "./haproxy/driver.ts";
+import type { ProxySettings } from "./haproxy/settings.ts";
+import type { Listening } from "./listening.ts";
+import { ownersIn, ownersText } from "../../client/ingress/owners-store.ts";
+import { settle, type Claim, type Owners } from "../../model/ingress/owners.ts";
+import { selfSigned } from "./self-signed.ts";
+import { claimsOf, desiredStateOf, type DesiredState } from "./desired-state.ts";
+
+interface Keys {
+  readonly fallbackPem: string;
+  readonly thumbprint?: string | undefined;
+  readonly certified?: Certified;
+  readonly pems: readonly (readonly [string, string])[];
+}
+
+export class ControllerState {
+  readonly #directory: string;
+  readonly #listening: Listening;
+  readonly #settings: ProxySettings;
+  readonly #routes: Map<DeploymentName, Route>;
+  readonly #claimsCache = new WeakMap<Route, ReturnType<typeof claimsOf>>();
+  /** Routes loaded from the previous controller that the agent has not sent yet. */
+  readonly #inherited: Set<DeploymentName>;
+  /** Deployments whose routes the agent is unsure about. Undefined until the initial sync is complete. */
+  #unsure: readonly DeploymentName[] | undefined;
+  #keys: Keys;
+  owners: Owners;
+  /** Whether a previous controller has already configured the proxy. */
+  readonly isInherited: boolean;
+
+  constructor(directory: string, listening: Listening, settings: ProxySettings) {
+    this.#directory = directory;
+    this.#listening = listening;
+    this.#settings = settings;
+    const readSaved = (name: string) =>
+      existsSync(`${directory}/${name}`) ? readFileSync(`${directory}/${name}`, "utf8") : undefined;
+    // These files need no versioning. The directory is deleted with the replica, so the same executable
+    // writes and reads them.
+    const [routes, keys] = [readSaved("routes.json"), readSaved("keys.json")];
+    this.#routes = new Map(JSON.parse(routes ?? "[]") as [DeploymentName, Route][]);
+    this.#inherited = new Set(this.#routes.keys());
+    this.isInherited = routes !== undefined;
+    this.owners = ownersIn(readSaved("owners.json") ?? "[]");
+    this.#keys =
+      keys === undefined
+        ? { fallbackPem: selfSigned("No certificate for this host"), pems: [] }
+        : (JSON.parse(keys) as Keys);
+    writeAtomically(directory, "keys.json", JSON.stringify(this.#keys));
+  }
+
+  get isSynced(): boolean {
+    return this.#unsure !== undefined;
+  }
+
+  setRoute(name: DeploymentName, route: Route | undefined): void {
+    this.#inherited.delete(name);
+    if (route === undefined) this.#routes.delete(name);
+    else this.#routes.set(name, route);
+  }
+
+  markSynced(unsure: readonly DeploymentName[]): void {
+    this.#unsure = unsure;
+    for (const name of this.#inherited) if (!unsure.includes(name)) this.setRoute(name, undefined);
+  }
+
+  /** Stores the certificates. Returns false, and keeps the previous ones, if the store could not be read. */
+  setCertificates({ thumbprint, pairs, certified, fault }: Served): boolean {
+    if (fault !== undefined && thumbprint === undefined && pairs.size === 0) return false;
+    this.#keys = {
+      ...this.#keys,
+      thumbprint,
+      certified,
+      pems: [...pairs].map(([host, { pem }]) => [host, pem]),
+    };
+    writeAtomically(this.#directory, "keys.json", JSON.stringify(this.#keys));
+    return true;
+  }
+
+  get claims(): readonly Claim[] {
+    return this.#parsedRoutes().flatMap(({ claims }) => claims);
+  }
+
+  get invalid(): readonly InvalidItem[] {
+    return this.#parsedRoutes().flatMap(({ invalid }) => invalid);
+  }
+
+  /** Recomputes and returns the host owners. `stored` is undefined if the store has not been read yet. */
+  settle(stored: Owners | undefined, nowMs: number): Owners {
+    const base = stored ?? this.owners;
+    const doubtful = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
+    const unheard = new Set(doubtful.filter((name) => !this.#routes.has(name)));
+    this.owners = settle({ stored: base, before: this.owners, claims: this.claims, unheard, nowMs });
+    return this.owners;
+  }
+
+  /** Returns the desired proxy state, and saves the routes and owners for the next controller. */
+  wanted(): DesiredState {
+    writeAtomically(this.#directory, "owners.json", ownersText(this.owners));
+    writeAtomically(this.#directory, "routes.json", JSON.stringify([...this.#routes]));
+    const { fallbackPem, thumbprint, certified, pems } = this.#keys;
+    return desiredStateOf({
+      directory: this.#directory,
+      listening: this.#listening,
+      settings: this.#settings,
+      routes: this.#routes,
+      claims: this.claims,
+      owners: this.owners,
+      thumbprint,
+      certified,
+      pems: new Map(pems),
+      fallbackPem,
+    });
+  }
+
+  #parsedRoutes() {
+    return [...this.#routes].map(([name, route]) => {
+      const claimsCache = this.#claimsCache.get(route) ?? claimsOf(name, route, this.#listening);
+      this.#claimsCache.set(route, claimsCache);
+      return claimsCache;
+    });
+  }
+}

@@ -1,0 +1,301 @@
+/**
+ * The ingress controller, which runs next to each proxy. Routes, certificates, the store and the proxy each
+ * have their own loop, so that none blocks another.
+ */
+import { sleep } from "../../client/sleep.ts";
+import { watchFleet } from "../../client/watch-fleet.ts";
+import type { Site } from "../../model/ingress/site.ts";
+import type { IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { RunContext } from "../addon.ts";
+import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
+import { hostsNeedingCertificates } from "./certificates/challenges.ts";
+import { followCertificates } from "./certificates/follow.ts";
+import { CertificateHealth, certificateGauges } from "./certificates/health.ts";
+import { manageCertificates } from "./certificates/reconciler.ts";
+import { settingsOf } from "./certificates/parameters.ts";
+import { certificateStatus, nothingServed, type Served } from "./certificates/served.ts";
+import { readCounters } from "./counters.ts";
+import { Driver } from "./haproxy/driver.ts";
+import { proxySettingsOf } from "./haproxy/settings.ts";
+import { ControllerState } from "./controller-state.ts";
+import { listeningOf } from "./listening.ts";
+import { OwnersStore, ownersText } from "../../client/ingress/owners-store.ts";
+import { blockOf, has } from "../../model/ingress/owners.ts";
+import { ProxyProblems } from "./proxy-problems.ts";
+import { keepReporting, type Report } from "./reports.ts";
+import { serveStatus } from "./status-server.ts";
+import type { DesiredState } from "./desired-state.ts";
+
+export interface ControllerOptions {
+  /** An in-memory directory that is shared with the proxy. */
+  readonly directory: string;
+  readonly statusPort?: number;
+}
+
+/** Reconcile intervals: `idleIntervalMs` while the proxy is up to date, and `pendingIntervalMs` while a change is pending. */
+const idleIntervalMs = 2_000;
+const pendingIntervalMs = 50;
+/** How long a new replica waits for an unreadable store before it serves without it. */
+const storeTimeoutMs = 20_000;
+const rereadMs = 30_000;
+/**
+ * Shorter poll interval while a claim is blocked, because an operator may release or transfer its host in the
+ * store.
+ */
+const blockedRereadMs = 900;
+
+export async function runController(running: RunContext, options: ControllerOptions): Promise<void> {
+  const failed = new AbortController();
+  const ingressController = new IngressController(
+    { ...running, signal: AbortSignal.any([running.signal, failed.signal]) },
+    options,
+  );
+  await ingressController.run().finally(() => failed.abort());
+}
+
+class IngressController {
+  readonly #running: RunContext;
+  readonly #options: ControllerOptions;
+  readonly #state: ControllerState;
+  readonly #driver: Driver;
+  readonly #store: OwnersStore;
+  readonly #certificateHealth: CertificateHealth;
+  readonly #proxyProblems = new ProxyProblems();
+  #served: Served = nothingServed;
+  #hasCertificates = false;
+  #isOrdering = false;
+  #wanted: DesiredState | undefined;
+  #isStale = true;
+  /** The last event of the current watch stream, until it is acked with `ack`. */
+  #unacked: { readonly n: number } | undefined;
+  #breaks = 0;
+  #wake = new AbortController();
+  /** The last line logged for each subject, used to suppress repeats. */
+  readonly #lastLogged = new Map<string, string | undefined>();
+
+  constructor(running: RunContext, options: ControllerOptions) {
+    this.#running = running;
+    this.#options = options;
+    this.#state = new ControllerState(
+      options.directory,
+      listeningOf(running.values),
+      proxySettingsOf(running.values),
+    );
+    this.#driver = new Driver(options.directory);
+    this.#store = new OwnersStore(running.client.stores, running.self);
+    this.#certificateHealth = new CertificateHealth(settingsOf(running.values));
+  }
+
+  async run(): Promise<void> {
+    const { signal } = this.#running;
+    const port = this.#options.statusPort;
+    await serveStatus(() => this.#status(), { signal, ...(port === undefined ? {} : { port }) });
+    await Promise.all([
+      this.#followRoutes(),
+      this.#syncOwners(),
+      this.#reconcileLoop(),
+      keepReporting(this.#running, () => this.#report()),
+      followCertificates(this.#running, (served) => {
+        this.#served = served;
+        if (this.#state.setCertificates(served)) this.#hasCertificates = true;
+        this.#changed();
+      }),
+      manageCertificates(this.#running, {
+        wanted: () =>
+          this.#state.isSynced && this.#store.owners !== undefined
+            ? hostsNeedingCertificates(this.#sites())
+            : undefined,
+        onOrdering: (isOrdering) => void (this.#isOrdering = isOrdering),
+      }),
+    ]);
+  }
+
+  #changed(): void {
+    this.#isStale = true;
+    this.#wake.abort();
+  }
+
+  /**
+   * Records each route event without applying it, so that a reload does not block the stream. `#reconcileLoop`
+   * applies and acks the events.
+   */
+  async #followRoutes(): Promise<void> {
+    const { client, self, signal } = this.#running;
+    const onBreak = (): void => {
+      this.#unacked = undefined;
+      this.#breaks += 1;
+    };
+    const request = { kinds: ["route" as const], program: `${self.namespace}/${self.name}` };
+    for await (const line of watchFleet(client, request, { signal, onBreak })) {
+      if ("synced" in line) this.#state.markSynced(line.unsure);
+      else if ("route" in line) {
+        this.#state.setRoute(line.route, "is" in line ? line.is : undefined);
+        this.#unacked = { n: line.n };
+      } else continue;
+      this.#changed();
+    }
+  }
+
+  async #reconcileLoop(): Promise<void> {
+    const { signal } = this.#running;
+    const storeDeadlineMs = performance.now() + storeTimeoutMs;
+    while (!signal.aborted) {
+      this.#wake = new AbortController();
+      const hasStore = this.#hasCertificates && this.#store.owners !== undefined;
+      const hasState = this.#state.isSynced && (hasStore || performance.now() > storeDeadlineMs);
+      let isApplied = false;
+      if (hasState || this.#state.isInherited) {
+        const [unacked, breaks] = [this.#unacked, this.#breaks];
+        isApplied = await this.#driver.reconcile(this.#wantedNow());
+        this.#logOnce("proxy", this.#driver.fault?.message, "HAProxy accepts changes again");
+        if (isApplied && unacked !== undefined && breaks === this.#breaks) {
+          if (this.#unacked === unacked) this.#unacked = undefined;
+          void this.#ack(unacked.n, breaks);
+        }
+      }
+      const pauseMs = isApplied
+        ? idleIntervalMs
+        : this.#driver.fault === undefined
+          ? pendingIntervalMs
+          : 4 * pendingIntervalMs;
+      await sleep(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
+    }
+  }
+
+  async #ack(n: number, breaks: number): Promise<void> {
+    await this.#driver.drained();
+    // A failed ack can be ignored. The stream then breaks too, and the agent does not wait for a disconnected
+    // watcher.
+    if (breaks === this.#breaks) await this.#running.client.ack(n).catch(() => {});
+  }
+
+  #wantedNow(): DesiredState {
+    if (this.#isStale || this.#wanted === undefined) {
+      this.#isStale = false;
+      this.#state.settle(this.#store.owners, Date.now());
+      this.#wanted = this.#state.wanted();
+    }
+    return this.#wanted;
+  }
+
+  /**
+   * Keeps the host owners in sync with the store. Reads are infrequent: another controller's write matters
+   * only if this one computes different owners, and then this one's write fails and triggers a read.
+   */
+  async #syncOwners(): Promise<void> {
+    const { signal } = this.#running;
+    const textOf = (owners = this.#state.owners) => ownersText(owners);
+    for (let readMs = -Infinity; !signal.aborted; await sleep(500, signal)) {
+      const [storedBefore, before] = [this.#store.owners, textOf()];
+      try {
+        const isBlocked = this.#state.claims.some((claim) => !has(this.#state.owners, claim));
+        if (performance.now() >= readMs + (isBlocked ? blockedRereadMs : rereadMs)) {
+          await this.#store.read();
+          readMs = performance.now();
+          if (this.#store.owners !== storedBefore) this.#changed();
+        }
+        if (!this.#state.isSynced) continue;
+        const owners = this.#state.settle(this.#store.owners, Date.now());
+        if (textOf(owners) !== before && this.#wanted !== undefined) this.#changed();
+        if (textOf(owners) !== textOf(this.#store.owners)) await this.#store.write(owners);
+        this.#logOnce("store", undefined, "host owners are being saved to the store again");
+      } catch (error) {
+        readMs = -Infinity;
+        if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
+        this.#logOnce(
+          "store",
+          `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`,
+        );
+        await sleep(2_000, signal);
+      }
+    }
+  }
+
+  #logOnce(subject: string, fault: string | undefined, recoveryMessage = ""): void {
+    if (this.#lastLogged.get(subject) !== fault) this.#running.log(fault ?? recoveryMessage);
+    this.#lastLogged.set(subject, fault);
+  }
+
+  /** Returns the sites whose deployment owns the host. */
+  #sites(): readonly Site[] {
+    const { claims, owners } = this.#state;
+    return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
+  }
+
+  /** Returns all problems of this replica, because each report replaces the previous one. */
+  #report(): Report | undefined {
+    if (!this.#state.isSynced || this.#served === nothingServed) return undefined;
+    const sites = this.#sites();
+    const refused = this.#refusedHosts().map((host) => ({
+      id: `certificate:${host}`,
+      message: `HAProxy rejected the newest certificate of ${host}`,
+    }));
+    return {
+      problems: [
+        ...this.#certificateHealth.problems(this.#served, sites, Date.now()),
+        ...refused,
+        ...this.#proxyProblems.update(this.#health(), this.#driver, performance.now()),
+      ],
+      gauges: certificateGauges(this.#served, sites),
+    };
+  }
+
+  /** Returns the hosts whose newest certificate HAProxy does not load. */
+  #refusedHosts(): readonly string[] {
+    const { certificates = [] } = this.#wanted ?? {};
+    return certificates.flatMap(({ file, host = [] }) => (this.#driver.hasRefused(file) ? host : []));
+  }
+
+  #health(): readonly SiteHealth[] {
+    return healthOf(this.#wanted?.backends ?? [], this.#driver.homes, this.#driver.servers);
+  }
+
+  async #status(): Promise<IngressControllerStatus> {
+    const counted = await readCounters(this.#driver.send).catch(() => undefined);
+    const { claims, owners, invalid } = this.#state;
+    const { backends = [] } = this.#wanted ?? {};
+    const bySite = new Map(this.#health().map((health) => [health.backend.site, health]));
+    const names = claims.flatMap((claim): NameStatus[] => {
+      const { site, deployment } = claim;
+      if (site.kind === "closed") return [];
+      const health = bySite.get(site);
+      const backend = health?.backend;
+      const workerBackend = backend && this.#driver.homes.get(backend.name);
+      const counters = counted?.byBackend.get(workerBackend ?? "");
+      const path = site.kind === "tls" ? "/" : site.prefix.endsWith("/") ? site.path : `${site.path}*`;
+      return [
+        {
+          host: site.host,
+          path,
+          deployment,
+          ready: workerBackend === undefined ? 0 : (backend?.servers.length ?? 0),
+          ...(workerBackend === undefined ? {} : backendFields(health)),
+          ...(site.kind === "redirect" ? {} : { port: site.port }),
+          ...(site.kind === "tls" ? { listen: site.listen } : {}),
+          ...blockOf(owners, claim),
+          ...(counters === undefined ? {} : { counters }),
+        },
+      ];
+    });
+    const refusal = "HAProxy rejected it; see its log for the reason";
+    const refusedSites = backends
+      .filter(({ name }) => this.#driver.hasRefused(name))
+      .map(({ deployment, key }) => ({ deployment, fault: `${key}: ${refusal}` }));
+    const refusedHosts = new Set(this.#refusedHosts());
+    return {
+      names,
+      invalid: [...invalid, ...refusedSites],
+      certificates: [...hostsNeedingCertificates(this.#sites())].map((host) =>
+        refusedHosts.has(host)
+          ? { host, obstacle: { message: `the newest certificate is not served: ${refusal}` } }
+          : certificateStatus(this.#served, host, Date.now()),
+      ),
+      isOrdering: this.#isOrdering,
+      ...(this.#served.fault === undefined ? {} : { storeFault: this.#served.fault }),
+      ...(this.#driver.fault === undefined ? {} : { proxyFault: this.#driver.fault }),
+      ...(counted === undefined ? {} : { countedMs: counted.countedMs }),
+    };
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Tests the notifier against whole fleets: watch events go in, and messages come out. One test simulates its
+ * fleet. The others replay recordings in `testdata/`, which `REWRITE=1` regenerates.
+ */
+import { afterEach, expect, test } from "bun:test";
+import { join } from "node:path";
+import { WatchedFleet } from "../../../test/watched-fleet.ts";
+import { defined } from "../../model/assert.ts";
+import { textOf } from "./message.ts";
+import { eventsKept, FleetState } from "./fleet-state.ts";
+import { Notifier, type Ledger } from "./notifier.ts";
+
+const pace = { gatherMs: 5_000, patienceMs: 10_000 };
+let fleet: WatchedFleet;
+afterEach(() => fleet.close());
+
+function recorded(name: string, nodes: number): Promise<WatchedFleet> {
+  return WatchedFleet.open({ nodes, recording: join(import.meta.dir, "testdata", `${name}.watch.gz`) });
+}
+
+interface Listener {
+  /** Returns the messages of the next `seconds` of fleet time. */
+  within(this: void, seconds: number): Promise<readonly string[]>;
+  ledger(): Ledger;
+}
+
+async function listen(ledger?: Ledger, namespaces?: readonly string[]): Promise<Listener> {
+  const read = fleet.watch({ kinds: ["deployment", "node", "event"], tail: eventsKept });
+  const state = new FleetState(namespaces);
+  const texts: string[] = [];
+  let teller: Notifier | undefined;
+  async function follow(seconds: number): Promise<void> {
+    for (const line of await read(seconds)) {
+      state.apply(line);
+      if (!("beat" in line) || state.unsure === undefined) continue;
+      const isFirst = teller === undefined && ledger === undefined;
+      teller ??= new Notifier(ledger ?? { sinceMs: line.beat, told: {} }, pace);
+      const message = isFirst ? teller.greeting(state, line.beat, true) : teller.step(state, line.beat);
+      if (message !== undefined) texts.push(textOf(message, 0));
+    }
+  }
+  await follow(0);
+  return {
+    async within(seconds) {
+      await follow(seconds);
+      return texts.splice(0);
+    },
+    ledger: () => defined(teller, "a teller").ledger,
+  };
+}
+
+test("the death of a node with fifty deployments is reported in one message, once, even across restarts", async () => {
+  fleet = await recorded("fifty-deployments", 3);
+  const all = Array.from({ length: 50 }, (_, at) => `{name: web${at}, image: web, replicas: 3}`);
+  await fleet.muster("apply -f - --wait", all.join("\n---\n"));
+  const first = await listen();
+  expect(await first.within(1)).toEqual(["Muster will report here on 3 nodes and 50 deployments"]);
+  const ledger = first.ledger();
+  await fleet.powerOff(3);
+
+  const second = await listen(ledger);
+  const [death, ...others] = await second.within(35);
+  expect(death).toMatch(/^n3 died\n {2}default\/web\d+, .* others: for each, 1 replica moved to n[12]/);
+  expect(others).toEqual([]);
+
+  const third = await listen(second.ledger());
+  await fleet.powerOn(3);
+  expect(await third.within(25)).toEqual(["n3 is back"]);
+});
+
+test("a death that ended while the add-on was down is reported, except on its first start", async () => {
+  fleet = await WatchedFleet.open({ nodes: 3 });
+  await fleet.muster("run web --name web --replicas 3");
+  const ledger = (await listen()).ledger();
+  const clock = await listen();
+  await fleet.powerOff(3);
+  await clock.within(15);
+  await fleet.powerOn(3);
+  await clock.within(5);
+  const [successor, beginner] = [await listen(ledger), await listen()];
+  expect(await successor.within(30)).toEqual([
+    expect.stringMatching(/^n3 was temporarily dead\n {2}default\/web: 1 replica/),
+    "n3 is back",
+  ]);
+  expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster will report")]);
+});
+
+test("a flapping node is suppressed until it stays up", async () => {
+  fleet = await recorded("flapping-node", 3);
+  const { within } = await listen();
+  await within(1);
+  const texts: string[] = [];
+  for (let round = 0; round < 6; round += 1) {
+    await fleet.powerOff(3);
+    texts.push(...(await within(12)));
+    await fleet.powerOn(3);
+    texts.push(...(await within(19)));
+  }
+  expect(texts).toEqual(["n3 died", "n3 is back", "n3 died"]);
+  expect(await within(15)).toEqual(["n3 is back"]);
+});
+
+test("a crash loop and its recovery are one message each, only for the configured namespaces", async () => {
+  fleet = await recorded("crash-loop", 1);
+  const [all, other] = [await listen(), await listen(undefined, ["shop"])];
+  await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
+  expect((await all.within(90)).slice(1)).toEqual([
+    expect.stringMatching(/^default\/app: .*with 3.*\n {2}next: muster logs/),
+  ]);
+  await fleet.muster("apply -f -", "{name: app, image: web}");
+  expect(await all.within(40)).toEqual(["default/app is healthy again"]);
+  expect(await other.within(1)).toHaveLength(1);
+});
+
+test("a rolled-back update is reported, and so is a failed run even if the next run succeeds", async () => {
+  fleet = await recorded("failed-update-and-job", 1);
+  await fleet.muster("run web --name app");
+  const { within } = await listen();
+  await within(40);
+  await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
+  expect(await within(90)).toEqual([
+    expect.stringMatching(/^default\/app: version 2 failed and was rolled back/),
+  ]);
+
+  await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job, '7'], job: {tries: 1}}");
+  await within(3);
+  await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job], job: {tries: 1}}");
+  expect(await within(40)).toEqual([
+    expect.stringMatching(/^default\/copy: run 1 failed: .*7/),
+    "default/copy is healthy again",
+  ]);
+});

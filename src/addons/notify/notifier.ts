@@ -1,0 +1,182 @@
+/**
+ * Decides which notifications to send, and when. No I/O.
+ *
+ * A notification reports the difference between the current state and the last reported state. A new replica
+ * with the same ledger therefore sends whatever the previous one did not.
+ */
+import { counted, joined } from "../../format/counting.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { death, replicaOutcomesOf, findingsOf, reportedMark, type Finding } from "./findings.ts";
+import { messageOf, type Item, type Message } from "./message.ts";
+import type { FleetState } from "./fleet-state.ts";
+
+/** The last reported state of a subject, which is a node or a deployment. */
+export interface ReportedState {
+  /** The reported problems. Empty if the subject was reported as healthy. */
+  readonly marks: readonly string[];
+  readonly atMs: number;
+  /** How often the subject was reported as unhealthy since its last quiet period. */
+  readonly times: number;
+}
+
+export interface Ledger {
+  /** Deaths before this time are not reported. */
+  readonly sinceMs: number;
+  /** The last reported state, by deployment name or node ID. */
+  readonly told: Readonly<Record<string, ReportedState>>;
+}
+
+export interface Timing {
+  /** How long to wait for more changes to batch into one message. */
+  readonly gatherMs: number;
+  /** How long a problem or a recovery must last before it is reported. */
+  readonly patienceMs: number;
+}
+
+const holdMaxMs = 3_600_000;
+/** The flap count of a subject resets after this quiet period. */
+const quietPeriodMs = 2 * holdMaxMs;
+/**
+ * Maximum number of batching intervals that a death's notification waits for the replicas to run elsewhere.
+ */
+const batchIntervalsMax = 3;
+
+interface Waiting {
+  readonly finding: Finding;
+  readonly sinceMs: number;
+}
+
+export class Notifier {
+  readonly #timing: Timing;
+  readonly #sinceMs: number;
+  readonly #reported: Map<string, ReportedState>;
+  readonly #waiting = new Map<string, Waiting>();
+  /** The time at which the first change of the current batch became due. */
+  #dueMs: number | undefined;
+
+  constructor({ sinceMs, told: reported }: Ledger, timing: Timing) {
+    this.#timing = timing;
+    this.#sinceMs = sinceMs;
+    this.#reported = new Map(Object.entries(reported));
+  }
+
+  get ledger(): Ledger {
+    return { sinceMs: this.#sinceMs, told: Object.fromEntries(this.#reported) };
+  }
+
+  /**
+   * Returns the first message for a new receiver. With `isFirst`, no receiver has had a message yet, so the
+   * current problems count as reported by this one.
+   */
+  greeting(state: FleetState, nowMs: number, isFirst: boolean): Message {
+    const unhealthy = [...this.#findings(state, nowMs)].filter(([, { state }]) => state === "unwell");
+    if (isFirst) for (const [subject, finding] of unhealthy) this.#markReported(subject, finding, nowMs);
+    const watched = `${counted(state.machines.size, "node")} and ${counted(state.deployments.size, "deployment")}`;
+    const details =
+      unhealthy.length === 0 ? [] : [`currently unhealthy: ${joined(unhealthy.map(([, { name }]) => name))}`];
+    const headline = `Muster will report here on ${watched}`;
+    return messageOf([{ about: "fleet", name: "", state: "greeting", headline, details }], nowMs);
+  }
+
+  /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
+  step(fleetState: FleetState, nowMs: number): Message | undefined {
+    const found = this.#findings(fleetState, nowMs);
+    for (const [subject, finding] of found) this.#trackChange(subject, finding, nowMs);
+    // A deleted deployment or a removed node is not reported, because a user did that on purpose.
+    for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
+    for (const [subject, { marks, atMs }] of this.#reported) {
+      const about = found.get(subject)?.about;
+      // A node's entry is kept, because it records which of its deaths were reported.
+      if (
+        about === undefined ||
+        (about === "deployment" && marks.length === 0 && nowMs - atMs > quietPeriodMs)
+      )
+        this.#reported.delete(subject);
+    }
+
+    const due = new Map([...this.#waiting].filter(([subject, one]) => this.#isDue(subject, one, nowMs)));
+    this.#dueMs = due.size === 0 ? undefined : (this.#dueMs ?? nowMs);
+    const deaths = [...due.values()].filter(({ finding }) => finding.marks.includes("dead"));
+    const isMoving = deaths.some(({ finding }) =>
+      [...(finding.hit ?? []), ...(fleetState.unsure ?? [])].some(
+        (name) => found.get(name)?.state !== "well",
+      ),
+    );
+    if (nowMs - (this.#dueMs ?? Infinity) < this.#timing.gatherMs * (isMoving ? batchIntervalsMax : 1))
+      return undefined;
+
+    // Problems caused by a death are reported with it, without waiting for `patienceMs`.
+    if (deaths.length > 0)
+      for (const [subject, one] of this.#waiting)
+        if (one.finding.state === "unwell" && !this.#isReportedUnhealthy(subject)) due.set(subject, one);
+    const items = [...due].map(([subject, { finding }]): Item => {
+      const { about, name, state, headline, details, hit = [] } = finding;
+      this.#markReported(subject, finding, nowMs);
+      if (state !== "unwell") return { about, name, state: "well", headline, details };
+      return {
+        about,
+        name,
+        state,
+        headline,
+        details: [...details, ...replicaOutcomesOf(fleetState, subject as NodeId, hit)],
+      };
+    });
+    this.#dueMs = undefined;
+    return messageOf(items, nowMs);
+  }
+
+  #findings(state: FleetState, nowMs: number): ReadonlyMap<string, Finding> {
+    return findingsOf(state, nowMs, (subject) => this.#reported.get(subject)?.atMs ?? this.#sinceMs);
+  }
+
+  #isReportedUnhealthy(subject: string): boolean {
+    return (this.#reported.get(subject)?.marks.length ?? 0) > 0;
+  }
+
+  /** Records in `#waiting` whether the finding differs from the last reported state, and since when. */
+  #trackChange(subject: string, finding: Finding, nowMs: number): void {
+    const known = this.#reported.get(subject)?.marks ?? [];
+    const before = this.#waiting.get(subject);
+    const wait = (change: Finding): void => {
+      const sinceMs = before?.finding.state === change.state ? before.sinceMs : nowMs;
+      this.#waiting.set(subject, { finding: change, sinceMs });
+    };
+    // A problem that a program reports may last for weeks, and must not mask a crash loop.
+    const isNew = (mark: string): boolean =>
+      mark === "attention" ? known.every((one) => one.startsWith(reportedMark)) : !known.includes(mark);
+    if (finding.marks.some(isNew)) return wait(finding);
+    // If the node died and came back before it was observed, only the histories show the death.
+    if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
+      return wait({ ...finding, ...death, headline: `${finding.name} was temporarily dead` });
+    if (before?.finding.isIncident === true) return;
+    if (finding.state === "well" && known.length > 0) return wait(finding);
+    // A crash loop appears `unsettled` between crashes, which must not reset its timer.
+    if (finding.state !== "unsettled" || before?.finding.state === "well") this.#waiting.delete(subject);
+  }
+
+  /**
+   * Returns whether a change is due, with flap damping. Each time a subject is reported as unhealthy, the
+   * hold time doubles. It delays both the recovery and further problems, but never the first problem after a
+   * recovery.
+   */
+  #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
+    const { patienceMs } = this.#timing;
+    const { times = 1, atMs = 0 } = this.#reported.get(subject) ?? {};
+    const holdMs = Math.max(patienceMs, Math.min(holdMaxMs, patienceMs * 2 ** (times - 1)));
+    if (finding.state === "well") return nowMs - sinceMs >= holdMs;
+    if (this.#isReportedUnhealthy(subject) && nowMs - atMs < holdMs) return false;
+    return finding.isIncident || nowMs - sinceMs >= patienceMs;
+  }
+
+  #markReported(subject: string, { marks }: Finding, nowMs: number): void {
+    const before = this.#reported.get(subject);
+    const times = before === undefined || nowMs - before.atMs > quietPeriodMs ? 0 : before.times;
+    const kept = marks.length > 0 && before?.marks.includes("person") === true ? ["person"] : [];
+    this.#reported.set(subject, {
+      marks: [...new Set([...marks, ...kept])],
+      atMs: nowMs,
+      times: Math.max(1, times + (marks.length > 0 ? 1 : 0)),
+    });
+    this.#waiting.delete(subject);
+  }
+}

@@ -1,0 +1,41 @@
+/**
+ * Polls the network status, which the watch does not include. One poll serves all pages, and it runs only
+ * while it could reveal a problem.
+ */
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { NetworkView } from "../../../model/network/network-views.ts";
+import type { WatchLine } from "../../../model/watch.ts";
+import { networkEveryMs, DashboardState, type NetworkLine } from "../state/dashboard-state.ts";
+
+/** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
+const unknown: NetworkView = { nodes: [], unreachable: [] };
+
+export class NetworkPoller {
+  readonly #client: MusterClient;
+  readonly #emit: (line: NetworkLine) => void;
+  readonly #state = new DashboardState();
+  #dueMs = 0;
+  #wasNeeded = false;
+
+  constructor(client: MusterClient, emit: (line: NetworkLine) => void) {
+    this.#client = client;
+    this.#emit = emit;
+  }
+
+  /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
+  handle(line: WatchLine): void {
+    if ("deployment" in line || "node" in line || "synced" in line) this.#state.apply(line);
+    const isTick = "beat" in line || "synced" in line;
+    if (isTick && this.#state.isSynced && performance.now() >= this.#dueMs) void this.#read();
+  }
+
+  async #read(): Promise<void> {
+    const { needsNetwork } = this.#state;
+    if (!needsNetwork && this.#wasNeeded) this.#emit({ network: unknown });
+    this.#wasNeeded = needsNetwork;
+    if (!needsNetwork) return;
+    this.#dueMs = Infinity;
+    this.#emit({ network: await this.#client.network("fleet").catch(() => unknown) });
+    this.#dueMs = performance.now() + networkEveryMs;
+  }
+}

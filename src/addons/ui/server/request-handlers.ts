@@ -1,0 +1,58 @@
+/**
+ * The handlers for a page's non-streaming requests. Each request is validated and rebuilt, never forwarded
+ * unchanged.
+ */
+import * as v from "valibot";
+import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
+import { readAtMost } from "../../../client/bounded-input.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
+import { countSchema, namedEntries, parsed, authorize, type PageAccess } from "./page-access.ts";
+
+type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
+
+function handlerOf<Given extends Named, Result>(
+  need: "look" | "change",
+  schema: v.GenericSchema<unknown, Given>,
+  handle: (client: PageAccess["client"], key: Named, given: Given, signal: AbortSignal) => Promise<Result>,
+): Handler<Result> {
+  return (access, body, signal) => {
+    const given = parsed(schema, body);
+    return handle(access.client, authorize(access, need, given), given, signal);
+  };
+}
+
+const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Name]["answer"]> } = {
+  history: handlerOf("look", v.object(namedEntries), (client, key, _given, signal) =>
+    Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal })),
+  ),
+  past: handlerOf("look", v.object(namedEntries), (client, key) => client.pastUsage(key)),
+  scale: handlerOf(
+    "change",
+    v.object({ ...namedEntries, replicas: countSchema }),
+    async (client, key, { replicas }) => (await client.scale(key, replicas)).notes,
+  ),
+  restart: handlerOf(
+    "change",
+    v.object({ ...namedEntries, replica: v.exactOptional(countSchema) }),
+    async (client, key, { replica }) => {
+      if (replica !== undefined) return client.restartReplica(key, replica).then(() => []);
+      const { pins } = await tagsOfRestart(client, key, {});
+      return (await client.restart(key, pins)).notes;
+    },
+  ),
+};
+
+const byPath = new Map<string, Handler<unknown>>(
+  Object.entries(handlers).map(([name, handler]) => [`/ask/${name}`, handler]),
+);
+
+export async function handleRequest(access: PageAccess, path: string, request: Request): Promise<unknown> {
+  const handler = request.method === "POST" ? byPath.get(path) : undefined;
+  if (handler === undefined)
+    throw new ProblemError({ code: "not-found", message: "no such dashboard endpoint" });
+  const body = await readAtMost(request.body ?? new Blob().stream(), pageBytesMax, request.signal);
+  if (body === undefined)
+    throw new ProblemError({ code: "invalid-request", message: "the request is too long" });
+  return handler(access, body.toString(), request.signal);
+}

@@ -1,0 +1,166 @@
+/**
+ * One watch of the fleet that all pages share. It runs only while a page is open.
+ *
+ * A page gets a full snapshot first, and then the changes. While no agent responds, pages get only that
+ * error, so that cached state is never shown as current.
+ */
+import { sleep } from "../../../client/sleep.ts";
+import { watchFleet } from "../../../client/watch-fleet.ts";
+import type { Problem } from "../../../model/problem.ts";
+import type { SelfView } from "../../../model/permissions/caller.ts";
+import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
+import { commandPrefixesOf } from "../command-prefixes.ts";
+import { IngressPoller } from "../ingress-poller.ts";
+import type { FleetLine, DashboardUser } from "../page-messages.ts";
+import { eventsKept, WatchCache } from "./watch-cache.ts";
+import { NetworkPoller } from "./network-poller.ts";
+import type { PageSocket } from "./page-socket.ts";
+import { problemFor, type PageAccess } from "./page-access.ts";
+
+/** Retry delay after a failure. Each attempt may need an ssh login. */
+const retryMs = 2_000;
+
+export class SharedWatch {
+  readonly #access: PageAccess;
+  #current: WatchSession | undefined;
+
+  constructor(access: PageAccess) {
+    this.#access = access;
+  }
+
+  /** Streams the watch to a page until its socket closes. */
+  serve(page: PageSocket): void {
+    const session = (this.#current ??= new WatchSession(this.#access));
+    session.add(page);
+    page.closed.addEventListener("abort", () => {
+      if (session.remove(page) === "ended") this.#current = undefined;
+    });
+  }
+}
+
+class WatchSession {
+  readonly #access: PageAccess;
+  readonly #stopped = new AbortController();
+  /** The connected pages, and whether each has received all events so far. */
+  readonly #pages = new Map<PageSocket, boolean>();
+  #cache = new WatchCache();
+  /** Defined while an agent responds and the initial sync is complete. */
+  #user: DashboardUser | undefined;
+  #unsent: string[] = [];
+  #lost: Problem | undefined;
+  /**
+   * Sends heartbeats while no agent does, so that pages can distinguish a dead server from an unreachable
+   * fleet.
+   */
+  #beat: Timer | undefined;
+
+  constructor(access: PageAccess) {
+    this.#access = access;
+    this.#markDisconnected(undefined);
+    void this.#run();
+  }
+
+  add(page: PageSocket): void {
+    this.#pages.set(page, false);
+    this.#flush();
+  }
+
+  remove(page: PageSocket): "ended" | "goes on" {
+    this.#pages.delete(page);
+    if (this.#pages.size > 0) return "goes on";
+    this.#stopped.abort();
+    clearInterval(this.#beat);
+    return "ended";
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#stopped;
+    while (!signal.aborted) {
+      this.#cache = new WatchCache();
+      try {
+        await this.#read();
+      } catch (error) {
+        this.#markDisconnected(problemFor(this.#access, error));
+        // Try another node next, which may accept the caller.
+        const { client } = this.#access;
+        await client.connection().then(
+          (way) => client.passOver(way),
+          () => {},
+        );
+      }
+      await sleep(retryMs, signal);
+    }
+  }
+
+  /**
+   * Reads the watch. Returns if the caller's permissions change, because the cache may then hold data that
+   * the caller must not see.
+   */
+  async #read(): Promise<void> {
+    const { client, namespace, isReadOnly, aimed: withTarget } = this.#access;
+    const request: WatchRequest = {
+      kinds: ["deployment", "node", "event", "usage"],
+      tail: eventsKept,
+      ...(namespace === undefined ? {} : { namespace }),
+    };
+    const onBreak = (failure: Error): void => this.#markDisconnected(problemFor(this.#access, failure));
+    const cache = this.#cache;
+    const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
+    const network = new NetworkPoller(client, flush);
+    using ingress = new IngressPoller(this.#access, flush);
+    let permissions: string | undefined;
+    for await (const line of watchFleet(client, request, { signal: this.#stopped.signal, onBreak })) {
+      this.#record(line);
+      network.handle(line);
+      ingress.handle(line);
+      if (this.#user === undefined && "synced" in line) {
+        const self = await client.self();
+        if (permissionsOf(self) !== (permissions ??= permissionsOf(self))) return;
+        this.#user = {
+          ...self,
+          mayChange: !isReadOnly && self.role !== "viewer",
+          aims: commandPrefixesOf(withTarget),
+        };
+        clearInterval(this.#beat);
+        this.#flush();
+      }
+    }
+  }
+
+  #record(line: FleetLine): void {
+    const text = this.#cache.record(line);
+    // Events that arrive together are sent in one message.
+    if (this.#user !== undefined && this.#unsent.push(text) === 1) setImmediate(() => this.#flush());
+  }
+
+  #markDisconnected(problem: Problem | undefined): void {
+    if (this.#stopped.signal.aborted) return;
+    [this.#user, this.#lost, this.#unsent] = [undefined, problem, []];
+    this.#cache.forgetReadings();
+    clearInterval(this.#beat);
+    this.#beat = setInterval(() => this.#flush(), watchBeatMs);
+    this.#flush();
+  }
+
+  #flush(): void {
+    const user = this.#user;
+    const lines = this.#unsent.splice(0);
+    const changes = `{"lines":[${lines.join(",")}]}`;
+    let whole: string | undefined;
+    for (const [page, hasAll] of this.#pages) {
+      const { isBehind } = page;
+      this.#pages.set(page, user !== undefined && !isBehind);
+      if (isBehind) continue;
+      if (user === undefined) page.sendJson(this.#lost === undefined ? { lines: [] } : { lost: this.#lost });
+      else if (!hasAll)
+        page.send(
+          (whole ??= `{"whole":[${this.#cache.all().join(",")}],"onlooker":${JSON.stringify(user)}}`),
+        );
+      else if (lines.length > 0) page.send(changes);
+    }
+  }
+}
+
+function permissionsOf({ role, namespaces }: SelfView): string {
+  return JSON.stringify([role, namespaces]);
+}

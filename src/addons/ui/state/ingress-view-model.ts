@@ -1,0 +1,85 @@
+/**
+ * The view model of the ingress, shared by both dashboards. Each ingress problem is shown on the deployment
+ * whose owner has to fix it.
+ */
+import {
+  declarerOf,
+  nameRows,
+  notesOf,
+  type Declarer,
+  type NameRow,
+} from "../../../client/ingress/overview.ts";
+import { ingressProblems, type IngressProblem } from "../../../client/ingress/troubles.ts";
+import { ingressName } from "../../../model/ingress/status.ts";
+import type { WatchedDeployment } from "../../../model/watch.ts";
+import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";
+import type { DashboardState } from "./dashboard-state.ts";
+
+export interface IngressViewModel {
+  readonly names: readonly NameRow[];
+  readonly notes: readonly string[];
+  readonly troubles: readonly IngressProblem[];
+}
+
+/** Caches the parsed hosts of each deployment state across redraws. */
+const declarerCache = new WeakMap<WatchedDeployment, Declarer | undefined>();
+
+/**
+ * Returns the ingress view model, or undefined if neither the ingress nor a deployment with hosts is visible.
+ */
+export function ingressViewModel(
+  { deployments, entrance: ingress }: DashboardState,
+  nowMs: number,
+): IngressViewModel | undefined {
+  const declarers: Declarer[] = [];
+  for (const is of deployments.values()) {
+    if (is.programs === undefined) continue;
+    if (!declarerCache.has(is)) declarerCache.set(is, declarerOf(is));
+    const declarer = declarerCache.get(is);
+    if (declarer !== undefined) declarers.push(declarer);
+  }
+  if (declarers.length === 0 && deployments.get(ingressName)?.status !== "active") return undefined;
+  const names = nameRows(declarers, ingress);
+  return { names, notes: notesOf(ingress), troubles: ingressProblems(declarers, names, ingress, nowMs) };
+}
+
+/** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
+const reportedByRow: ReadonlySet<IngressProblem["kind"]> = new Set(["no-replica", "no-feeder"]);
+
+export function withIngress(
+  rows: readonly DeploymentRow[],
+  ingress: IngressViewModel | undefined,
+): readonly DeploymentRow[] {
+  if (ingress === undefined) return rows;
+  const names = Map.groupBy(ingress.names, ({ deployment }) => deployment);
+  const problems = Map.groupBy(
+    ingress.troubles.filter(({ kind }) => !reportedByRow.has(kind)),
+    ({ deployment }) => deployment,
+  );
+  return rows.map((row) => {
+    const named = { ...row, names: names.get(row.name) ?? [] };
+    const more = problemRows(problems.get(row.name) ?? []);
+    if (more.length === 0) return named;
+    const words = more.map(({ what }) => what);
+    if (row.needsAttention)
+      return { ...named, troubles: [...row.troubles, ...more], status: [row.status, ...words].join("; ") };
+    const all = [...more, ...row.troubles];
+    return { ...named, needsAttention: true, needs: "attention", troubles: all, status: words.join("; ") };
+  });
+}
+
+/** Returns one row per kind of problem, which shows the first problem and counts the others. */
+function problemRows(problems: readonly IngressProblem[]): readonly ProblemRow[] {
+  return [...Map.groupBy(problems, ({ kind }) => kind).values()].flatMap(([first, ...alike]) => {
+    if (first === undefined) return [];
+    const { kind, what, next, command } = first;
+    return {
+      kind: `entrance-${kind}`,
+      needs: "attention",
+      what: alike.length === 0 ? what : `${what}, and ${alike.length} more`,
+      next,
+      helps: [],
+      ...(command === undefined ? {} : { command }),
+    } as const;
+  });
+}

@@ -1,0 +1,192 @@
+/**
+ * The view model of the fleet, from which the terminal and web dashboards draw the same rows and texts. All
+ * texts are sanitized.
+ */
+import { formatAge } from "../../../format/duration.ts";
+import { counted, joined } from "../../../format/counting.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { deploymentName, type Resources } from "../../../model/spec.ts";
+import { sanitize } from "../../../model/unseen.ts";
+import type { NodeView } from "../../../model/views.ts";
+import {
+  byName,
+  deploymentRow,
+  type DeploymentRow,
+  type ReplicaRow,
+  type ResourceUsage,
+} from "./deployment-row.ts";
+import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-view-model.ts";
+import type { DashboardState } from "./dashboard-state.ts";
+
+export interface FleetViewModel {
+  readonly isSynced: boolean;
+  /** The name of the node that the dashboard is connected to. */
+  readonly connectedNode: string | undefined;
+  /** The current time on that node's clock. */
+  readonly nowMs: number;
+  /** A summary such as `Three of seven deployments need attention.` */
+  readonly headline: string;
+  /** A summary such as `11 replicas run on 2 nodes`. */
+  readonly runningText: string;
+  /** A summary such as `n3 is not responding`. Empty while all nodes respond. */
+  readonly unresponsiveText: string;
+  /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
+  readonly rows: readonly DeploymentRow[];
+  /** The number of leading rows that need attention. */
+  readonly attentionCount: number;
+  /** The nodes sorted by name, without those that have left. */
+  readonly machines: readonly NodeRow[];
+  /** The replicas of all deployments, with broken and late promises first. */
+  readonly promises: readonly ReplicaRow[];
+  /** Undefined if neither the ingress nor a deployment with hosts is visible. */
+  readonly entrance: IngressViewModel | undefined;
+}
+
+/** The view model of a node. `cpuMillis` and `memoryBytes` are the usage of the whole machine. */
+export interface NodeRow extends ResourceUsage {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly is: NodeView;
+  readonly isUnresponsive: boolean;
+  /** One of `alive`, `suspect`, `dead`, `leaving`, `stalled` and `lost`. */
+  readonly status: string;
+  /** A note such as `last seen 3m ago`, or empty. */
+  readonly note: string;
+  readonly zone: string;
+  readonly version: string;
+  readonly labels: readonly string[];
+  readonly capacity: Resources;
+  readonly promised: Resources;
+  /** Fractions from 0 to 1, for the usage bars. */
+  readonly cpuShare: Share;
+  readonly memoryShare: Share;
+  /**
+   * Counts over the visible deployments: the node's replicas that are not lost, the cohorts in which it
+   * votes, and the cohorts that it leads.
+   */
+  readonly replicas: number;
+  readonly votes: number;
+  readonly leads: number;
+}
+
+export interface Share {
+  readonly used: number | undefined;
+  readonly promised: number;
+}
+
+/**
+ * Returns the view model. `localNowMs` is the local clock, which is used only until the first heartbeat because
+ * it may be wrong.
+ */
+export function viewModelOf(state: DashboardState, localNowMs: number): FleetViewModel {
+  const { isSynced, connectedNode } = state;
+  const network = state.needsNetwork ? state.network : undefined;
+  const nowMs = state.beatMs ?? localNowMs;
+  const nodes = [...state.nodes.values()]
+    .filter(({ status }) => status !== "left")
+    .toSorted((a, b) => byName(a.name, b.name));
+  const others = [...state.deployments.values()].filter(({ awaits }) => awaits !== undefined);
+  const rates = Map.groupBy(state.rates?.containers ?? [], (one) => deploymentName(one));
+  const plain = [...new Set([...state.deployments.keys(), ...state.unsure])]
+    .filter((name) => state.deployments.get(name)?.status !== "deleted")
+    .map((name) =>
+      deploymentRow(name, { state, machines: nodes, nowMs, network, others, rates: rates.get(name) ?? [] }),
+    );
+  const ingress = ingressViewModel(state, nowMs);
+  const rows = withIngress(plain, ingress).toSorted(
+    (a, b) => Number(b.needsAttention) - Number(a.needsAttention) || byName(a.label, b.label),
+  );
+  const machines = nodes.map((node, at) => nodeRow(node, at, rows, state, nowMs));
+  const promises = rows.flatMap(({ replicas }) => replicas);
+  const running = promises.filter(({ mark }) => mark === "runs");
+  const hosts = new Set(running.map(({ node }) => node)).size;
+  const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
+  const unresponsiveText =
+    away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
+  return {
+    isSynced,
+    connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
+    nowMs,
+    headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
+    runningText:
+      running.length === 0
+        ? `No replicas run on ${counted(machines.length, "node")}`
+        : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}`,
+    unresponsiveText,
+    rows,
+    attentionCount: rows.filter(({ needsAttention }) => needsAttention).length,
+    machines,
+    promises: ["broken", "late", "kept"].flatMap((word) => promises.filter((one) => one.assessment === word)),
+    entrance: ingress,
+  };
+}
+
+const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
+
+function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): string {
+  const needing = rows.filter(({ needsAttention }) => needsAttention).length;
+  const busy = rows.filter(({ needs }) => needs === "time").length;
+  if (needing > 0) {
+    const numeral = (count: number): string =>
+      (rows.length > numerals.length ? undefined : numerals[count - 1]) ?? `${count}`;
+    const who =
+      rows.length === 1 ? "one deployment" : `${numeral(needing)} of ${numeral(rows.length)} deployments`;
+    return `${who.charAt(0).toUpperCase()}${who.slice(1)} ${needing === 1 ? "needs" : "need"} attention.`;
+  }
+  const changing = `${counted(busy, "deployment")} ${busy === 1 ? "is" : "are"} changing`;
+  if (unresponsiveText !== "")
+    return rows.length === 0
+      ? `${unresponsiveText}.`
+      : `${unresponsiveText}; ${busy > 0 ? changing : "all deployments are running"}.`;
+  if (rows.length === 0) return "Nothing is deployed yet.";
+  return busy > 0 ? `All is well; ${changing}.` : "All is well.";
+}
+
+function nodeRow(
+  is: NodeView,
+  at: number,
+  rows: readonly DeploymentRow[],
+  state: DashboardState,
+  nowMs: number,
+): NodeRow {
+  const { id, name, status, capacity, free, heardMs } = is;
+  const isUnresponsive = status !== "alive";
+  const rate = status === "dead" ? undefined : state.rates?.nodes.find(({ node }) => node === name);
+  const cpuMillis = state.measured.has(name) ? rate?.cpuMillis : undefined;
+  const promised = {
+    cpuMillis: Math.max(0, capacity.cpuMillis - free.cpuMillis),
+    memoryBytes: Math.max(0, capacity.memoryBytes - free.memoryBytes),
+  };
+  const cells = rows.filter((row) => row.cells[at]?.words !== "").flatMap((row) => row.cells[at] ?? []);
+  return {
+    id,
+    name: sanitize(name),
+    is,
+    isUnresponsive,
+    status: sanitize(is.condition ?? status),
+    note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
+    zone: sanitize(is.zone ?? ""),
+    version: sanitize(is.version),
+    labels: Object.entries(is.labels).map((pair) => pair.map(sanitize).join("=")),
+    capacity,
+    promised,
+    cpuMillis,
+    memoryBytes: rate?.memoryBytes,
+    cpuShare: {
+      used:
+        rate === undefined || cpuMillis === undefined ? undefined : fraction(cpuMillis, rate.cpuCount * 1000),
+      promised: fraction(promised.cpuMillis, capacity.cpuMillis),
+    },
+    memoryShare: {
+      used: rate === undefined ? undefined : fraction(rate.memoryBytes, rate.memoryTotalBytes),
+      promised: fraction(promised.memoryBytes, capacity.memoryBytes),
+    },
+    replicas: cells.flatMap(({ replicas }) => replicas).filter((one) => one.assessment !== "broken").length,
+    votes: cells.filter(({ votes }) => votes).length,
+    leads: cells.filter(({ leads }) => leads).length,
+  };
+}
+
+function fraction(amount: number, whole: number): number {
+  return whole > 0 ? Math.min(1, amount / whole) : 0;
+}

@@ -1,0 +1,170 @@
+/**
+ * The line-oriented dashboard, which prints one line per change. It is for screen readers and for output that
+ * is not a terminal.
+ */
+import { formatDay, formatTarget } from "../../../client/ingress/cells.ts";
+import type { NameRow } from "../../../client/ingress/overview.ts";
+import { formatElapsed } from "../../../format/duration.ts";
+import { formatRunResult } from "../../../format/run-words.ts";
+import { hasFailed } from "../../../model/jobs/job-trouble.ts";
+import type { JobView } from "../../../model/jobs/job.ts";
+import { sanitize } from "../../../model/unseen.ts";
+import type { DeploymentRow } from "../state/deployment-row.ts";
+import { formatTimeOfDay } from "./format-time.ts";
+import type { Fleet } from "./state.ts";
+import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
+
+export interface LinesOptions extends WatchOptions {
+  readonly signal: AbortSignal;
+  readonly write: (text: string) => Promise<void>;
+}
+
+/**
+ * Prints changes until the signal aborts. A slow reader gets the newest state and skips intermediate ones.
+ */
+export async function showLines(options: LinesOptions): Promise<void> {
+  const watching = new FleetWatcher(options);
+  const reporter = new ChangeReporter();
+  const failed = Promise.withResolvers<never>();
+  const over = new AbortController();
+  let isWriting = false;
+  const printChanges = (): void => {
+    const lines = isWriting ? [] : reporter.changes(watching.fleet());
+    if (lines.length === 0) return;
+    isWriting = true;
+    const time = formatTimeOfDay(Date.now());
+    options
+      .write(lines.map((line) => `${time} ${line}\n`).join(""))
+      .then(() => (isWriting = false), failed.reject);
+  };
+  try {
+    const signal = AbortSignal.any([options.signal, over.signal]);
+    await Promise.race([watching.run(["deployment", "node", "event"], signal, printChanges), failed.promise]);
+  } finally {
+    over.abort();
+  }
+}
+
+/**
+ * One statement about a subject. `words` is printed again only if `key` changes, which excludes ages and
+ * restart counts.
+ */
+interface Fact {
+  readonly key: string;
+  readonly words: string;
+  /** Printed when the subject disappears. */
+  readonly removalText?: string;
+}
+
+/** Compares each view model with the previous one, and returns the changes as lines. No I/O. */
+export class ChangeReporter {
+  #previous: ReadonlyMap<string, Fact> | undefined;
+  #isDisconnected = false;
+
+  changes(fleet: Fleet): readonly string[] {
+    const wasDisconnected = this.#isDisconnected;
+    this.#isDisconnected = fleet.silence !== undefined;
+    if (fleet.silence !== undefined)
+      return wasDisconnected ? [] : [sanitize(`No node responds: ${fleet.silence.reason}. Retrying.`)];
+    if (!fleet.viewModel.isSynced) return [];
+    const previous = this.#previous;
+    const facts = factsOf(fleet);
+    this.#previous = facts;
+    const hasChanged = (subject: string, { key }: Fact): boolean =>
+      previous === undefined
+        ? !subject.startsWith("episode ")
+        : previous.get(subject)?.key !== key || (wasDisconnected && subject === "answering");
+    return [
+      ...[...facts].flatMap(([subject, fact]) => (hasChanged(subject, fact) ? [fact.words] : [])),
+      ...[...(previous ?? [])].flatMap(([subject, { removalText }]) =>
+        facts.has(subject) ? [] : (removalText ?? []),
+      ),
+    ];
+  }
+}
+
+function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<string, Fact> {
+  const plain = (words: string): Fact => ({ key: words, words });
+  const facts = new Map([
+    ["headline", plain(viewModel.headline)],
+    ["answering", plain(`Connected to ${viewModel.connectedNode}.`)],
+  ]);
+  for (const { id, name, status } of viewModel.machines)
+    facts.set(`machine ${id}`, {
+      ...plain(`Node ${name} is ${status}.`),
+      removalText: `Node ${name} has left.`,
+    });
+  for (const row of viewModel.rows) {
+    facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
+    const [incident] = stories.timeline(row.name);
+    if (incident === undefined) continue;
+    const took = incident.tookMs === undefined ? "" : `, in ${formatElapsed(incident.tookMs)}`;
+    const key = `${incident.key} ${incident.times > 1 ? "again" : `${incident.headline}${took}`}`;
+    facts.set(`episode ${row.name}`, { key, words: `${row.label}: ${incident.headline}${took}.` });
+  }
+  for (const row of viewModel.entrance?.names ?? [])
+    facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));
+  const withoutRow = viewModel.entrance?.troubles.filter(
+    (one) => !viewModel.rows.some(({ name }) => name === one.deployment),
+  );
+  for (const { kind, what, next } of withoutRow ?? [])
+    facts.set(`entrance ${kind}`, {
+      key: kind,
+      words: `The ingress needs attention: ${what}. Next: ${withTarget(next)}.`,
+      removalText: "An ingress problem is resolved.",
+    });
+  return facts;
+}
+
+/** Describes a host. Traffic figures are omitted, because they would change with each reading. */
+function nameFact(row: NameRow): Fact {
+  const { name, deployment, certificate } = row;
+  const endMs = certificate?.served?.notAfterMs;
+  const secured =
+    endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${formatDay(endMs)}`;
+  const where = formatTarget(row);
+  const words = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
+  return { key: words, words, removalText: `${name} is no longer a host of ${deployment}.` };
+}
+
+function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
+  const { label, is, job, on, needsAttention, troubles: problems, dataText } = row;
+  const leadWords = dataText === undefined ? row.cohortText : `${dataText}; ${row.cohortText}`;
+  const removalText = `${label} was deleted.`;
+  const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
+  const runs =
+    is === undefined
+      ? []
+      : is.job === undefined
+        ? [`${is.running} of ${is.desired} running${where}`]
+        : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
+  if (!needsAttention) {
+    const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
+    return { key: words, words, removalText };
+  }
+  const wrong = problems.filter(({ needs }) => needs !== "time");
+  const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
+  // A crash loop cycles through these kinds, so they count as one.
+  const kinds = new Set(
+    wrong.map(({ kind, id = "" }) =>
+      kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
+    ),
+  );
+  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
+  return {
+    key,
+    words: `${label} needs attention: ${[...reasons, ...runs, leadWords].join(". ")}.`,
+    removalText,
+  };
+}
+
+/**
+ * Describes a job. Ages are omitted, because they change every second. A failed run is reported as a problem
+ * instead.
+ */
+function jobFacts({ working, last, isStopped }: JobView, where: string): readonly string[] {
+  if (working !== undefined) return [`run ${working.number} is in progress${where}`];
+  if (isStopped === true) return ["a stopped job"];
+  if (last === undefined) return ["a job that has not run yet"];
+  return hasFailed(last) ? [] : [`run ${last.number} ${sanitize(formatRunResult(last))}`];
+}

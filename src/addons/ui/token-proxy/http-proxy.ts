@@ -1,0 +1,118 @@
+/** Proxies an API request to the agent, and its response back. Both bodies are streamed. */
+import { securityHeaders } from "../server/authentication.ts";
+import type { TokenHolder } from "./token-holder.ts";
+
+/**
+ * Allowlist of request headers. All others are dropped, in particular those with which a program acts on
+ * behalf of another caller.
+ */
+export const requestHeaders: readonly string[] = [
+  "accept",
+  "content-type",
+  "content-length",
+  "idempotency-key",
+  "if-held",
+  "if-match",
+  "if-none-match",
+  "last-event-id",
+  "muster-order",
+  "muster-pins",
+];
+
+const responseHeaders = [
+  "content-type",
+  "etag",
+  "allow",
+  "www-authenticate",
+  "muster-secret",
+  "muster-stale",
+];
+
+/**
+ * Keep-alive data by content type, which a stream's reader ignores. Proxies and routers close a connection
+ * that is idle for a minute.
+ */
+const keepAlives = new Map([
+  ["application/x-ndjson", "\n"],
+  ["text/event-stream", ":\n"],
+]);
+
+export async function proxyRequest(holder: TokenHolder, request: Request, beatMs: number): Promise<Response> {
+  const { pathname, search } = new URL(request.url);
+  const release = holder.acquireSlot();
+  const finished = new AbortController();
+  const signal = AbortSignal.any([finished.signal, request.signal, holder.ended]);
+  if (signal.aborted) release();
+  signal.addEventListener("abort", release);
+  try {
+    const response = await holder.fetch(pathname + search, {
+      method: request.method,
+      headers: picked(request.headers, requestHeaders),
+      body: request.body,
+      signal,
+    });
+    const head = {
+      status: response.status,
+      headers: { ...picked(response.headers, responseHeaders), ...securityHeaders },
+    };
+    if (response.body === null || request.method === "HEAD") {
+      finished.abort();
+      return new Response(null, head);
+    }
+    const beat = keepAlives.get(response.headers.get("content-type") ?? "");
+    return new Response(
+      relayed(response.body, finished, beat === undefined ? undefined : { beat, beatMs }),
+      head,
+    );
+  } catch (error) {
+    finished.abort();
+    throw error;
+  }
+}
+
+function picked(headers: Headers, names: readonly string[]): Record<string, string> {
+  return Object.fromEntries([...headers].filter(([name]) => names.includes(name)));
+}
+
+const newline = 0x0a;
+
+/** Relays a body with backpressure. Aborts `finished` when the body ends. */
+function relayed(
+  body: ReadableStream<Uint8Array>,
+  finished: AbortController,
+  beating: { readonly beat: string; readonly beatMs: number } | undefined,
+): ReadableStream<Uint8Array> {
+  const reader = body.getReader();
+  let isBetweenLines = true;
+  let timer: Timer | undefined;
+  return new ReadableStream({
+    async pull(controller) {
+      if (beating !== undefined && isBetweenLines) {
+        const beat = (): void => {
+          if ((controller.desiredSize ?? 0) > 0) controller.enqueue(Buffer.from(beating.beat));
+        };
+        timer = setInterval(beat, beating.beatMs);
+      }
+      try {
+        const { done, value } = await reader.read();
+        if (done) {
+          controller.close();
+          return finished.abort();
+        }
+        isBetweenLines = value.at(-1) === newline;
+        controller.enqueue(value);
+      } catch {
+        // Abort the connection, so that the client cannot mistake a truncated body for a complete one. No
+        // error is passed, because the server would print it.
+        controller.error(undefined);
+        finished.abort();
+      } finally {
+        clearInterval(timer);
+      }
+    },
+    cancel() {
+      clearInterval(timer);
+      finished.abort();
+    },
+  });
+}

@@ -1,0 +1,63 @@
+/** Meters for each node's used and promised resources. */
+import { formatByteSize } from "../../../../format/bytes.ts";
+import type { NodeRow, Share } from "../../state/view-model.ts";
+
+/** The node list, shown below the matrix if its headers are too narrow for meters. */
+export function Machines({ machines }: { readonly machines: readonly NodeRow[] }) {
+  return (
+    <section class="machines">
+      <h2>Nodes</h2>
+      <ul>
+        {machines.map((machine) => (
+          <li key={machine.id} class={machine.isUnresponsive ? "bad" : undefined}>
+            <b>
+              {machine.name} <small>{machine.zone}</small>
+            </b>
+            <Meters machine={machine} />
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+export function Meters({ machine }: { readonly machine: NodeRow }) {
+  const { status, note, isUnresponsive, capacity } = machine;
+  if (isUnresponsive)
+    return (
+      <small class="state">
+        {status}
+        {note !== "" && <span>, {note}</span>}
+      </small>
+    );
+  return (
+    <>
+      {status !== "alive" && <small class="state">{status}</small>}
+      <Meter name="CPU" share={machine.cpuShare} whole={`${capacity.cpuMillis / 1000} cores`} />
+      <Meter name="Memory" share={machine.memoryShare} whole={formatByteSize(capacity.memoryBytes)} />
+    </>
+  );
+}
+
+const percent = (share: number): number => Math.round(share * 100);
+
+function Meter({
+  name,
+  share: { used, promised },
+  whole,
+}: {
+  readonly name: string;
+  readonly share: Share;
+  readonly whole: string;
+}) {
+  const words = `${name}: ${used === undefined ? "" : `${percent(used)} % used, `}${percent(promised)} % of ${whole} promised`;
+  return (
+    <span class="meter" role="img" aria-label={words} title={words}>
+      <span>{name}</span>
+      <i class="bar">
+        <i style={{ width: `${percent(promised)}%` }} />
+        {used !== undefined && <i style={{ width: `${percent(used)}%` }} />}
+      </i>
+    </span>
+  );
+}

@@ -1,0 +1,109 @@
+/**
+ * Shows a problem and how to fix it: a button if the page can do it, and otherwise a hint with a command to
+ * copy.
+ */
+import type { ComponentChildren } from "preact";
+import { formatHelp } from "../../../format/trouble-words.ts";
+import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
+import type { Advice } from "../../../model/advice.ts";
+import type { Help } from "../../../model/trouble.ts";
+import { sanitize } from "../../../model/unseen.ts";
+import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
+import { usePropose } from "./changes.tsx";
+import { hrefOf } from "./route.ts";
+import { capitalize, sentence } from "./sentences.ts";
+import { Command, useWithTarget } from "./widgets.tsx";
+
+export function ProblemItem({
+  row,
+  trouble: problem,
+}: {
+  readonly row: DeploymentRow;
+  readonly trouble: ProblemRow;
+}) {
+  const helps = problem.needs === "time" ? [] : problem.helps;
+  return (
+    <>
+      <p>{sentence(problem.what)}</p>
+      {helps.length > 0 && (
+        <p class="helps">
+          {helps.map((help) => (
+            <HintAction key={help.kind} row={row} help={help} />
+          ))}
+        </p>
+      )}
+      {problem.kind.startsWith("entrance-") && (
+        <p class="helps">
+          <Hint {...problem} />
+        </p>
+      )}
+    </>
+  );
+}
+
+/** Shows a hint that is given as text. */
+export function Hint({ next, command }: Pick<ProblemRow, "next" | "command">) {
+  const aimed = useWithTarget();
+  return <HintText words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
+}
+
+function HintText({ words, commands }: { readonly words: string; readonly commands: readonly string[] }) {
+  const isOpenEnded = commands.some((command) => words.endsWith(command));
+  return <span>{withCommands(isOpenEnded ? capitalize(words) : sentence(words), commands)} </span>;
+}
+
+function HintAction({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
+  const propose = usePropose();
+  const aimed = useWithTarget();
+  const of = <span class="unseen"> ({row.label})</span>;
+  if (help.kind === "read-logs")
+    return (
+      <a class="button offer" href={hrefOf(help.deployment, "logs", help)}>
+        View logs{of}
+      </a>
+    );
+  if (help.kind === "read-events")
+    return (
+      <a class="button offer" href={hrefOf(row.name)} onClick={showTimeline}>
+        See what happened{of}
+      </a>
+    );
+  if (help.kind === "restart" && propose !== undefined)
+    return (
+      <button type="button" class="offer" onClick={() => propose({ kind: "restart", deployment: row.name })}>
+        Restart it{of}
+      </button>
+    );
+  return (
+    <HintText
+      words={aimed(sanitize(formatHelp(row.key, help)))}
+      commands={commandsOf(row, help).map(aimed)}
+    />
+  );
+}
+
+/** Focuses the timeline. If it is already on the page, the link alone would do nothing. */
+function showTimeline(): void {
+  document.querySelector<HTMLElement>(".story summary")?.focus();
+}
+
+const isAdvice = (help: Help): help is Advice => help.kind in adviceCommands;
+
+function commandsOf(row: DeploymentRow, help: Help): readonly string[] {
+  if (!isAdvice(help)) return [];
+  const before: readonly Advice[] =
+    help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];
+  return [...before, help].map((advice) => sanitize(commandOf(advice)));
+}
+
+function withCommands(words: string, [command, ...later]: readonly string[]): ComponentChildren {
+  const at = command === undefined ? -1 : words.indexOf(command);
+  if (command === undefined || at < 0) return <>{words}</>;
+  return (
+    <>
+      {words.slice(0, at)}
+      <Command text={command} />
+      {withCommands(words.slice(at + command.length), later)}
+    </>
+  );
+}

@@ -1,0 +1,76 @@
+/** Small shared components: times, copyable commands and the "Show all" button. */
+import { createContext } from "preact";
+import { useContext, useEffect, useState } from "preact/hooks";
+import { withCommandPrefixes, type CommandPrefixes } from "../command-prefixes.ts";
+
+const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+
+/** Formats a time as `23:28:35`, in the local time zone. */
+export function formatTimeOfDay(atMs: number): string {
+  return clock.format(atMs);
+}
+
+/** Shows a time, with its date unless that is today. */
+export function Moment({ atMs, nowMs }: { readonly atMs: number; readonly nowMs: number }) {
+  const date = day.format(atMs);
+  return (
+    <time dateTime={new Date(atMs).toISOString()}>
+      {date === day.format(nowMs) ? "" : `${date} `}
+      {formatTimeOfDay(atMs)}
+    </time>
+  );
+}
+
+export const CommandPrefixContext = createContext<CommandPrefixes>([]);
+
+/** Returns a function that adds `--host` or `--context` to the commands in a text. */
+export function useWithTarget(): (text: string) => string {
+  const aims = useContext(CommandPrefixContext);
+  return (text) => withCommandPrefixes(aims, text);
+}
+
+const copiedMs = 2_000;
+
+export function Command({ text }: { readonly text: string }) {
+  const [feedback, setFeedback] = useState<string>();
+  useEffect(() => {
+    const timer = setTimeout(
+      () => setFeedback((shown) => (shown === feedback ? undefined : shown)),
+      copiedMs,
+    );
+    return () => clearTimeout(timer);
+  }, [feedback]);
+  const copy = (): void =>
+    void navigator.clipboard.writeText(text).then(
+      () => setFeedback("Copied"),
+      () => setFeedback("Not copied"),
+    );
+  return (
+    <span class="command">
+      <code>{text}</code>
+      <button type="button" onClick={copy}>
+        {feedback ?? "Copy"}
+        <span class="unseen"> {text}</span>
+      </button>
+    </span>
+  );
+}
+
+interface MoreProps {
+  readonly count: number;
+  /** The number of items shown initially. */
+  readonly few: number;
+  readonly isAll: boolean;
+  readonly onChange: (isAll: boolean) => void;
+}
+
+/** The button that expands a long list. It stays in place when pressed, so that it keeps the focus. */
+export function More({ count, few, isAll, onChange }: MoreProps) {
+  if (count <= few) return null;
+  return (
+    <button type="button" class="more" onClick={() => onChange(!isAll)}>
+      {isAll ? `Show only ${few}` : `Show all ${count}`}
+    </button>
+  );
+}
