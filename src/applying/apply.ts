@@ -6,8 +6,8 @@ import type { MusterClient } from "../client/muster-client.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
 import type { ApplyOptions, AreRunning, Key, Write } from "./kind.ts";
 import { kinds } from "./kinds.ts";
-import { joined, nothingWritten, writeEach, type SeveralWrites } from "./several-writes.ts";
-import { refuseUnreadPrune } from "./unread.ts";
+import { joined, nothingWritten, writeEach, type SeveralWrites } from "./batch-writes.ts";
+import { refuseUnreadPrune } from "./prune-guard.ts";
 import { waitForAll } from "./waiting.ts";
 import { deploymentName } from "../model/spec.ts";
 

@@ -4,7 +4,7 @@ import { deploymentName } from "../model/spec.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
-import type { Coverage } from "./unread.ts";
+import type { Coverage } from "./prune-guard.ts";
 
 export interface Declared {
   readonly declarations: readonly Declaration[];

@@ -14,7 +14,7 @@ import { manifestProblem } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import { parseManifests, type ManifestFile } from "./manifests.ts";
-import { isLfsPointer } from "./unread.ts";
+import { isLfsPointer } from "./prune-guard.ts";
 
 /** Limits on the number of files in a directory and the size of each, far above what valid manifests need. */
 const filesMax = 1_000;

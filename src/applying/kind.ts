@@ -12,7 +12,7 @@ import type { Fault, SourceDocument } from "../manifest/source.ts";
 import type { Declared } from "./declared.ts";
 import type { DeploymentChange } from "./deployments/plan.ts";
 import type { DeploymentWrite } from "./deployments/writes.ts";
-import type { SeveralWrites, Step } from "./several-writes.ts";
+import type { SeveralWrites, Step } from "./batch-writes.ts";
 
 export interface Key {
   readonly namespace: string;

@@ -4,7 +4,7 @@ import type { Difference } from "../manifest/differences.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
 import type { ApplyOptions, Change, Plan } from "./kind.ts";
 import { kinds } from "./kinds.ts";
-import { refuseUnreadPrune } from "./unread.ts";
+import { refuseUnreadPrune } from "./prune-guard.ts";
 
 export interface PlanOptions extends ApplyOptions {
   /** Shows the values of private fields, which may include passwords. */

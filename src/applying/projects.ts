@@ -16,7 +16,7 @@ import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";
 import { observedSurroundings, readDeclarations, type ReadOptions } from "./files.ts";
 import type { Key } from "./kind.ts";
-import type { Coverage } from "./unread.ts";
+import type { Coverage } from "./prune-guard.ts";
 
 export interface Projects {
   readonly specs: readonly DeploymentSpec[];

@@ -1,5 +1,5 @@
 /** Decides which of a commit's deployments to apply now, and which to skip. */
-import type { SyncStatus } from "../../applying/deployments/standing.ts";
+import type { SyncStatus } from "../../applying/deployments/sync-status.ts";
 
 export interface DesiredDeployment extends SyncStatus {
   readonly name: string;

@@ -3,7 +3,7 @@ import { normalize } from "node:path";
 import { withImagePort } from "../../applying/deployments/image-ports.ts";
 import { usageError } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
-import { refuseUnreadPrune } from "../../applying/unread.ts";
+import { refuseUnreadPrune } from "../../applying/prune-guard.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";

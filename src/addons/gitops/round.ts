@@ -8,7 +8,7 @@
  */
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
-import { isRunning, syncStatusOf } from "../../applying/deployments/standing.ts";
+import { isRunning, syncStatusOf } from "../../applying/deployments/sync-status.ts";
 import { usageError } from "../../applying/failures.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";

@@ -15,7 +15,7 @@ import { problemsOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { writeEach, type SeveralWrites } from "../several-writes.ts";
+import { writeEach, type SeveralWrites } from "../batch-writes.ts";
 import type { DeploymentWrite } from "./writes.ts";
 
 const readyWithinMs = 300_000;

@@ -18,7 +18,7 @@ import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
-import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./taken-ports.ts";
+import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
 import type { Prerequisites } from "../../model/order.ts";
 import { keepingNumber } from "../../model/scale.ts";
 import { isKnown } from "../../model/listed-deployment.ts";

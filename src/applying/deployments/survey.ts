@@ -5,18 +5,18 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
-import { surveyHosts, type HostSurvey } from "./entrance-notes.ts";
-import { refuseForbidden } from "./forbidden.ts";
-import { colocationNotes } from "./gathered.ts";
-import { specsForFleet } from "./before-jobs.ts";
+import { surveyHosts, type HostSurvey } from "./notes/ingress.ts";
+import { refuseForbidden } from "./permission-check.ts";
+import { colocationNotes } from "./notes/colocation.ts";
+import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
-import { findOrphans } from "./left-over.ts";
+import { findOrphans } from "./orphans.ts";
 import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
-import { networkFor, portNotes } from "./port-notes.ts";
-import { scrapeNotes } from "./scrape-notes.ts";
-import { portsFreedFirst } from "./taken-ports.ts";
-import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./there-already.ts";
-import { withinQuota, type WithinQuota } from "./within-quota.ts";
+import { networkFor, portNotes } from "./notes/ports.ts";
+import { scrapeNotes } from "./notes/scraping.ts";
+import { portsFreedFirst } from "./port-conflicts.ts";
+import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-specs.ts";
+import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 
 export interface Survey {

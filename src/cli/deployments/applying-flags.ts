@@ -9,7 +9,7 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
-import { selectDeclarations } from "../../applying/chosen.ts";
+import { selectDeclarations } from "../../applying/selection.ts";
 
 const several = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
 

@@ -1,6 +1,6 @@
 import { deploymentName } from "../../model/spec.ts";
 import { deletion } from "../../applying/deployments/writes.ts";
-import { writeEach } from "../../applying/several-writes.ts";
+import { writeEach } from "../../applying/batch-writes.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -11,7 +11,7 @@ import {
   type MovedTags,
 } from "../../applying/deployments/moved-tags.ts";
 import type { Write } from "../../applying/kind.ts";
-import { writeEach } from "../../applying/several-writes.ts";
+import { writeEach } from "../../applying/batch-writes.ts";
 import { unresponsiveNodes } from "../../client/silent-nodes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";

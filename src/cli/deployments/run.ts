@@ -1,7 +1,7 @@
-import { networkFor, portNotes } from "../../applying/deployments/port-notes.ts";
-import { surveyHosts } from "../../applying/deployments/entrance-notes.ts";
+import { networkFor, portNotes } from "../../applying/deployments/notes/ports.ts";
+import { surveyHosts } from "../../applying/deployments/notes/ingress.ts";
 import { withImagePort } from "../../applying/deployments/image-ports.ts";
-import { scrapeNotes } from "../../applying/deployments/scrape-notes.ts";
+import { scrapeNotes } from "../../applying/deployments/notes/scraping.ts";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";

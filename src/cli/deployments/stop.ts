@@ -1,6 +1,6 @@
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import { writeEach } from "../../applying/several-writes.ts";
+import { writeEach } from "../../applying/batch-writes.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";

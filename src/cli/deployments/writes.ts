@@ -2,7 +2,7 @@
 import { deploymentName } from "../../model/spec.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import { kindOf } from "../../applying/kinds.ts";
-import { nothingWritten, type SeveralWrites } from "../../applying/several-writes.ts";
+import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
 import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { withoutControlChars } from "../../model/unseen.ts";

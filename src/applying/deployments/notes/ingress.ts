@@ -2,18 +2,18 @@
  * Warnings about host names that would not be routed, because the fleet has no ingress or another deployment
  * owns the name.
  */
-import { claimsOfSpec } from "../../model/ingress/claims.ts";
-import { blockOf, namespaceOf, settle, type Owners } from "../../model/ingress/owners.ts";
-import { ingressProgram } from "../../model/ingress/site.ts";
-import { ingressKey } from "../../model/ingress/status.ts";
-import { ProblemError } from "../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import type { DeploymentView } from "../../model/views.ts";
-import { isKnown } from "../../model/listed-deployment.ts";
-import { OwnersStore } from "../../client/ingress/owners-store.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
-import type { Note } from "../note.ts";
-import { hostMovesOf, type MoveFacts } from "./host-moves.ts";
+import { claimsOfSpec } from "../../../model/ingress/claims.ts";
+import { blockOf, namespaceOf, settle, type Owners } from "../../../model/ingress/owners.ts";
+import { ingressProgram } from "../../../model/ingress/site.ts";
+import { ingressKey } from "../../../model/ingress/status.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { isKnown } from "../../../model/listed-deployment.ts";
+import { OwnersStore } from "../../../client/ingress/owners-store.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { Note } from "../../note.ts";
+import { hostMovesOf, type MoveFacts } from "../host-moves.ts";
 
 export interface HostSurvey extends Pick<MoveFacts, "live" | "isOperator"> {
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];

@@ -2,12 +2,12 @@
  * Notes on co-location. A shared volume lives on one node, so all deployments that are linked by shared
  * volumes must run on that node.
  */
-import { isEverywhere } from "../../model/place.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import { sharedVolumesOf } from "../../model/template.ts";
-import type { Key } from "../kind.ts";
-import type { Note } from "../note.ts";
-import type { ExistingSpecs } from "./there-already.ts";
+import { isEverywhere } from "../../../model/place.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { sharedVolumesOf } from "../../../model/template.ts";
+import type { Key } from "../../kind.ts";
+import type { Note } from "../../note.ts";
+import type { ExistingSpecs } from "../existing-specs.ts";
 
 /**
  * Returns notes by deployment name. Each co-located group is reported once, on its first member in `specs`.

@@ -2,14 +2,14 @@
  * Warnings about valid but unreachable published ports: no node has their address, or a firewall drops their
  * traffic.
  */
-import { absentPlaces, placeOf, type HostPort } from "../../model/network/port-place.ts";
-import type { NetworkView } from "../../model/network/network-views.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
-import { portsOf } from "../../model/template.ts";
-import { ofFirewalls } from "../../model/trouble.ts";
-import { fleetNetworkView, isPublished } from "../../client/circumstances.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
-import type { Note } from "../note.ts";
+import { absentPlaces, placeOf, type HostPort } from "../../../model/network/port-place.ts";
+import type { NetworkView } from "../../../model/network/network-views.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import { portsOf } from "../../../model/template.ts";
+import { ofFirewalls } from "../../../model/trouble.ts";
+import { fleetNetworkView, isPublished } from "../../../client/circumstances.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { Note } from "../../note.ts";
 
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
 

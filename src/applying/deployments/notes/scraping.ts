@@ -2,9 +2,9 @@
  * Returns a note if the `metrics` label yields no scrape target. This is not an error, because labels are
  * free text and the user may mean something else.
  */
-import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
-import type { DeploymentSpec } from "../../model/spec.ts";
-import type { Note } from "../note.ts";
+import { scrapePlaceOf } from "../../../model/usage/scrape-target.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { Note } from "../../note.ts";
 
 export function scrapeNotes({ template }: DeploymentSpec): readonly Note[] {
   const place = scrapePlaceOf(template);

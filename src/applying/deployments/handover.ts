@@ -11,9 +11,9 @@ import { allKnown } from "../../model/listed-deployment.ts";
 import { readAll } from "../../client/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";
-import { nothingWritten, writeEach, type SeveralWrites } from "../several-writes.ts";
-import { conflictingPorts } from "./taken-ports.ts";
-import { overQuotaError } from "./within-quota.ts";
+import { nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";
+import { conflictingPorts } from "./port-conflicts.ts";
+import { overQuotaError } from "./quota-check.ts";
 import { deletion, type DeploymentWrite } from "./writes.ts";
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
