@@ -7,7 +7,7 @@
 import { cp, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { version } from "../package.json";
-import { systemdUnit } from "../src/cli/machine/systemd-unit.ts";
+import { systemdUnit } from "../src/cli/machine/systemd/service-unit.ts";
 import { commands } from "../src/cli/program.ts";
 
 /** The working directory and environment of a command. `env` defaults to this process's environment. */

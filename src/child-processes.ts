@@ -1,6 +1,6 @@
 /** The child processes that Muster starts from its own binary. The first command-line argument selects one. */
-import { launchSubcommand } from "./cli/addons/launch.ts";
-import { programMain } from "./cli/addons/program-child.ts";
+import { launchSubcommand } from "./cli/addons/launch-command.ts";
+import { programMain } from "./cli/addons/container-main.ts";
 import { lockGuardMain } from "./cli/locks/lock-guard.ts";
 import { processConsole } from "./cli/terminal/process-console.ts";
 import { copyMain } from "./adapters/runtimes/copy/copy-child.ts";

@@ -104,7 +104,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     why: "a child process is its own composition root",
   },
   {
-    from: "src/cli/replicas/harmless-archive.ts",
+    from: "src/cli/replicas/sanitize-archive.ts",
     to: "src/linux/tar-",
     why: "an archive from a container is checked before it is unpacked",
   },

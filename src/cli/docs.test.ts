@@ -21,7 +21,7 @@ import { inviteTtlMsMax } from "../node/identity/invite.ts";
 import { bodyBytesMax } from "../server/bodies.ts";
 import { endpoints } from "../server/routes.ts";
 import { backupBytesMax } from "../backup/backup-file.ts";
-import { settingNames, variableOf } from "./machine/up-config.ts";
+import { settingNames, variableOf } from "./machine/agent/up-config.ts";
 import { commands } from "./program.ts";
 import { filledLengthMax } from "../manifest/compose/files/variables.ts";
 import { embeddedBytesMax } from "../manifest/compose/volumes/carried-texts.ts";

@@ -2,11 +2,11 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { completionScript, shells } from "./words/completion-scripts.ts";
-import { completionTree, type CompletionCommand } from "./words/completion-tree.ts";
+import { completionScript, shells } from "./usage/completion-scripts.ts";
+import { completionTree, type CompletionCommand } from "./usage/completion-tree.ts";
 import type { CliContext } from "./terminal/console.ts";
-import { examples } from "./words/examples.ts";
-import { unsupportedCommands, otherCommands, otherOptions } from "./words/other-words.ts";
+import { examples } from "./usage/examples.ts";
+import { unsupportedCommands, otherCommands, otherOptions } from "./usage/migration-hints.ts";
 import { commands, createProgram } from "./program.ts";
 import { runCli } from "./run-cli.ts";
 

@@ -12,12 +12,12 @@ import {
   otherCommands,
   otherOptions,
   missingArgumentHints,
-} from "./words/other-words.ts";
-import { withNamespaceHint } from "./words/elsewhere.ts";
-import { insertCommandSeparator } from "./words/own-words.ts";
+} from "./usage/migration-hints.ts";
+import { withNamespaceHint } from "./usage/namespace-hint.ts";
+import { insertCommandSeparator } from "./usage/command-separator.ts";
 import { commands, createProgram } from "./program.ts";
-import { withVersionMismatchHint } from "./machine/other-build.ts";
-import { prepareRemote, withAimedNotes } from "./remote/preparation.ts";
+import { withVersionMismatchHint } from "./machine/version-mismatch.ts";
+import { prepareRemote, withAimedNotes } from "./remote/remote-hook.ts";
 import { callersSocket, connect, type Program } from "./root.ts";
 
 export async function runCli(argv: readonly string[], given: CliContext): Promise<number> {

@@ -9,7 +9,7 @@ import { callersSocket, connect, givenNamespace, type Program } from "./root.ts"
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
-import { nonBlockingWriter } from "./terminal/unblocked-writer.ts";
+import { nonBlockingWriter } from "./terminal/non-blocking-writer.ts";
 
 export function registerUi(program: Program, context: CliContext): void {
   program

@@ -5,7 +5,7 @@
  */
 import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { nodeOptions } from "../cli/machine/up-settings.ts";
+import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
 import { processesByContainer, removeCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { LabError } from "./errors.ts";

@@ -1,6 +1,6 @@
 /** Starts, finds and kills a lab machine's agent from the host. */
 import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
-import { agentEnvironment } from "../cli/machine/agent-environment.ts";
+import { agentEnvironment } from "../cli/machine/agent/environment.ts";
 import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";

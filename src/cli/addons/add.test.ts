@@ -11,7 +11,7 @@ import { addonTable } from "../../addons/table.ts";
 import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
-import { buildAddonDeclaration } from "./added.ts";
+import { buildAddonDeclaration } from "./declaration.ts";
 
 let node: MemoryNode;
 beforeEach(async () => void (node = await createMemoryNode()));

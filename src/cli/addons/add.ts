@@ -9,7 +9,7 @@ import { AgentUnreachable } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
-import { writeManifests } from "../deployments/manifest.ts";
+import { writeManifests } from "../deployments/apply/manifest.ts";
 import { showWrites, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -17,8 +17,8 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName, findAddOn } from "./add-on-names.ts";
-import { listInstalledAddons, buildAddonDeclaration, addonNameOf, requireAddon } from "./added.ts";
-import { refuseForeignStore, unmarkRemoval } from "./left-store.ts";
+import { listInstalledAddons, buildAddonDeclaration, addonNameOf, requireAddon } from "./declaration.ts";
+import { refuseForeignStore, unmarkRemoval } from "./leftover-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
 
 export function registerAdd(program: Program, context: CliContext): void {

@@ -10,13 +10,13 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
-import { waitWithProgress } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { listInstalledAddons, addonNameOf } from "./added.ts";
+import { listInstalledAddons, addonNameOf } from "./declaration.ts";
 
 export function registerGitops(program: Program, context: CliContext): void {
   const gitops = program.command("gitops").helpCommand(false);

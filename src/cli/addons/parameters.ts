@@ -2,13 +2,13 @@
 import type { Parameter, Addon, Values } from "../../addons/addon.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { nearest } from "../../manifest/nearest.ts";
-import { onlyLineOf } from "../configs/given-content.ts";
+import { onlyLineOf } from "../configs/read-content.ts";
 import type { Console } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { readSetting } from "../terminal/input.ts";
 import { formatTable } from "../terminal/table.ts";
 import { displayName } from "./add-on-names.ts";
-import { parseKeyValue } from "./launch.ts";
+import { parseKeyValue } from "./launch-command.ts";
 
 const valueBytesMax = 64 * 1024;
 

@@ -7,7 +7,7 @@ import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
-import { waitWithProgress } from "../deployments/watched-wait.ts";
+import { waitWithProgress } from "../deployments/wait-with-progress.ts";
 import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -15,8 +15,8 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { findAddOn } from "./add-on-names.ts";
-import { listInstalledAddons, addonNameOf } from "./added.ts";
-import { markRemoval } from "./left-store.ts";
+import { listInstalledAddons, addonNameOf } from "./declaration.ts";
+import { markRemoval } from "./leftover-store.ts";
 
 const storeLines = {
   deleted: "its store was deleted\n",

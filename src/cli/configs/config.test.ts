@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { parse } from "valibot";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import type { Console } from "../terminal/console.ts";
-import { readContent } from "./given-content.ts";
+import { readContent } from "./read-content.ts";
 import { userAt } from "../../../test/callers.ts";
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { specSchema } from "../../server/bodies.ts";

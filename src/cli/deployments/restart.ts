@@ -24,9 +24,9 @@ import { flag } from "../terminal/flags.ts";
 import { connect, show, type AgentFlags, type Program } from "../root.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { waitUntilRestarted } from "../../client/waiting/wait.ts";
-import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
-import { pullOption } from "./applying-flags.ts";
-import { waitWithProgress } from "./watched-wait.ts";
+import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
+import { pullOption } from "./apply/file-flags.ts";
+import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 
 interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {

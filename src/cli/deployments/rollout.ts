@@ -21,7 +21,7 @@ import { flag } from "../terminal/flags.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { formatFailedVersionOutput } from "./last-words.ts";
+import { formatFailedVersionOutput } from "./status/crash-output.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
 

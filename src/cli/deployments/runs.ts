@@ -5,7 +5,7 @@ import type { RunsView, RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
-import { noteUnknown } from "./unknown-note.ts";
+import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { formatDueTime, formatRunResult } from "../../format/run-words.ts";
@@ -17,8 +17,8 @@ import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { printRunCrashOutput } from "./last-words.ts";
-import { waitWithProgress } from "./watched-wait.ts";
+import { printRunCrashOutput } from "./status/crash-output.ts";
+import { waitWithProgress } from "./wait-with-progress.ts";
 
 const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 const timeoutOption = [

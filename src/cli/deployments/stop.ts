@@ -7,9 +7,9 @@ import { flag } from "../terminal/flags.ts";
 import { connect, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilReady } from "../../client/waiting/wait.ts";
-import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
+import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
-import { waitWithProgress } from "./watched-wait.ts";
+import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerStop(program: Program, context: CliContext): void {

@@ -9,9 +9,9 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures } from "../terminal/failure.ts";
 import { show } from "../root.ts";
-import { formatNote, formatKeptUpdate } from "./applying-words.ts";
-import { printCrashOutput } from "./last-words.ts";
-import { waitWithProgress } from "./watched-wait.ts";
+import { formatNote, formatKeptUpdate } from "./apply/notes.ts";
+import { printCrashOutput } from "./status/crash-output.ts";
+import { waitWithProgress } from "./wait-with-progress.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 

@@ -10,8 +10,8 @@ import { usageFailure } from "../terminal/failure.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";
 import { formatImage, imagesOf } from "./image-pull.ts";
-import { formatSize } from "./image-words.ts";
-import { archiveAt, pipedArchive } from "./sent-archive.ts";
+import { formatSize } from "./image-format.ts";
+import { archiveAt, pipedArchive } from "./archive-input.ts";
 import { connect, show } from "../root.ts";
 
 export function registerImageArchives(image: ImageCommand, context: CliContext): void {

@@ -5,7 +5,7 @@ import type { Image, PullProgress } from "../../model/images/image.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";
-import { formatSize, shortDigest } from "./image-words.ts";
+import { formatSize, shortDigest } from "./image-format.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import { connect, show } from "../root.ts";
 

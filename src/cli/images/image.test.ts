@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { formatSize } from "./image-words.ts";
+import { formatSize } from "./image-format.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 import { runCli } from "../run-cli.ts";
 

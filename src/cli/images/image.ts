@@ -4,7 +4,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { registerImageArchives } from "./image-archive.ts";
 import { createImageCommand, type ImageCommand } from "./image-command.ts";
 import { registerImagePull } from "./image-pull.ts";
-import { formatSize, shortDigest } from "./image-words.ts";
+import { formatSize, shortDigest } from "./image-format.ts";
 import { connect, type Program, show } from "../root.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { formatAge } from "../../format/duration.ts";

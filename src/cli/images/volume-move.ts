@@ -23,7 +23,7 @@ import { isKnown, unknownProblem } from "../../model/listed-deployment.ts";
 import type { DiscardOption } from "../../model/unnamed-data.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/known-views.ts";
-import { formatSize } from "./image-words.ts";
+import { formatSize } from "./image-format.ts";
 import type { VolumeCommand } from "./volume.ts";
 
 export interface MoveOptions extends DiscardOption {

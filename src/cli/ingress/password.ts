@@ -2,7 +2,7 @@
  * `muster ingress password`: prints an entry for the `users` field of a host. It does not contact an agent.
  */
 import { userPattern } from "../../model/ingress/site-values.ts";
-import { readContent, onlyLineOf } from "../configs/given-content.ts";
+import { readContent, onlyLineOf } from "../configs/read-content.ts";
 import { show } from "../root.ts";
 import type { ingressParent } from "./certificate.ts";
 import type { CliContext } from "../terminal/console.ts";

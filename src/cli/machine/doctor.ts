@@ -10,7 +10,7 @@ import { exitCodes } from "../terminal/failure.ts";
 import { defaultPort, flag, parseAddress } from "../terminal/flags.ts";
 import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
-import { settingsOf } from "./up.ts";
+import { settingsOf } from "./agent/up.ts";
 
 /** The output of `--json`. */
 interface Examination {

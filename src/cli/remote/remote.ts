@@ -13,7 +13,7 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { isHttps, type AnyHost } from "./any-host.ts";
-import { needsSshError, httpsRemote } from "./by-https.ts";
+import { needsSshError, httpsRemote } from "./https-remote.ts";
 import { ContextFleet } from "./context-fleet.ts";
 import { localContext } from "./contexts-file.ts";
 import { destinationOf, type AgentFlags, type Destination } from "./destination.ts";

@@ -4,7 +4,7 @@ import { deploymentName } from "../../model/spec.ts";
 import { parseName } from "../../manifest/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { parseCopyEndpoint, type CopyEndpoint } from "./copy-place.ts";
+import { parseCopyEndpoint, type CopyEndpoint } from "./copy-endpoint.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { untilInterrupted } from "../../client/bounded-input.ts";

@@ -12,8 +12,8 @@ import {
 import { basename, dirname, join, resolve } from "node:path";
 import { runProgram } from "../../linux/run-program.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { sanitize, type SanitizeReport } from "./harmless-archive.ts";
-import { inDirectory, resolveParentLinks } from "./typed-path.ts";
+import { sanitize, type SanitizeReport } from "./sanitize-archive.ts";
+import { inDirectory, resolveParentLinks } from "./safe-path.ts";
 
 /**
  * Packs a local file or directory into an archive with one top-level entry. `DIR/.` packs only the

@@ -5,13 +5,13 @@ import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { followLogsOfAll, readLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
 import { parseVersion } from "../../manifest/fields.ts";
-import { allOf, allOption, nameUnlessAll } from "../deployments/all-of-namespace.ts";
+import { allOf, allOption, nameUnlessAll } from "../deployments/all-flag.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { connect, type AgentFlags, type Program } from "../root.ts";
 import { parseSince } from "./since.ts";
-import { BufferedOutput } from "../terminal/gathered-output.ts";
+import { BufferedOutput } from "../terminal/buffered-output.ts";
 import { replicaTarget } from "../terminal/target.ts";
 
 interface LogFlags extends AgentFlags {

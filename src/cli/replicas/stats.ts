@@ -2,7 +2,7 @@ import { formatBytes } from "../../format/bytes.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
-import { readRates, redraw } from "./readings.ts";
+import { readRates, redraw } from "./usage-samples.ts";
 import { connect, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";

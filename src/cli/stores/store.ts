@@ -16,7 +16,7 @@ import { withoutControlChars } from "../../model/unseen.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { namePattern } from "../../manifest/fields.ts";
-import { formatSize } from "../images/image-words.ts";
+import { formatSize } from "../images/image-format.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -15,8 +15,8 @@ import { allRows, writtenContainer, writtenSpec } from "../../../manifest/tables
 import type { Written } from "../../../manifest/schemas/text-schemas.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { replicaTarget } from "../../terminal/target.ts";
-import { ownFlags } from "../run-flags.ts";
-import { checked, manifestOf, specOfRun, type RunLine } from "../run-manifest.ts";
+import { ownFlags } from "../run/flags.ts";
+import { checked, manifestOf, specOfRun, type RunLine } from "../run/flags-to-spec.ts";
 
 interface FromLine extends Omit<RunLine, "image"> {
   readonly from: string;

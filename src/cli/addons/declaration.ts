@@ -1,0 +1,117 @@
+/**
+ * Add-ons as deployments: builds an add-on's declaration, and identifies the add-on that a deployment runs.
+ */
+import type { Declaration } from "../../model/declaration.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { Quota } from "../../model/quota/quota.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import type { InstallContext, Instance, Addon, Values } from "../../addons/addon.ts";
+import { parseManifests } from "../../applying/manifests.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { nearest } from "../../manifest/nearest.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { withLimits } from "./add-on-limits.ts";
+import { addOnNames, displayName, findAddOn } from "./add-on-names.ts";
+import { launchCommand, parseLaunchCommand, secretsFolder } from "./launch-command.ts";
+import { helpHintOf } from "./parameters.ts";
+import { defaultsOf } from "./container-main.ts";
+
+/** The add-on's name is stored in a label because viewers cannot see container commands. */
+const programLabel = "muster.program";
+
+/**
+ * Returns the name of the add-on that a deployment runs. The label alone is not enough: any editor can set
+ * it, but only an operator can declare `api`.
+ */
+export function addonNameOf({ template }: DeploymentSpec): string | undefined {
+  return template.api === undefined ? undefined : template.labels[programLabel];
+}
+
+export function requireAddon(name: string): Addon {
+  const found = findAddOn(name);
+  if (found !== undefined) return found;
+  const near = nearest(name, addOnNames);
+  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  throw usageFailure(`unknown add-on ${JSON.stringify(name)}${hint}`, "muster add lists the add-ons");
+}
+
+export async function listInstalledAddons(
+  client: MusterClient,
+  namespace: string | undefined,
+): Promise<readonly DeploymentView[]> {
+  const all = await client.deployments(namespace);
+  return all
+    .filter(isKnown)
+    .filter(({ spec, status }) => status === "active" && addonNameOf(spec) !== undefined);
+}
+
+export interface AddonDeclaration {
+  readonly declarations: readonly Declaration[];
+  readonly declaring: InstallContext;
+  /** Names of the parameters that keep their previous values. */
+  readonly kept: readonly string[];
+}
+
+/**
+ * Builds the declaration from the parameters of `before`, overridden by `typed`. Throws if a required
+ * parameter is missing or the values are invalid.
+ */
+export function buildAddonDeclaration(
+  program: Addon,
+  self: Instance,
+  typed: Values,
+  before: DeploymentSpec | undefined,
+  quota: Quota = {},
+): AddonDeclaration {
+  const containers = before?.template.containers ?? [];
+  const old = containers.map(({ command = [] }) => parseLaunchCommand(command)).find(Boolean)?.given ?? {};
+  const sealed = new Map(
+    containers.flatMap(({ files }) => files.map(({ path, content }) => [path, content])),
+  );
+  const given: Record<string, string> = {};
+  const secrets: Record<string, string> = {};
+  const kept: string[] = [];
+  for (const { name, secret } of program.parameters) {
+    const value = typed[name] ?? (secret ? sealed.get(`${secretsFolder}/${name}`) : old[name]);
+    if (value === undefined || value === "") continue;
+    (secret ? secrets : given)[name] = value;
+    if (typed[name] === undefined) kept.push(name);
+  }
+  const missing = program.parameters.filter(
+    ({ name, required }) => required && !given[name] && !secrets[name],
+  );
+  if (missing.length > 0)
+    throw usageFailure(
+      `${displayName(program.name)} needs ${missing.map(({ name, help }) => `${name}= (${help})`).join(" and ")}`,
+      helpHintOf(program),
+    );
+  const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };
+  const fault = program.fault?.(declaring);
+  if (fault !== undefined) throw usageFailure(fault, helpHintOf(program));
+  const container = {
+    image: "muster",
+    command: launchCommand({ program: program.name, self, given }),
+    user: "65534:65534",
+    readOnlyRoot: true,
+    capabilities: { drop: ["ALL"] },
+    files: Object.entries(secrets).map(([name, content]) => ({
+      path: `${secretsFolder}/${name}`,
+      secret: true,
+      content,
+    })),
+  };
+  const document = {
+    ...program.manifest(declaring, container),
+    ...self,
+    labels: { [programLabel]: program.name },
+  };
+  const read = parseManifests([{ file: program.name, text: JSON.stringify(document) }], self.namespace);
+  if (!read.ok) throw new ProblemError(read.error);
+  const declarations = read.value.map((one) => ({
+    ...one,
+    spec: withLimits(program.name, one.spec, quota, before),
+  }));
+  return { declarations, declaring, kept };
+}

@@ -1,0 +1,83 @@
+import { apply } from "../../../applying/apply.ts";
+import type { AreRunning } from "../../../applying/kind.ts";
+import { waitForAll, type Missed } from "../../../applying/waiting.ts";
+import { parseDuration } from "../../../manifest/quantity.ts";
+import { connect, givenNamespace, type Program } from "../../root.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { flag } from "../../terminal/flags.ts";
+import {
+  applicationOption,
+  envFileOption,
+  fileOption,
+  namesArgument,
+  onlyOption,
+  profileOption,
+  pruneOption,
+  pullOption,
+  readChosen,
+} from "./file-flags.ts";
+import { printOrphanNotes } from "./notes.ts";
+import { prepareGitopsNotes } from "../gitops-notes.ts";
+import { printCrashOutput } from "../status/crash-output.ts";
+import { writeManifests } from "./manifest.ts";
+import { waitWithProgress } from "../wait-with-progress.ts";
+import { showWrites, waitTimeoutMsDefault } from "../writes.ts";
+
+export function registerApply(program: Program, context: CliContext): void {
+  program
+    .command("apply")
+    .argument(...namesArgument)
+    .option(...fileOption)
+    .option(...onlyOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .option(...pruneOption)
+    .option(...applicationOption)
+    .addOption(pullOption())
+    .option("--manifest", "print the equivalent manifests without applying them")
+    .option("--wait", "wait until all replicas are running and unscheduled jobs have succeeded")
+    .option(
+      "--timeout <duration>",
+      "how long to wait; also limits the wait before pruning",
+      flag(parseDuration),
+      waitTimeoutMsDefault,
+    )
+    .action(async (names, options, command) => {
+      const flags = command.optsWithGlobals();
+      const declared = await readChosen(
+        { ...flags, command: "apply", names },
+        givenNamespace(command, flags, context),
+        context,
+      );
+      if (options.manifest === true) return writeManifests(context, flags, declared.declarations);
+      const client = connect(flags, context);
+      const keys = declared.declarations.map(({ spec }) => spec);
+      const noteGitops = await prepareGitopsNotes(context, flags, client, keys);
+      const outlastsJobs = command.getOptionValueSource("timeout") === "default";
+      const work = outlastsJobs ? { work: { seenMs: 0 } } : {};
+      const missed: Missed[] = [];
+      const areRunning: AreRunning = async (written) => {
+        const waited = await waitWithProgress(context, flags.timeout, (wait) =>
+          waitForAll(client, written, { ...wait, ...work }),
+        );
+        missed.push(...waited.missed);
+        return missed.length === 0;
+      };
+      const { writes, left, ...rest } = await apply(client, declared, { ...options, areRunning });
+      await noteGitops(writes);
+      await printOrphanNotes(context, flags, left);
+      if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);
+      // The wait before pruning has already failed. Waiting again would only double the timeout.
+      const { wait: _wait, ...unwaiting } = flags;
+      if (flags.json !== true)
+        await printCrashOutput(
+          context,
+          client,
+          missed.map(({ write }) => write.key),
+        );
+      await showWrites(context, client, writes, unwaiting, {
+        ...rest,
+        refusals: missed.map(({ failure }) => failure),
+      });
+    });
+}

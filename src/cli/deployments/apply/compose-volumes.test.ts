@@ -1,0 +1,51 @@
+import { expect, test } from "bun:test";
+import { existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+
+test("apply creates the directory of a new mount, but not of a mount that is already deployed", async () => {
+  const { muster, directory, close } = await createMemoryNode();
+  const file = join(directory, "compose.yaml");
+  const [data, logs] = [join(directory, "data"), join(directory, "logs")];
+  const apply = async (...volumes: readonly string[]): Promise<number> => {
+    const service = `{ image: web, restart: always, volumes: [${volumes.join()}] }`;
+    await Bun.write(file, `name: shop\nservices: { app: ${service} }\n`);
+    return (await muster(`apply -f ${file}`)).code;
+  };
+  try {
+    expect(await apply("./data:/data")).toBe(0);
+    expect(existsSync(data)).toBe(true);
+    // Simulate an apply from another machine, where the directory does not exist.
+    rmSync(data, { recursive: true });
+    expect(await apply("./data:/data", "./logs:/logs")).toBe(0);
+    expect([existsSync(data), existsSync(logs)]).toEqual([false, true]);
+  } finally {
+    await close();
+  }
+});
+
+test("plan and apply report services that shared volumes tie to one machine, and commands accept Compose names", async () => {
+  const { muster, directory, close } = await createMemoryNode();
+  const file = join(directory, "compose.yaml");
+  const services = {
+    my_web: "[up_loads:/a]",
+    worker: "[up_loads:/a, jobs:/b]",
+    cron: "[jobs:/b]",
+    db: "[data:/c]",
+  };
+  const lines = Object.entries(services).map(
+    ([name, volumes]) => `  ${name}: { image: web, volumes: ${volumes} }\n`,
+  );
+  await Bun.write(file, `name: my_shop\nservices:\n${lines.join("")}volumes: { up_loads:, jobs:, data: }\n`);
+  const words =
+    "my-web, worker and cron share the volumes up-loads and jobs: all 3 replicas run on one machine, and fail together if it goes down";
+  try {
+    expect((await muster(`plan -f ${file}`)).out.match(/^ .*/gm)).toEqual([`  ${words}`]);
+    expect((await muster(`apply -f ${file} --wait`)).errors).toContain(`note: my-shop/my-web: ${words}\n`);
+    for (const command of ["logs my_web -n my_shop", "inspect my_shop/My_Web", "restart my_shop/my_web/0"])
+      expect([command, await muster(command)]).toMatchObject([command, { code: 0 }]);
+    expect((await muster("volume rm up_loads -n my_shop")).errors).toContain("up-loads");
+  } finally {
+    await close();
+  }
+});

@@ -1,0 +1,59 @@
+/**
+ * `muster compose config`, the only `docker compose` subcommand without another equivalent in Muster. The
+ * other subcommands fail with a hint that names the equivalent.
+ */
+import { deploymentsIn } from "../../../model/declaration.ts";
+import { imagesOf, mainContainer, pidsDefault } from "../../../model/template.ts";
+import { pidsLimitNote } from "../../../manifest/compose/services/deploy.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { showManifests } from "./manifest.ts";
+import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
+import { givenNamespace, show, type Program } from "../../root.ts";
+
+const linesOf = (words: readonly string[]): string => words.map((word) => `${word}\n`).join("");
+
+export function registerCompose(program: Program, context: CliContext): void {
+  program
+    .command("compose")
+    .helpCommand(false)
+    // Docker users put these flags before the subcommand.
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .command("config")
+    .description("validate Compose files and print them as manifests, with all variables resolved")
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .option("-q, --quiet", "print nothing; the exit code shows whether the files are valid")
+    .option("--services", "print the service names in start order")
+    .option("--images", "print the images of the services")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      const specs = deploymentsIn(declarations);
+      if (options.quiet === true) return;
+      if (options.services === true)
+        return show(
+          context,
+          flags,
+          specs.map(({ name }) => name),
+          linesOf,
+        );
+      if (options.images === true)
+        return show(
+          context,
+          flags,
+          [...new Set(specs.flatMap(({ template }) => imagesOf(template)))],
+          linesOf,
+        );
+      // This note applies to nearly every Compose file, so it is printed only here and not by `plan` and
+      // `apply`.
+      if (
+        flags.json !== true &&
+        specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)
+      )
+        await context.console.writeError(`note: ${pidsLimitNote}\n`);
+      return showManifests(context, flags, declarations);
+    });
+}

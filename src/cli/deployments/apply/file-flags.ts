@@ -1,0 +1,141 @@
+/** Shared flags of the commands that read manifests, and the code that reads the files. */
+import { Option } from "@commander-js/extra-typings";
+import { asApplication, type Declared } from "../../../applying/declared.ts";
+import { readDeclarations, defaultComposeFiles } from "../../../applying/files.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { parseName } from "../../../manifest/fields.ts";
+import { formatPlace } from "../../../manifest/manifest.ts";
+import { withoutControlChars } from "../../../model/unseen.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { flag } from "../../terminal/flags.ts";
+import { selectDeclarations } from "../../../applying/selection.ts";
+
+const several = (path: string, previous: readonly string[]): readonly string[] => [...previous, path];
+
+export const fileOption = [
+  "-f, --file <path>",
+  "a manifest or Compose file, a directory of manifests (read recursively), or - for standard input; may be repeated",
+  several,
+  [],
+] as const;
+
+export const namesArgument = [
+  "[names...]",
+  "select only these deployments from the files, plus their dependencies (the after field)",
+] as const;
+
+export const onlyOption = [
+  "--only",
+  "skip the dependencies of the named deployments, and do not wait for them",
+] as const;
+
+export const envFileOption = [
+  "--env-file <path>",
+  "read variables for Compose files from this file instead of .env; may be repeated",
+  several,
+  [],
+] as const;
+
+export const profileOption = [
+  "--profile <name>",
+  "enable the Compose services of this profile, or * for all; may be repeated",
+  several,
+  [],
+] as const;
+
+export const pruneOption = [
+  "--prune",
+  "delete the application's deployments that are no longer in the files",
+] as const;
+
+export const applicationOption = [
+  "--application <name>",
+  "treat the manifests as the complete application of this name (not needed for a Compose project)",
+  flag(parseName),
+] as const;
+
+export function pullOption() {
+  return new Option("--pull <policy>", "pull the images that the tags currently point to").choices([
+    "always",
+  ] as const);
+}
+
+interface FileFlags {
+  readonly file: readonly string[];
+  readonly envFile: readonly string[];
+  readonly profile: readonly string[];
+  readonly application?: string;
+  readonly json?: true;
+}
+
+/**
+ * Reads the files that the flags name. Throws if a file is invalid. `namespace` is undefined if the user did
+ * not specify one.
+ */
+export async function readFiles(
+  flags: FileFlags,
+  namespace: string | undefined,
+  { env, console, remote }: CliContext,
+): Promise<Declared> {
+  const options = {
+    namespace,
+    env,
+    envFiles: flags.envFile,
+    profiles: flags.profile,
+    areSourcesFound: flags.file.length === 0,
+    signal: console.interrupted,
+    ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),
+  };
+  const paths = flags.file.length === 0 ? defaultComposeFiles(options) : flags.file;
+  if (paths.length === 0)
+    throw usageFailure(
+      "no file given, and no Compose file was found in this directory or its parents",
+      "specify a file with -f",
+    );
+  if (paths.filter((path) => path === "-").length > 1)
+    throw usageFailure("standard input can be read only once", "give -f - once");
+  const input = { file: "-", called: "standard input", open: () => console.input() };
+  const sources = paths.map((path) => (path === "-" ? input : path));
+  const declared = await readDeclarations(sources, options);
+  if (flags.json !== true)
+    for (const { message, ...place } of declared.composed?.notes ?? [])
+      await console.writeError(withoutControlChars(`note: ${formatPlace(place)}: ${message}\n`));
+  return flags.application === undefined ? declared : asApplication(declared, flags.application);
+}
+
+interface ChoiceFlags extends FileFlags {
+  readonly command: "apply" | "plan";
+  readonly names: readonly string[];
+  readonly only?: true;
+  readonly prune?: true;
+}
+
+/** Like `readFiles`, but returns only the named deployments if names are given. */
+export async function readChosen(
+  flags: ChoiceFlags,
+  namespace: string | undefined,
+  context: CliContext,
+): Promise<Declared> {
+  const { command, names, only = false } = flags;
+  const file = names.find((name) => /^[./]|^-$|\/$|\.(?:ya?ml|json)$/.test(name));
+  if (file !== undefined)
+    throw usageFailure(`${JSON.stringify(file)} is not a deployment name`, `muster ${command} -f FILE`);
+  if (only && names.length === 0)
+    throw usageFailure("--only requires at least one deployment name", `muster ${command} NAME --only`);
+  if (flags.prune === true && names.length > 0)
+    throw usageFailure(
+      "--prune cannot be used with deployment names: it needs everything that the files declare",
+      "omit the names, or omit --prune",
+    );
+  const declared = await readFiles(flags, namespace, context);
+  return names.length === 0 ? declared : selectDeclarations(declared, names, { only });
+}
+
+/**
+ * Returns the CPU architecture of the connected machine, so that files are interpreted as if they were read
+ * there.
+ */
+async function architectureOf(client: MusterClient): Promise<string> {
+  return (await client.nodes()).find(({ self }) => self)?.architecture ?? "";
+}

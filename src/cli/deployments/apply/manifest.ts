@@ -1,0 +1,68 @@
+/** `muster manifest`, and the manifest output that other commands share. */
+import { deploymentsIn, type Declaration } from "../../../model/declaration.ts";
+import { hasSecrets, visibleContent } from "../../../model/container/secret-file.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { kindOf } from "../../../applying/kinds.ts";
+import { manifestText } from "../../../manifest/manifest-text.ts";
+import { withoutControlChars } from "../../../model/unseen.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
+import { connect, givenNamespace, show, type Program } from "../../root.ts";
+
+export function registerManifest(program: Program, context: CliContext): void {
+  program
+    .command("manifest")
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .option(...applicationOption)
+    .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      if (options.seal !== true) return writeManifests(context, flags, declarations);
+      const client = connect(flags, context);
+      const sealed: Declaration[] = [];
+      for (const one of declarations) {
+        const isSecret = one.kind === "deployment" && hasSecrets(one.spec.template);
+        sealed.push(isSecret ? { ...one, spec: await client.sealed(one.spec) } : one);
+      }
+      return showManifests(context, flags, sealed);
+    });
+}
+
+/** Prints the declarations as one multi-document file. */
+export async function showManifests(
+  context: CliContext,
+  flags: { readonly json?: true },
+  declarations: readonly Declaration[],
+): Promise<void> {
+  const manifests = declarations.map((one) => kindOf(one).manifest(one));
+  await show(context, flags, manifests, (all) => all.map(manifestText).join("---\n"));
+}
+
+/**
+ * Prints the manifests, and notes on standard error which secret files have no content in them. The user
+ * needs to know that before applying them later.
+ */
+export async function writeManifests(
+  context: CliContext,
+  flags: { readonly json?: true },
+  declarations: readonly Declaration[],
+): Promise<void> {
+  await showManifests(context, flags, declarations);
+  if (flags.json === true) return;
+  for (const spec of deploymentsIn(declarations))
+    for (const path of omittedSecretPaths(spec))
+      await context.console.writeError(
+        withoutControlChars(
+          `note: ${deploymentName(spec)}: the content of ${path} is secret and is omitted; applying this manifest keeps the current content, and muster manifest --seal includes it encrypted\n`,
+        ),
+      );
+}
+
+function omittedSecretPaths({ template }: DeploymentSpec): readonly string[] {
+  return [...template.initContainers, ...template.containers].flatMap(({ files }) =>
+    files.filter((file) => file.content !== visibleContent(file)).map(({ path }) => path),
+  );
+}

@@ -1,0 +1,80 @@
+/** Formats the notes of `apply` and `plan` for the command line. */
+import { deploymentName } from "../../../model/spec.ts";
+import { stopsFirstWarning } from "../../../model/stop-first.ts";
+import type { Key, Write } from "../../../applying/kind.ts";
+import type { Note } from "../../../applying/note.ts";
+import { formatBlock } from "../../../client/ingress/blocked-names.ts";
+import { formatSymptom, formatProblem } from "../../../format/trouble-words.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { commandOf } from "../../../model/advice-words.ts";
+
+const together = new Intl.ListFormat("en-GB");
+
+export function formatNote(key: Key, note: Note): string {
+  switch (note.kind) {
+    case "not-known":
+    case "not-scraped":
+    case "host-port":
+      return note.reason;
+    case "no-entrance":
+      return "its hosts are not routed until the ingress is installed: muster add ingress mail=YOUR-ADDRESS";
+    case "stops-first":
+      return stopsFirstWarning;
+    case "ends-failure":
+      return "apply clears the problem of the version that failed and was rolled back";
+    case "host-taken": {
+      const { cause, next } = formatBlock(note.host, note);
+      return `${note.name} is not routed: ${cause}; ${next}`;
+    }
+    case "port-nowhere":
+      return formatSymptom({ kind: "port-nowhere", ...note.place });
+    case "firewall": {
+      const { what, next } = formatProblem(key, note.trouble);
+      return `${what}; ${next}`;
+    }
+    case "gathered":
+      return `${together.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${together.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
+    case "replicas-gathered":
+      return note.replicas === "everywhere"
+        ? `it runs only ${onMachineWith(note.volumes)}, instead of everywhere`
+        : `all ${note.replicas} replicas run ${onMachineWith(note.volumes)}, and fail together if it goes down`;
+    case "image-brought":
+      return `${note.image} now points to ${note.after} instead of ${note.before}`;
+    case "image-not-brought":
+      return `${note.image} now points to another image (${note.after}, not ${note.before}); use --pull always to deploy it`;
+    case "tag-not-known":
+      return `cannot check which image ${note.image} points to: ${note.reason}`;
+  }
+}
+
+function onMachineWith(volumes: readonly string[]): string {
+  return `on the machine that has the ${volumes.length === 1 ? "volume" : "volumes"} ${volumes.join(", ")}`;
+}
+
+/**
+ * Prints a note to standard error for each deployment that is no longer in the files. With `prune`, these
+ * were kept because another deployment failed.
+ */
+export async function printOrphanNotes(
+  { console }: CliContext,
+  flags: { readonly json?: true; readonly prune?: true },
+  left: readonly Key[],
+): Promise<void> {
+  if (flags.json === true) return;
+  for (const name of left.map(deploymentName)) {
+    const next =
+      flags.prune === true
+        ? `it was kept because other deployments were rejected or are not running; muster delete ${name} deletes it`
+        : "--prune deletes it";
+    await console.writeError(`note: ${name} is no longer in the file: ${next}\n`);
+  }
+}
+
+/** Returns the note for a deployment that was updated successfully by an apply that failed overall. */
+export function formatKeptUpdate({ key, update }: Write): string {
+  const name = deploymentName(key);
+  const version = update?.undoTo;
+  const undo =
+    version === undefined ? "" : `; ${commandOf({ kind: "undo", deployment: name, version })} rolls it back`;
+  return `${name} was updated and keeps its new version${undo}`;
+}

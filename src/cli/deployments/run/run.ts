@@ -1,0 +1,79 @@
+import { networkFor, portNotes } from "../../../applying/deployments/notes/ports.ts";
+import { surveyHosts } from "../../../applying/deployments/notes/ingress.ts";
+import { withImagePort } from "../../../applying/deployments/image-ports.ts";
+import { scrapeNotes } from "../../../applying/deployments/notes/scraping.ts";
+import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { connect, show, type Program } from "../../root.ts";
+import { explicitlyTypedIn, runCommand, typedIn } from "./flags.ts";
+import { specOfRun } from "./flags-to-spec.ts";
+import { showWrites } from "../writes.ts";
+import { parseImage } from "../../../manifest/fields.ts";
+import { RunFailure, usageFailure } from "../../terminal/failure.ts";
+import { runOneOff } from "../one-off/runner.ts";
+import { oneOffOf } from "../one-off/spec.ts";
+
+export function registerRun(program: Program, context: CliContext): void {
+  runCommand(program).action(async (image, args, options, command) => {
+    const given = command.optsWithGlobals();
+    const note = async (text: string): Promise<void> => {
+      if (given.json !== true) await context.console.writeError(`note: ${text}\n`);
+    };
+    const { from, container, rm, timeout } = options;
+    if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
+    if (from !== undefined || rm === true) {
+      if (options.wait === true)
+        throw usageFailure("--wait is not needed: the command always waits for a one-off", "omit the flag");
+      const words = image === undefined ? args : [image, ...args];
+      const origin =
+        from === undefined ? { image: imageOf(image), command: args } : { from, container, command: words };
+      const line = { ...origin, namespace: given.namespace, typed: explicitlyTypedIn(command), note };
+      // There is no timeout by default, because a pull can take long and the user sees its progress.
+      const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
+      try {
+        const run = await oneOffOf(line, () => connect(given, context), context.console.interrupted);
+        if (options.manifest === true) await show(context, given, shortManifest(run.spec), manifestText);
+        else context.exitCode = await runOneOff(connect(given, context), context, { ...run, timeoutMs });
+      } catch (error) {
+        throw error instanceof Error && "code" in error && error.code === "EPIPE"
+          ? error
+          : new RunFailure(error);
+      }
+      return;
+    }
+    const line = {
+      image: imageOf(image),
+      command: args,
+      namespace: given.namespace,
+      typed: typedIn(command),
+      note,
+    };
+    const written = await specOfRun(line, context.console.interrupted);
+    if (options.manifest === true) {
+      await show(context, given, shortManifest(written), manifestText);
+      return;
+    }
+    const client = connect(given, context);
+    const { spec } = await withImagePort(client, written);
+    const answer = await client.declare(spec, { createOnly: true });
+    const notes = [
+      ...portNotes(spec, await networkFor(client, [spec])),
+      ...scrapeNotes(spec),
+      ...(await surveyHosts(client, [spec])).notesOf(spec),
+    ];
+    const outlastsJobs = command.getOptionValueSource("timeout") === "default";
+    const write = { kind: "deployment", key: spec, answer, notes, job: spec.job } as const;
+    await showWrites(context, client, [write], { ...given, outlastsJobs });
+  });
+}
+
+function imageOf(typed: string | undefined): string {
+  const help = "add --help to see the usage";
+  if (typed === undefined) throw usageFailure("missing required argument 'image'", help);
+  const image = parseImage(typed);
+  if (image.ok) return image.value;
+  throw usageFailure(
+    `command-argument value '${typed}' is invalid for argument 'image'. It ${image.error}.`,
+    help,
+  );
+}

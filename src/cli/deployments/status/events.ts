@@ -1,0 +1,236 @@
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { HistoryEvent } from "../../../model/event.ts";
+import type { Outcome } from "../../../model/outcome.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import type { Incident } from "../../../format/timeline/episode.ts";
+import { problemsOf } from "../../../model/trouble.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { problemFacts } from "../../../format/trouble-words.ts";
+import { withEscapes } from "../../../manifest/plain-text.ts";
+import { controlCharPattern, withoutControlChars } from "../../../model/unseen.ts";
+import { withPlaceholders } from "../../../model/listed-deployment.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { EventsOfAll, type FleetEvent } from "../../../client/streams/events-of-all.ts";
+import { followEventsOfOne } from "../../../client/streams/events-of-one.ts";
+import { eventsOneByOne } from "../../../client/streams/events-one-by-one.ts";
+import type { NodeEvent } from "../../../client/streams/node-news.ts";
+import type { Resuming } from "../../../client/streams/resumed.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { flag, parseCount } from "../../terminal/flags.ts";
+import { formatIncident, timelineOf } from "./timeline.ts";
+import { nodeNames, type NodeNames } from "./node-names.ts";
+import { connect, type Program } from "../../root.ts";
+import { deploymentTarget } from "../../terminal/target.ts";
+import { formatCause, formatKind } from "../../../format/event-cause.ts";
+
+export function registerEvents(program: Program, context: CliContext): void {
+  program
+    .command("events")
+    .argument(
+      "[name]",
+      "NAME or NAMESPACE/NAME (default: all deployments of the namespace, and the machines)",
+    )
+    .option("-A, --all-namespaces", "show the events of all namespaces (without a name)")
+    .option("-f, --follow", "keep printing new events")
+    .option("--since <index>", "show only events from this log index onward", flag(parseIndex), 0)
+    .option("--nodes", "with --json and without a name: include machine events, as the text output does")
+    .option(
+      "--timeline",
+      "group related events into incidents, each with a headline and the time of each step",
+    )
+    .option("--story", "same as --timeline")
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      if (name !== undefined && options.nodes === true)
+        throw usageFailure("--nodes cannot be used with a deployment name", "omit the name");
+      if (name === undefined && options.since > 0)
+        throw usageFailure(
+          "--since requires a deployment name, because it is an index into one deployment's log",
+        );
+      const isTimeline = options.timeline === true || options.story === true;
+      if (isTimeline && (options.follow === true || options.nodes === true))
+        throw usageFailure(
+          `${options.timeline === true ? "--timeline" : "--story"} cannot be used with ${options.follow === true ? "--follow" : "--nodes"}: a timeline shows past events of deployments`,
+          "omit one of the flags; muster ui shows incidents live",
+        );
+      const asked = {
+        story: isTimeline ? [] : undefined,
+        client: connect(flags, context),
+        isJson: flags.json === true,
+        follow: options.follow === true,
+      };
+      if (name !== undefined)
+        return showOne(context, deploymentTarget(name, flags.namespace), {
+          ...asked,
+          sinceIndex: options.since,
+        });
+      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      await showAll(context, { ...asked, namespace, wantsNodes: options.nodes === true }).catch(
+        (error: unknown) => {
+          if (!context.console.interrupted.aborted) throw error;
+        },
+      );
+    });
+}
+
+interface EventsOptions {
+  readonly client: MusterClient;
+  readonly isJson: boolean;
+  readonly follow: boolean;
+  /** With `--timeline`, collects the events so that they can be grouped at the end. */
+  readonly story: HistoryEvent[] | undefined;
+}
+
+async function showOne(
+  context: CliContext,
+  key: DeploymentKey,
+  { client, isJson, follow, story: timeline, sinceIndex }: EventsOptions & { readonly sinceIndex: number },
+): Promise<void> {
+  const { console } = context;
+  const names = isJson && timeline === undefined ? String : await nodeNames(client);
+  const events = follow
+    ? followEventsOfOne(client, key, { sinceIndex, ...retryPolicy(console) })
+    : client.events(key, { follow, sinceIndex, signal: console.interrupted });
+  for await (const event of events)
+    if (timeline === undefined)
+      await console.write(isJson ? jsonLine(event) : formatEvent(event, names, false));
+    else timeline.push(event);
+  for (const incident of timelineOf(timeline ?? [], names))
+    await console.write(isJson ? jsonLine(incident) : formatIncident(incident, false));
+  if (!follow && !isJson) await printProblems(context, client, key);
+}
+
+async function showAll(
+  { console }: CliContext,
+  asked: EventsOptions & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
+): Promise<void> {
+  const { client, isJson, follow, story: timeline, namespace, wantsNodes } = asked;
+  const all = new EventsOfAll(client);
+  let names: NodeNames = all.nodeName;
+  const printEvent = async (event: HistoryEvent): Promise<void> => {
+    if (timeline === undefined)
+      await console.write(isJson ? jsonLine(event) : formatEvent(event, names, true));
+    else timeline.push(event);
+  };
+  try {
+    for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
+      if (one.kind === "event") await printEvent(one.event);
+      else if (one.kind !== "node") await console.writeError(withoutControlChars(`${formatGap(one)}\n`));
+      else if (timeline !== undefined) continue;
+      else if (!isJson) await console.write(formatNodeEvent(one.event));
+      // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
+      else if (wantsNodes) await console.write(jsonLine(one.event));
+    }
+  } catch (error) {
+    // The list is printed only once it is complete, so the fallback cannot print an event twice.
+    const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
+    if (!isFull) throw error;
+    if (wantsNodes) await console.writeError("machine events are omitted: the agent has too many watchers\n");
+    names = isJson && timeline === undefined ? String : await nodeNames(client);
+    for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await printEvent(event);
+  }
+  for (const incident of timelineOf(timeline ?? [], names))
+    await console.write(isJson ? jsonLine(incident) : formatIncident(incident, true));
+}
+
+/**
+ * How long `--follow` retries a lost connection. This covers an agent restart or upgrade, but does not block
+ * a script forever when the fleet is down.
+ */
+const reconnectTimeoutMs = 60_000;
+
+/**
+ * Returns the retry policy. An agent that has responded once is retried. If it has never responded, the
+ * command fails immediately, like every other command.
+ */
+function retryPolicy(console: CliContext["console"]): Resuming {
+  let hasConnected = false;
+  let brokenAt: number | undefined;
+  const printNote = (words: string): void =>
+    void console.writeError(withoutControlChars(`${words}\n`)).catch(() => {});
+  return {
+    signal: console.interrupted,
+    onHeard() {
+      if (brokenAt !== undefined) printNote("reconnected");
+      [hasConnected, brokenAt] = [true, undefined];
+    },
+    onBreak(failure) {
+      if (!hasConnected || performance.now() - (brokenAt ?? Infinity) > reconnectTimeoutMs) throw failure;
+      if (brokenAt === undefined)
+        printNote(`${failure.problem.message}; trying again for ${formatAge(reconnectTimeoutMs)}`);
+      brokenAt ??= performance.now();
+    },
+  };
+}
+
+function formatGap(gap: Extract<FleetEvent, { readonly kind: "missed" | "unsure" }>): string {
+  if (gap.kind === "missed")
+    return `some events of ${gap.deployment} were missed: its cohort no longer retains them`;
+  const [first, ...others] = gap.deployments;
+  const who = others.length === 0 ? first : `${first} and ${others.length} more`;
+  return `no leader responds for ${who}: the events will follow when a leader is available`;
+}
+
+function jsonLine(event: HistoryEvent | NodeEvent | Incident): string {
+  return `${withEscapes(JSON.stringify(event))}\n`;
+}
+
+/**
+ * Prints the deployment's current problems, because the history does not show which past problems still
+ * apply.
+ */
+async function printProblems(
+  { console }: CliContext,
+  client: MusterClient,
+  key: DeploymentKey,
+): Promise<void> {
+  // The deployment may have been deleted in the meantime. Its history is already printed, so that is not an
+  // error.
+  const view = await client.find(key).then(withPlaceholders, () => undefined);
+  if (view === undefined) return;
+  const problems = problemsOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
+  for (const [name, words] of problemFacts(view, problems))
+    await console.writeError(`${name}: ${words.replace(controlCharPattern, " ")}\n`);
+}
+
+/** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */
+function parseIndex(text: string): Outcome<number, string> {
+  return parseCount(text.replace(/^\d+\./, ""));
+}
+
+function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): string {
+  const about = [
+    event.replica === undefined ? "" : `replica ${event.replica}`,
+    event.node === undefined ? "" : `on ${names(event.node)}`,
+  ].filter((part) => part !== "");
+  const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
+  const columns = [
+    new Date(event.atMs).toISOString(),
+    ...(isNamed ? [event.deployment.padEnd(16)] : []),
+    `${event.epoch}.${event.index}`.padEnd(6),
+    formatKind(event.kind).padEnd(13),
+    actor.padEnd(8),
+    [about.join(" "), formatCause(event)].filter((part) => part !== "").join(": "),
+  ];
+  return lineOf(columns);
+}
+
+/**
+ * Formats a node event in the columns of deployment events. The log index and actor columns are `-`, because
+ * a node event has neither.
+ */
+function formatNodeEvent({ atMs, nodeName, kind, cause }: NodeEvent): string {
+  return lineOf([
+    new Date(atMs).toISOString(),
+    nodeName.padEnd(16),
+    "-".padEnd(6),
+    kind.padEnd(13),
+    "-".padEnd(8),
+    cause,
+  ]);
+}
+
+function lineOf(columns: readonly string[]): string {
+  return `${columns.join("  ").trimEnd().replace(controlCharPattern, " ")}\n`;
+}

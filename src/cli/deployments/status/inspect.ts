@@ -1,0 +1,210 @@
+import { formatBytes } from "../../../format/bytes.ts";
+import { formatCpu } from "../../../format/cpu.ts";
+import { formatJob, type JobView } from "../../../model/jobs/job.ts";
+import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
+import type { ReplicaTemplate, Resources } from "../../../model/spec.ts";
+import { hasWithheld, withheld } from "../../../model/permissions/withheld.ts";
+import { formatPrerequisites } from "../../../model/order.ts";
+import { formatUpdatePolicy } from "../../../model/update.ts";
+import { formatPlace } from "../../../model/place.ts";
+import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
+import type { ContainerView, DeploymentView, ReplicaView } from "../../../model/views.ts";
+import { writtenPort } from "../../../manifest/fields.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { formatFailedVersionOutput } from "./crash-output.ts";
+import { nodeNames, type NodeNames } from "./node-names.ts";
+import { connect, show, type Program } from "../../root.ts";
+import { circumstancesOf } from "../../../client/circumstances.ts";
+import { problemFacts } from "../../../format/trouble-words.ts";
+import { formatDueTime, formatRunResult } from "../../../format/run-words.ts";
+import { waitsFor } from "../../../format/replica-words.ts";
+import { formatFacts, formatTable } from "../../terminal/table.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { deploymentTarget } from "../../terminal/target.ts";
+import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/template.ts";
+import { reservedCpuOf, formatScale } from "../../../model/scale.ts";
+import { kindOf, formatDeclinedCopies } from "../../../model/config.ts";
+import { withPlaceholders } from "../../../model/listed-deployment.ts";
+import { formatReason } from "../../../format/event-cause.ts";
+
+const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
+
+export function registerInspect(program: Program, context: CliContext): void {
+  program
+    .command("inspect")
+    .argument("<name>", "NAME or NAMESPACE/NAME")
+    .option("--manifest", "print the deployment as a manifest")
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const key = deploymentTarget(name, flags.namespace);
+      const view =
+        options.manifest === true
+          ? await client.inspect(key)
+          : withProblems(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
+      if (options.manifest === true) {
+        if (hasWithheld(view.spec))
+          await context.console.writeError(`note: ${withheldNote}; this manifest cannot be applied\n`);
+        // The YAML library is needed only for `--manifest`.
+        await show(context, flags, shortManifest(view.spec), manifestText);
+        return;
+      }
+      const names = flags.json === true ? String : await nodeNames(client);
+      const words = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
+      const around = await circumstancesOf(client, [view]);
+      await show(
+        context,
+        flags,
+        withProblems(view, around),
+        (shown) => formatDeployment(shown, names) + words,
+      );
+    });
+}
+
+function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
+  const { template } = view.spec;
+  const facts: [string, string][] = [
+    ["name", `${view.namespace}/${view.name}`],
+    ["id", view.id],
+    ["status", `${view.status}, ${view.running} of ${view.desired} running`],
+    ["image", formatImages(template)],
+    ["template", view.templateHash],
+    ["reserved", formatReservation(requestOf(template))],
+    ...limitFacts(template),
+    [
+      "restart",
+      template.restartLimit === undefined
+        ? template.restart
+        : `${template.restart}, ${template.restartLimit} times at most`,
+    ],
+    ["steward", view.steward === undefined ? "none" : names(view.steward)],
+    ["epoch", `${view.epoch}`],
+    ["known from", `${view.freshness.source} ${names(view.freshness.node)} at index ${view.freshness.index}`],
+  ];
+  const { entrypoint, command } = mainContainer(template);
+  if (entrypoint !== undefined) facts.splice(4, 0, ["entrypoint", JSON.stringify(entrypoint)]);
+  if (command !== undefined) facts.splice(4, 0, ["command", JSON.stringify(command)]);
+  for (const { image, digest } of view.pins ?? []) facts.push(["digest", `${image}@${digest}`]);
+  for (const port of portsOf(template))
+    facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
+  const { allow, aliases, application, after, update, place, guarantee } = view.spec;
+  if (view.scale !== undefined) facts.push(["scale", formatScale(view.scale)], ["load", formatLoad(view)]);
+  if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
+  if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
+  if (view.spec.private === true) facts.push(["private", "true"]);
+  for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
+    facts.push(["program", `${program} ${JSON.stringify(settings)}`]);
+  if (application !== undefined) facts.push(["application", application]);
+  if (after !== undefined) facts.push(["after", formatPrerequisites(after).replaceAll(",", ", ")]);
+  if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
+  if (place !== undefined) facts.push(["place", formatPlace(place)]);
+  if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
+  const { job } = view.spec;
+  if (job !== undefined)
+    facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
+  for (const copy of template.configs ?? [])
+    facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
+  for (const words of formatDeclinedCopies(template, formatReason)) facts.push(["note", words]);
+  if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
+  if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
+  facts.push(...problemFacts(view, view.troubles));
+  return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
+}
+
+function formatLoad({ scale, spec, desired }: DeploymentView): string {
+  if (desired === 0) return "none: it is stopped";
+  if (reservedCpuOf(spec.template) === 0)
+    return "unknown: this version reserves no CPU, so the replica count does not change";
+  return scale?.loadPercent === undefined
+    ? "unknown: no replica has reported a full minute of usage since it became ready"
+    : `${scale.loadPercent}% of the reserved CPU over the last minute`;
+}
+
+function runFacts({ working, waiting, last, nextDueMs }: JobView, zone: string): readonly [string, string][] {
+  const runs = [last, working, waiting].filter((run) => run !== undefined);
+  const facts = runs.map((run): [string, string] => [
+    `run ${run.number}`,
+    `due ${formatDueTime(run.dueMs, zone)}, ${formatRunResult(run)}`,
+  ]);
+  return nextDueMs === undefined ? facts : [...facts, ["next run", formatDueTime(nextDueMs, zone)]];
+}
+
+function formatReservation({ cpuMillis, memoryBytes }: Resources): string {
+  return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}`;
+}
+
+/**
+ * Returns a line for each container whose limits differ from its reservation. Limits are per container: one
+ * container cannot use the unused share of another.
+ */
+function limitFacts({ containers }: ReplicaTemplate): readonly [string, string][] {
+  return containers.flatMap(({ name, resources }): readonly [string, string][] => {
+    const { cpuMillis, memoryBytes, reservedCpuMillis, reservedMemoryBytes } = resources;
+    if (reservedCpuMillis === undefined && reservedMemoryBytes === undefined) return [];
+    const cpu = cpuMillis === 0 ? "none" : formatCpu(cpuMillis);
+    const memory = memoryBytes === 0 ? "none" : formatBytes(memoryBytes);
+    return [[containers.length === 1 ? "limits" : `limits of ${name}`, `cpu ${cpu}, memory ${memory}`]];
+  });
+}
+
+function formatReplicas(view: DiagnosedDeployment): string {
+  const nowMs = Date.now();
+  const hasChosen = view.replicas.some(({ chosenPorts }) => chosenPorts !== undefined);
+  const hasIpv4 = view.replicas.some(({ ipv4 }) => ipv4 !== undefined);
+  return formatTable(
+    [
+      ...["REPLICA", "PHASE", "NODE", "FOR", "RESTARTS", "ADDRESS"],
+      ...(hasIpv4 ? ["IPV4"] : []),
+      ...(hasChosen ? ["PORTS"] : []),
+      "MESSAGE",
+    ],
+    view.replicas.map((replica) => [
+      `${replica.replica}${replica.templateHash === view.templateHash ? "" : " (old)"}`,
+      formatPhase(view, replica),
+      replica.nodeName,
+      formatAge(nowMs - replica.sinceMs),
+      `${replica.restarts}`,
+      replica.address,
+      ...(hasIpv4 ? [replica.ipv4 ?? ""] : []),
+      ...(hasChosen ? [(replica.chosenPorts ?? []).map(writtenPort).join(", ")] : []),
+      waitsFor(view, replica) ?? "",
+    ]),
+  );
+}
+
+function formatPhase(
+  { troubles: problems }: DiagnosedDeployment,
+  { replica, phase, ready }: ReplicaView,
+): string {
+  if (phase === "running" && !ready) return "running, not ready";
+  if (phase !== "completed") return phase;
+  return problems.some((one) => one.kind === "failed" && one.replica === replica) ? "failed" : phase;
+}
+
+/**
+ * Formats the containers of replicas that have more than one. For a single container, the replica's row
+ * already has all the information.
+ */
+function formatContainers({ replicas }: DeploymentView): string {
+  const rows = replicas.flatMap((replica) =>
+    replica.containers.length < 2
+      ? []
+      : replica.containers.map((container) => [
+          `${replica.replica}`,
+          `${container.name}${container.isInit ? " (init)" : ""}`,
+          container.phase,
+          container.ready ? "yes" : "no",
+          `${container.restarts}`,
+          formatLastExit(container),
+          formatReason(container.message ?? ""),
+        ]),
+  );
+  if (rows.length === 0) return "";
+  const titles = ["REPLICA", "CONTAINER", "PHASE", "READY", "RESTARTS", "LAST EXIT", "MESSAGE"];
+  return `\n${formatTable(titles, rows)}`;
+}
+
+function formatLastExit({ exitCode, oomKilled }: ContainerView): string {
+  if (oomKilled === true) return "out of memory";
+  return exitCode === undefined ? "" : `${exitCode}`;
+}

@@ -1,0 +1,20 @@
+/** Maps a node ID to the node's name. */
+import { shortId, type NodeId } from "../../../model/ids.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { Interrupted } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+
+export type NodeNames = (id: NodeId) => string;
+
+/** Returns the node names that the connected agent knows. An unknown node is shown by a prefix of its ID. */
+export async function nodeNames(client: MusterClient): Promise<NodeNames> {
+  const nodes = await client.nodes().catch((error: unknown) => {
+    // The command's next request reports the interruption.
+    if (error instanceof Interrupted) return [];
+    // A program with `api: self` is not allowed to list nodes.
+    if (error instanceof ProblemError && error.problem.code === "forbidden") return [];
+    throw error;
+  });
+  const names = new Map(nodes.map(({ id, name }) => [id, name]));
+  return (id) => names.get(id) ?? shortId(id);
+}

@@ -1,0 +1,40 @@
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { formatBytes } from "../../../format/bytes.ts";
+import { formatCpu } from "../../../format/cpu.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { connect, show, type Program } from "../../root.ts";
+import { formatTable } from "../../terminal/table.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { formatReason } from "../../../format/event-cause.ts";
+
+export function registerPromises(program: Program, context: CliContext): void {
+  program
+    .command("promises")
+    .option("--node", "list only the promises of the connected node")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const answer = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
+      await show(context, flags, answer, formatPromises);
+      if (flags.json !== true && answer.unreachable.length > 0)
+        await context.console.writeError(`skipped unreachable nodes: ${answer.unreachable.join(", ")}\n`);
+    });
+}
+
+function formatPromises({ promises }: Awaited<ReturnType<MusterClient["promises"]>>): string {
+  const nowMs = Date.now();
+  return formatTable(
+    ["NODE", "DEPLOYMENT", "REPLICA", "PHASE", "ASSESSMENT", "FOR", "RESTARTS", "CPU", "MEMORY", "MESSAGE"],
+    promises.map((promise) => [
+      promise.nodeName,
+      `${promise.namespace}/${promise.name}`,
+      `${promise.replica}`,
+      promise.phase,
+      promise.assessment,
+      formatAge(nowMs - promise.sinceMs),
+      `${promise.restarts}`,
+      formatCpu(promise.resources.cpuMillis),
+      formatBytes(promise.resources.memoryBytes),
+      formatReason(promise.message ?? ""),
+    ]),
+  );
+}

@@ -1,0 +1,125 @@
+import { formatPublishedPorts } from "../../../format/published-words.ts";
+import { formatImages, portsOf } from "../../../model/template.ts";
+import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { circumstancesOf } from "../../../client/circumstances.ts";
+import { formatStatus } from "../../../format/trouble-words.ts";
+import { connect, show, type Program } from "../../root.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { formatTable } from "../../terminal/table.ts";
+import { formatReason } from "../../../format/event-cause.ts";
+import { formatDeclinedCopies } from "../../../model/config.ts";
+import { withPlaceholders } from "../../../model/listed-deployment.ts";
+
+export function registerPs(program: Program, context: CliContext): void {
+  program
+    .command("ps")
+    .option("-A, --all-namespaces", "list the deployments of all namespaces")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      const client = connect(flags, context);
+      const views = (await client.deployments(namespace)).map(withPlaceholders);
+      const around = await circumstancesOf(client, views);
+      await show(
+        context,
+        flags,
+        views.map((view) => withProblems(view, around)),
+        formatDeployments,
+      );
+      if (views.length === 0 && namespace !== undefined && flags.json !== true)
+        await printOtherNamespaces(context, client, namespace);
+    });
+}
+
+/** Maximum number of namespaces that the note lists. */
+const namedMax = 5;
+
+/**
+ * Names the namespaces that have deployments. A Compose project gets its own namespace, so users often look
+ * for its services in the wrong one.
+ */
+async function printOtherNamespaces(
+  { console }: CliContext,
+  client: MusterClient,
+  namespace: string,
+): Promise<void> {
+  const others = [...new Set((await client.deployments(undefined)).map((view) => view.namespace))].toSorted();
+  const [first] = others;
+  if (first === undefined) return;
+  const named = `${others.slice(0, namedMax).join(", ")}${others.length > namedMax ? " and others" : ""}`;
+  await console.writeError(
+    `note: the namespace ${namespace} is empty, but there are deployments in ${named}: use -n ${first}, or -A for all namespaces\n`,
+  );
+}
+
+function formatDeployments(views: readonly DiagnosedDeployment[]): string {
+  const ports = views.map(({ spec, replicas }) =>
+    formatPublishedPorts(portsOf(spec.template), replicas).join(","),
+  );
+  const hasPorts = ports.some((words) => words !== "");
+  const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
+  const hasRestarts = restarts.some((count) => count > 0);
+  const hasScale = views.some(({ scale }) => scale !== undefined);
+  return formatTable(
+    [
+      "NAMESPACE",
+      "NAME",
+      "RUNNING",
+      ...(hasScale ? ["SCALE"] : []),
+      "IMAGE",
+      "NODES",
+      ...(hasPorts ? ["PORTS"] : []),
+      ...(hasRestarts ? ["RESTARTS"] : []),
+      "STATUS",
+    ],
+    views.map((view, at) => [
+      view.namespace,
+      view.name,
+      `${view.running}/${view.desired}`,
+      ...(hasScale ? [scaleCell(view)] : []),
+      runningImages(view).join(","),
+      [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
+      ...(hasPorts ? [ports[at] ?? ""] : []),
+      ...(hasRestarts ? [`${restarts[at]}`] : []),
+      // The status is the last column because it can be long.
+      statusCell(view),
+    ]),
+  );
+}
+
+/**
+ * Formats the STATUS cell. If it already reports a failed version, a declined config shows only the version
+ * in use, without the cause.
+ */
+function statusCell(view: DiagnosedDeployment): string {
+  const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
+  const stays = formatDeclinedCopies(view.spec.template, formatReason).map((words) =>
+    isFailureShown ? words.replace(/:.*/s, "") : words,
+  );
+  return [formatStatus(view, view.troubles), ...stays].join("; ");
+}
+
+/**
+ * Formats the SCALE cell, such as `2-10, cpu 93%/60%`: the replica range, the current load and the target
+ * load.
+ */
+function scaleCell({ scale }: DeploymentView): string {
+  if (scale === undefined) return "";
+  const load = scale.loadPercent === undefined ? "?" : `${scale.loadPercent}%`;
+  return `${scale.min}-${scale.max}, cpu ${load}/${scale.cpuPercent}%`;
+}
+
+/**
+ * Returns the images that the replicas run, with the declared image last. Without replicas, returns only the
+ * declared image.
+ */
+function runningImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
+  const held = new Set(replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash));
+  const former = (rollout?.former ?? [])
+    .filter((one) => held.has(one.templateHash))
+    .map(({ images }) => images);
+  const declared = held.has(templateHash) || former.length === 0 ? [formatImages(spec.template)] : [];
+  return [...new Set([...former, ...declared])];
+}

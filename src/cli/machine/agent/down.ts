@@ -1,0 +1,149 @@
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { ProblemError } from "../../../model/problem.ts";
+import type { NodeView } from "../../../model/views.ts";
+import { hasIdentity } from "../../../node/data-directory.ts";
+import { AgentUnreachable } from "../../../client/failures.ts";
+import { storesNeeding, formatStores } from "../../../client/stores-needing.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../../root.ts";
+import { isShuttingDown } from "../systemd/halt-unit.ts";
+
+export function registerDown(program: Program, context: CliContext): void {
+  program
+    .command("down")
+    .option("--keep", "stop only the agent; the containers keep running, and the next agent adopts them")
+    .option(
+      "--halt",
+      "prepare for shutdown: stop the containers and the agent, but remain a member of the fleet",
+    )
+    .option("--at-shutdown", "with --halt: do nothing unless systemd is shutting the machine down")
+    .option("--force", "leave even if deployments lose their quorum and can no longer be changed")
+    .option("--forget", "leave permanently, and remove the fleet's keys from this machine")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const kept = options.keep === true;
+      const isToForget = options.forget === true;
+      if (kept && isToForget)
+        throw usageFailure(
+          "--keep and --forget cannot be used together: a machine without keys is not a member",
+        );
+      if (options.halt === true) {
+        if (kept || isToForget || options.force === true)
+          throw usageFailure(
+            "--halt neither keeps the containers nor leaves the fleet",
+            "remove --keep, --force and --forget",
+          );
+        if (options.atShutdown !== true || (await isShuttingDown())) await halt(context, flags);
+        return;
+      }
+      if (options.atShutdown === true) throw usageFailure("--at-shutdown requires --halt");
+      const directory = dataDirectoryOf(flags, context);
+      const client = connect(flags, context);
+      const answers = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
+        if (isToForget && error instanceof AgentUnreachable && hasIdentity(directory)) return undefined;
+        throw error;
+      });
+      if (answers === undefined) {
+        await forgetStoppedAgent(directory);
+        await show(context, flags, { forgotten: directory }, () => forgottenText(directory));
+        return;
+      }
+      const [{ name, id }, nodes] = answers;
+      if (isToForget) await checkKeys(directory, { name, id });
+      // If another machine is up, the agent itself transfers its votes or refuses to leave.
+      const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
+      const stores = isAlone ? await storesNeeding(client, name) : [];
+      if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
+      try {
+        await client.down(kept, options.force === true);
+      } catch (error) {
+        // The agent responded a moment ago, so the connection closed because it exited.
+        if (!(error instanceof AgentUnreachable)) throw error;
+      }
+      if (isToForget) await forget(directory);
+      const forgotten = isToForget ? { forgotten: directory } : {};
+      await show(context, flags, { node: id, name, kept, ...forgotten }, () => {
+        if (kept) return `the agent of ${name} has stopped; its containers keep running\n`;
+        return `${name} has left the fleet\n${isToForget ? forgottenText(directory) : ""}`;
+      });
+      if (kept) return;
+      if (stores.length > 0 && !isToForget)
+        await context.console.writeError(
+          `note: no other machine took over ${formatStores(stores)}; the newest values are on this disk\n`,
+        );
+      if (isNoPeerAlive(nodes))
+        await context.console.writeError(
+          `note: no other machine could be notified; the others will show ${name} as dead instead of left\n`,
+        );
+      if (!isToForget)
+        await context.console.writeError(
+          "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n",
+        );
+    });
+}
+
+async function halt(context: CliContext, flags: AgentFlags & { readonly json?: true }): Promise<void> {
+  const client = connect(flags, context);
+  const { id, name } = await client.status();
+  await client.halt().catch((error: unknown) => {
+    if (!(error instanceof AgentUnreachable)) throw error;
+  });
+  const words = `the agent of ${name} has stopped its containers and exited; the next agent starts them again\n`;
+  await show(context, flags, { node: id, name, halted: true }, () => words);
+}
+
+function lastCopyError(machine: string, stores: readonly string[]): ProblemError {
+  return new ProblemError({
+    code: "conflict",
+    message: `${machine} has not left: no other machine is up to take over ${formatStores(stores)}, and --forget removes the values`,
+    next: "start another machine, or save the values with muster backup; use --force to leave anyway",
+  });
+}
+
+/** Returns whether other members exist but none of them is alive to be notified. */
+function isNoPeerAlive(nodes: readonly NodeView[]): boolean {
+  const others = nodes.filter(({ self, status }) => !self && status !== "left");
+  return others.length > 0 && others.every(({ status }) => status !== "alive");
+}
+
+function forgottenText(directory: string): string {
+  return `the fleet's keys are gone from ${directory}; volumes, images and logs were kept\n`;
+}
+
+/** Throws unless the data directory belongs to the agent on the socket. */
+async function checkKeys(
+  directory: string,
+  { name, id }: { readonly name: string; readonly id: string },
+): Promise<void> {
+  const { loadIdentity } = await import("../../../node/identity/identity.ts");
+  if ((await loadIdentity(directory))?.id === id) return;
+  throw usageFailure(
+    `the keys of ${name} are not in ${directory}`,
+    "specify its data directory with --data-dir; nothing was changed",
+  );
+}
+
+async function forget(directory: string): Promise<void> {
+  const { forgetMembership } = await import("../../../node/compose.ts");
+  await forgetMembership(directory);
+}
+
+/**
+ * Removes the keys of a stopped agent. Throws if containers remain, because nothing would track them
+ * afterwards.
+ */
+async function forgetStoppedAgent(directory: string): Promise<void> {
+  const left = ["containers", "processes"].flatMap((runtime) => {
+    const place = join(directory, runtime, "containers");
+    return existsSync(place) ? readdirSync(place) : [];
+  });
+  if (left.length > 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `there are still containers in ${directory}`,
+      next: "run muster up, and then muster down --forget",
+    });
+  await forget(directory);
+}

@@ -1,0 +1,329 @@
+/**
+ * The settings of `muster up`. The settings file and the environment accept the same settings as the flags,
+ * and flags take precedence.
+ */
+import { isAbsolute, resolve } from "node:path";
+import * as v from "valibot";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problem.ts";
+import { noUsersDirectory, usersDirectoryDefault } from "../../../api/socket-names.ts";
+import { closedObject } from "../../../manifest/check.ts";
+import { checkDocument } from "../../../manifest/faults.ts";
+import { listOf, parsedText } from "../../../manifest/schemas/text-schemas.ts";
+import { nearest } from "../../../manifest/nearest.ts";
+import { parseName, parsePortNumber } from "../../../manifest/fields.ts";
+import { parseCpu, parseMemory } from "../../../manifest/quantity.ts";
+import type { Fault } from "../../../manifest/source.ts";
+import {
+  defaultPort,
+  encryptionUses,
+  logFormats,
+  logLevels,
+  parseAccessWord,
+  parseAddress,
+  parseBind,
+  parseEncryption,
+  parseFailureTimeoutFactor,
+  parseImagePattern,
+  parseLabel,
+  parseListen,
+  parseLogFormat,
+  parseLogLevel,
+  parseMirror,
+  parseNodeName,
+  parseRecoverAfter,
+  parsePercent,
+  parseRegistry,
+} from "../../terminal/flags.ts";
+import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
+
+/** The `muster up` flag for a setting. */
+interface FlagDefinition {
+  /** The flag in commander's syntax, such as `--cpu <amount>`. */
+  readonly flag: string;
+  readonly help: string;
+  readonly choices?: readonly string[];
+  /** The commander name of an option that conflicts with this one. */
+  readonly conflicts?: string;
+}
+
+interface SettingDefinition extends Partial<FlagDefinition> {
+  readonly isList: boolean;
+  /** Returns a validation error for the value or list item, or undefined if it is valid. */
+  readonly validate: (text: string) => string | undefined;
+}
+
+function defineSetting(
+  parse: (text: string) => Outcome<unknown, string>,
+  isList: boolean,
+  flag?: FlagDefinition,
+): SettingDefinition {
+  const validate = (text: string): string | undefined => {
+    const outcome = parse(text);
+    return outcome.ok ? undefined : outcome.error;
+  };
+  return { ...flag, isList, validate };
+}
+
+function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
+  return v.exactOptional(
+    v.pipe(parsedText(what, parse), v.metadata({ words: defineSetting(parse, false, flag) })),
+  );
+}
+
+function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagDefinition) {
+  return v.exactOptional(
+    v.pipe(
+      listOf(`a list of ${what}`, parsedText(what, parse)),
+      v.metadata({ words: defineSetting(parse, true, flag) }),
+    ),
+  );
+}
+
+/** Returns a parser that validates the text with `parse` and returns it unchanged. */
+function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
+  return (text: string): Outcome<string, string> => {
+    const parsed = parse(text);
+    return parsed.ok ? ok(text) : parsed;
+  };
+}
+
+function parseUsersDirectory(text: string): Outcome<string, string> {
+  if (text === noUsersDirectory) return ok(text);
+  return isAbsolute(text) ? ok(resolve(text)) : refused("is neither an absolute path nor off");
+}
+
+/**
+ * The single definition of each setting. The file schema, environment variables, flags and --show-config
+ * output are derived from it. Every setting is optional.
+ */
+const entries = {
+  name: one("a name", parseNodeName, {
+    flag: "--name <name>",
+    help: "name of this node (default: the hostname)",
+  }),
+  zone: one("a zone", parseNodeName, {
+    flag: "--zone <zone>",
+    help: "zone of this machine, such as a rack or data center",
+  }),
+  listen: one("an address such as 10.0.0.1:7440", parseBind, {
+    flag: "--listen <address>",
+    help: `address to bind (default: [::]:${defaultPort})`,
+  }),
+  advertise: one("an address such as 10.0.0.1:7440", parseAddress, {
+    flag: "--advertise <address>",
+    help: "address that other nodes use to reach this one, if it differs from the bound address",
+  }),
+  join: several("addresses", parseAddress, {
+    flag: "--join <addresses>",
+    help: "comma-separated addresses of fleet members to join; may be repeated",
+  }),
+  invite: one("a token", ok, {
+    flag: "--invite <token>",
+    help: "invite token for joining (prefer --invite-file or $MUSTER_INVITE, which ps does not show)",
+    conflicts: "inviteFile",
+  }),
+  inviteFile: one("a path", ok, {
+    flag: "--invite-file <path>",
+    help: "file that contains the invite token",
+  }),
+  labels: several("key=value", checkedBy(parseLabel), {
+    flag: "--label <key=value>",
+    help: "label of this node; may be repeated",
+  }),
+  refuseImages: several("an image or a pattern such as docker.io/*", parseImagePattern, {
+    flag: "--refuse-image <pattern>",
+    help: "never run matching images on this machine, such as docker.io/* or *:latest; may be repeated",
+  }),
+  refuseNamespaces: several("a namespace", parseName, {
+    flag: "--refuse-namespace <name>",
+    help: "never run replicas of this namespace on this machine; may be repeated",
+  }),
+  refuseAccess: several("privileged, paths or api", parseAccessWord, {
+    flag: "--refuse-access <word>",
+    help: "deny replicas this access on this machine: privileged (extra privileges), paths (host paths) or api (a socket to the agent); may be repeated",
+  }),
+  cpu: one("an amount of CPU such as 2", parseCpu, {
+    flag: "--cpu <amount>",
+    help: "CPU to offer to replicas, overriding the detected amount",
+  }),
+  memory: one("an amount of memory such as 4Gi", parseMemory, {
+    flag: "--memory <amount>",
+    help: "memory to offer to replicas, overriding the detected amount",
+  }),
+  plainHttpRegistries: several("HOST:PORT", parseRegistry, {
+    flag: "--plain-http-registry <host:port>",
+    help: "registry to access over HTTP without TLS; may be repeated",
+  }),
+  registryMirrors: several("REGISTRY=HOST:PORT", checkedBy(parseMirror), {
+    flag: "--registry-mirror <registry=host:port>",
+    help: "mirror to try first for a registry's images, such as docker.io=10.0.0.1:5000; may be repeated",
+  }),
+  imageDiskHigh: one("a percentage", parsePercent),
+  imageDiskLow: one("a percentage", parsePercent),
+  cgroupParent: one("a cgroup such as /muster", ok, {
+    flag: "--cgroup-parent <path>",
+    help: "parent cgroup of all containers (default: a systemd scope, or /muster/NODE)",
+  }),
+  cniNetwork: one("a path", ok, {
+    flag: "--cni-network <file>",
+    help: "CNI configuration list that gives each replica an additional network interface",
+  }),
+  encryption: one("auto, on or off", parseEncryption, {
+    flag: "--encryption <use>",
+    help: "encrypt replica traffic between machines: auto where the kernel supports WireGuard, on also with wireguard-go (default: auto)",
+    choices: encryptionUses,
+  }),
+  replicaRange: one("a range such as 172.20.0.0/14", parseReplicaRange, {
+    flag: "--replica-range <range>",
+    help: "IPv4 range for replicas; each machine takes 512 addresses (default: 10.208.0.0/12)",
+  }),
+  serviceRange: one("a range such as 172.24.0.0/16", parseServiceRange, {
+    flag: "--service-range <range>",
+    help: "IPv4 range for the service addresses that deployment names resolve to (default: 10.223.0.0/16, or another free range)",
+  }),
+  recoverAfter: one("a duration, or never", checkedBy(parseRecoverAfter), {
+    flag: "--recover-after <time>",
+    help: "how long a majority of a deployment's voters must be dead before the remaining nodes recover it, or never (default: 5s)",
+  }),
+  failureTimeoutFactor: one("a whole number from 1 to 10", parseFailureTimeoutFactor, {
+    flag: "--failure-timeout-factor <number>",
+    help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover slows by the same factor (default: 1)",
+  }),
+  apiPort: one("a port number", parsePortNumber, {
+    flag: "--api-port <port>",
+    help: "also serve the API on 127.0.0.1; clients need the token in the data directory's api-token file",
+  }),
+  metricsListen: one("an address such as 127.0.0.1:9440", parseListen, {
+    flag: "--metrics-listen <address>",
+    help: "also serve /metrics and /targets on this address, without authentication",
+  }),
+  peopleDir: one("a path, or off", parseUsersDirectory, {
+    flag: "--people-dir <dir>",
+    help: `directory for the sockets of users with access, or off (default: ${usersDirectoryDefault})`,
+  }),
+  logLevel: one("a level", parseLogLevel, {
+    flag: "--log-level <level>",
+    help: "minimum log level (default: info)",
+    choices: logLevels,
+  }),
+  logFormat: one("a format", parseLogFormat, {
+    flag: "--log-format <format>",
+    help: "json for programs, text for humans (default: json)",
+    choices: logFormats,
+  }),
+};
+
+export const configSchema = v.pipe(
+  closedObject(entries),
+  v.forward(
+    v.check(
+      ({ imageDiskHigh = 100, imageDiskLow = 0 }) => imageDiskLow <= imageDiskHigh,
+      ({ input }) =>
+        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); unused images are removed from imageDiskHigh down to imageDiskLow`,
+    ),
+    ["imageDiskLow"],
+  ),
+);
+
+export type UpConfig = Readonly<v.InferOutput<ReturnType<typeof v.object<typeof entries>>>>;
+export type SettingName = keyof typeof entries;
+
+export const settingNames: readonly SettingName[] = Object.keys(entries).filter(isSettingName);
+
+export function definitionOf(name: SettingName): SettingDefinition {
+  return v.getMetadata(entries[name].wrapped).words;
+}
+
+function isSettingName(name: string): name is SettingName {
+  return Object.hasOwn(entries, name);
+}
+
+/** Settings as raw command-line values. List items are comma-separated or given by repeated flags. */
+export type FlagTexts = Readonly<Record<string, string | readonly string[]>>;
+
+/**
+ * Validates the flags as a whole. Each value was already checked during parsing, so remaining errors are
+ * reported by setting name.
+ */
+export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
+  const config = checkDocument(configSchema, {
+    value: given,
+    place: ([name]) => ({ path: typeof name === "string" ? name : "the flags" }),
+  });
+  return config.ok
+    ? config
+    : refused({
+        code: "invalid-request",
+        message: "the flags are invalid; nothing was started",
+        places: config.error,
+      });
+}
+
+/** `MUSTER_` environment variables that are not agent settings. */
+const otherVariables: ReadonlySet<string> = new Set([
+  "MUSTER_CONFIG",
+  "MUSTER_DATA_DIR",
+  "MUSTER_SOCKET",
+  "MUSTER_HOST",
+  "MUSTER_CONTEXT",
+  "MUSTER_NAMESPACE",
+  "MUSTER_LAB",
+]);
+
+/** Returns a setting's environment variable: `plainHttpRegistries` becomes `MUSTER_PLAIN_HTTP_REGISTRIES`. */
+export function variableOf(name: SettingName): string {
+  return `MUSTER_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
+}
+
+/**
+ * Returns the settings from the environment. Lists are comma-separated, and an empty variable is ignored. An
+ * unknown `MUSTER_` variable is an error, because the user believes that it has an effect.
+ */
+export function environmentConfig(
+  env: Readonly<Record<string, string | undefined>>,
+): Outcome<UpConfig, Problem> {
+  const faults: Fault[] = [];
+  const variables = new Map(settingNames.map((name) => [variableOf(name), name]));
+  const given: Record<string, unknown> = {};
+  for (const [variable, text] of Object.entries(env)) {
+    if (!variable.startsWith("MUSTER_") || text === undefined || text === "") continue;
+    const name = variables.get(variable);
+    if (name !== undefined)
+      given[name] = definitionOf(name).isList ? text.split(",").map((item) => item.trim()) : text;
+    else if (!otherVariables.has(variable))
+      faults.push({ path: variable, message: unknownVariable(variable, [...variables.keys()]) });
+  }
+  const config = checkDocument(configSchema, {
+    value: given,
+    place: ([name]) => ({
+      path: typeof name === "string" && isSettingName(name) ? variableOf(name) : "the environment",
+    }),
+  });
+  if (!config.ok) faults.push(...config.error);
+  if (given["invite"] !== undefined && given["inviteFile"] !== undefined)
+    faults.push({
+      path: "MUSTER_INVITE_FILE",
+      message: "set either the invite or the invite file, not both",
+    });
+  if (faults.length === 0 && config.ok) return config;
+  const count = faults.length === 1 ? "1 error" : `${faults.length} errors`;
+  return refused({
+    code: "invalid-request",
+    message: `${count} in the environment; nothing was started`,
+    places: faults,
+    next: "correct or unset the variables named above; docs/reference/settings.md lists the settings",
+  });
+}
+
+/**
+ * Suggests the nearest known variable. The common prefix is ignored, because it would make all names look
+ * similar.
+ */
+function unknownVariable(variable: string, known: readonly string[]): string {
+  const bare = (name: string): string => name.slice("MUSTER_".length);
+  const meant = nearest(bare(variable), [...known, ...otherVariables].map(bare));
+  return meant === undefined
+    ? "is not a known setting"
+    : `is not a known setting; did you mean MUSTER_${meant}?`;
+}

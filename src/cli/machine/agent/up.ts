@@ -1,0 +1,289 @@
+import { InvalidArgumentError, Option } from "commander";
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import type { RunningNode } from "../../../node/compose.ts";
+import { claimDataDirectory, hasIdentity } from "../../../node/data-directory.ts";
+import { accessToken } from "../../../server/access-token.ts";
+import { noUsersDirectory } from "../../../api/socket-names.ts";
+import type { Api } from "../../../server/server.ts";
+import { checkSocketPath, isListening } from "../../../server/socket-file.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import type { RestoredFleet } from "../../../backup/restored-fleet.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { shortId } from "../../../model/ids.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { readSetting } from "../../terminal/input.ts";
+import { listenAddressOf } from "../../terminal/flags.ts";
+import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../../root.ts";
+import { startDetached } from "./detach.ts";
+import { registerHaltUnit } from "../systemd/halt-unit.ts";
+import { selfCommand } from "../self-command.ts";
+import { restorable } from "../backup/restore.ts";
+import { joinedLine } from "../status.ts";
+import {
+  environmentConfig,
+  flagsConfig,
+  settingNames,
+  definitionOf,
+  type FlagTexts,
+  type SettingName,
+  type UpConfig,
+} from "./up-config.ts";
+import { parseUpConfig } from "./up-file.ts";
+import {
+  defaultLayer,
+  formatSettings,
+  mergeLayers,
+  nodeOptions,
+  shownSettings,
+  withInvite,
+  type Settings,
+} from "./up-settings.ts";
+
+/** Grace period for in-flight requests when the agent stops. */
+const apiGraceMs = 1000;
+/**
+ * The umask of the agent and its children, regardless of the caller's. Container users must be able to
+ * traverse directories that OCI runtimes create.
+ */
+const fileMask = 0o022;
+/** The settings file that is read if it exists and no other file is specified. */
+export const defaultConfigPath = "/etc/muster/muster.yaml";
+
+interface UpFlags extends AgentFlags {
+  readonly json?: true;
+  readonly config?: string;
+  readonly restore?: string;
+  readonly passphraseFile?: string;
+}
+
+export function registerUp(program: Program, context: CliContext): void {
+  const command = program
+    .command("up")
+    .option(
+      "--config <file>",
+      `read settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} if it exists)`,
+    )
+    .option("--restore <file>", "restore a fleet and all its deployments from a backup")
+    .option("--passphrase-file <path>", "file whose first line is the passphrase of an encrypted backup")
+    .option("--show-config", "print every setting and its origin without starting the agent")
+    .option("--detach", "run in the background, and return when the agent is ready");
+  const texts = new Map<string, string | readonly string[]>();
+  for (const name of settingNames) {
+    const option = optionOf(name, texts);
+    if (option !== undefined) command.addOption(option);
+  }
+  command.action(async (options, command) => {
+    const given = command.optsWithGlobals();
+    const settings = await settingsOf(given, Object.fromEntries(texts), context);
+    if (options.showConfig === true) {
+      await show(context, given, shownSettings(settings), formatSettings);
+      return;
+    }
+    await start(given, settings, options.detach === true, context);
+  });
+}
+
+/**
+ * Creates the option for a setting. The option stores its raw value in `texts`, in the same form as a file or
+ * environment value.
+ */
+function optionOf(name: SettingName, texts: Map<string, string | readonly string[]>): Option | undefined {
+  const { flag, help, choices, conflicts, isList, validate } = definitionOf(name);
+  if (flag === undefined) return undefined;
+  const option = new Option(flag, help);
+  if (choices !== undefined) option.choices(choices);
+  if (conflicts !== undefined) option.conflicts(conflicts);
+  return option.argParser((text: string) => {
+    const items = isList ? text.split(",").map((item) => item.trim()) : [text];
+    for (const item of items) {
+      const fault = validate(item);
+      if (fault !== undefined) throw new InvalidArgumentError(`It ${fault}.`);
+    }
+    texts.set(name, isList ? [...(texts.get(name) ?? []), ...items] : text);
+    return text;
+  });
+}
+
+async function start(
+  given: UpFlags,
+  settings: Settings,
+  isDetached: boolean,
+  context: CliContext,
+): Promise<void> {
+  const socketPath = socketOf(given, context);
+  checkSocketPath(socketPath);
+  if (await isListening(socketPath)) throw await socketInUseError(socketPath);
+  if (process.getuid?.() !== 0)
+    throw new ProblemError({
+      code: "unsupported",
+      message: "the agent needs root to create namespaces, mounts and cgroups",
+      next: "start it as root, for example with sudo",
+    });
+  const dataDirectory = dataDirectoryOf(given, context);
+  const restored = await restoredFleet(given, settings, dataDirectory, context);
+  claimDataDirectory(dataDirectory);
+  const isMember = hasIdentity(dataDirectory);
+  const { config, origins } = settings;
+  const ignoredFlags = [
+    origins.get("invite") === "flag" ? "--invite" : "",
+    origins.get("inviteFile") === "flag" ? "--invite-file" : "",
+  ].filter((name) => name !== "");
+  if (isMember && ignoredFlags.length > 0)
+    await context.console.writeError(
+      `note: this machine is already a member of a fleet (${dataDirectory}); ${ignoredFlags.join(" and ")} ${ignoredFlags.length === 1 ? "is" : "are"} ignored, unless the fleet's keys changed while it was offline\n`,
+    );
+  if (isDetached) {
+    const invite = origins.get("invite") === "flag" ? config.invite : undefined;
+    await startDetached(context, { ...given, ...(invite === undefined ? {} : { invite }) }, socketPath);
+  } else await serve(context, given, socketPath, { config, isMember, restored });
+}
+
+/** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
+async function restoredFleet(
+  { restore, passphraseFile }: UpFlags,
+  { origins }: Settings,
+  dataDirectory: string,
+  context: CliContext,
+): Promise<RestoredFleet | undefined> {
+  if (restore === undefined) {
+    if (passphraseFile === undefined) return undefined;
+    throw usageFailure("--passphrase-file requires a backup to restore", "specify the backup with --restore");
+  }
+  if ((["join", "invite", "inviteFile"] as const).some((name) => origins.get(name) === "flag"))
+    throw usageFailure(
+      "a machine can restore a fleet or join one, but not both",
+      "restore on the first machine, then join the others to it",
+    );
+  return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);
+}
+
+/** Returns the error for a socket that is in use, identifying the agent on it if possible. */
+async function socketInUseError(socketPath: string): Promise<ProblemError> {
+  const holder = await new MusterClient(socketPath).status().then(
+    ({ name, pid, uptimeMs }) =>
+      ` (${name}, pid ${pid}, since ${new Date(Date.now() - uptimeMs).toISOString().replace(/\.\d+Z$/, "Z")})`,
+    () => undefined,
+  );
+  if (holder === undefined) {
+    // A socket in a custom location has no pid file next to it.
+    const pid = await readFile(join(dirname(socketPath), "muster.pid"), "utf8").then(
+      (text) => ` (pid ${text.trim()})`,
+      () => "",
+    );
+    return new ProblemError({
+      code: "conflict",
+      message: `an agent${pid} holds ${socketPath} but does not respond`,
+      next: "kill that process; its containers keep running, and the next agent adopts them",
+    });
+  }
+  return new ProblemError({
+    code: "conflict",
+    message: `an agent is already running on ${socketPath}${holder}`,
+    next: "check it with muster status; a second agent needs its own --data-dir",
+  });
+}
+
+/** Merges the settings in ascending precedence: defaults, file, environment, flags. */
+export async function settingsOf(
+  given: { readonly config?: string },
+  flags: FlagTexts,
+  context: CliContext,
+): Promise<Settings> {
+  const environment = environmentConfig(context.env);
+  if (!environment.ok) throw new ProblemError(environment.error);
+  const flagged = flagsConfig(flags);
+  if (!flagged.ok) throw new ProblemError(flagged.error);
+  const file = given.config ?? (context.env["MUSTER_CONFIG"] || undefined);
+  return mergeLayers([
+    defaultLayer(),
+    ...(file === undefined && !existsSync(defaultConfigPath)
+      ? []
+      : [{ name: file ?? defaultConfigPath, config: await readConfig(file ?? defaultConfigPath, context) }]),
+    { name: "environment", config: environment.value },
+    { name: "flag", config: flagged.value },
+  ]);
+}
+
+async function readConfig(path: string, { console }: CliContext): Promise<UpConfig> {
+  const words = { what: "the configuration file", next: "specify another file with --config" };
+  const bytes = await readSetting(path, words, console.interrupted);
+  if (bytes.length === 0) return {};
+  const config = parseUpConfig(bytes, path);
+  if (!config.ok) throw new ProblemError(config.error);
+  return config.value;
+}
+
+interface Start {
+  readonly config: UpConfig;
+  readonly isMember: boolean;
+  /** The fleet that this machine restores from a backup. */
+  readonly restored: RestoredFleet | undefined;
+}
+
+/** Runs the agent until it is stopped. Its containers keep running afterwards. */
+async function serve(
+  context: CliContext,
+  given: UpFlags,
+  socketPath: string,
+  { config, isMember, restored }: Start,
+): Promise<void> {
+  process.umask(fileMask);
+  // The agent's modules are loaded lazily. No other command needs them, and loading them from source, as in
+  // an npm installation, takes 0.2 s of CPU time.
+  const { startNode } = await import("../../../node/compose.ts");
+  const { createApi } = await import("../../../server/server.ts");
+  const { apiPort, metricsListen, peopleDir: usersDir = noUsersDirectory } = config;
+  const openApi = async ({ api, logger }: RunningNode): Promise<Api> => {
+    const token = apiPort === undefined ? "" : accessToken(join(dataDirectory, "api-token"));
+    return createApi(api, {
+      socketPath,
+      programs: { directory: join(dataDirectory, "sockets"), logger },
+      ...(apiPort === undefined ? {} : { loopback: { hostname: "127.0.0.1", port: apiPort, token } }),
+      ...(metricsListen === undefined ? {} : { metrics: listenAddressOf(metricsListen) }),
+      ...(usersDir === noUsersDirectory ? {} : { people: { directory: usersDir, logger } }),
+    });
+  };
+  const dataDirectory = dataDirectoryOf(given, context);
+  const started = await withInvite(startConfig(config, isMember, restored), context.console.interrupted);
+  const node = await startNode(nodeOptions(started, dataDirectory), restored);
+  const api = await openApi(node).catch(async (error: unknown) => {
+    await node.undo();
+    throw error;
+  });
+  try {
+    await show(
+      context,
+      given,
+      node.api.fleet.status(),
+      (status) =>
+        `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${joinedLine(status)}`,
+    );
+    await registerHaltUnit({ command: selfCommand(), socketPath: resolve(socketPath) }).catch(
+      (error: unknown) =>
+        context.console.writeError(
+          `note: could not register the halt unit, so systemd will stop the containers itself at shutdown: ${String(error)}\n`,
+        ),
+    );
+    await Promise.race([node.closed, aborted(context.console.interrupted)]);
+  } finally {
+    await api.close(apiGraceMs).finally(() => node.close());
+  }
+}
+
+/** Returns the config without the settings that this start does not need. */
+function startConfig(config: UpConfig, isMember: boolean, restored: RestoredFleet | undefined): UpConfig {
+  // A member does not need its invite, and the file may have been deleted.
+  const { inviteFile: _used, ...membersConfig } = config;
+  if (restored === undefined) return isMember ? membersConfig : config;
+  // The first member of a restored fleet has no node to join, regardless of the machine's settings.
+  const { invite: _invite, join: _join, ...restoredConfig } = membersConfig;
+  return restoredConfig;
+}
+
+function aborted(signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve();
+  return new Promise((done) => signal.addEventListener("abort", () => done(), { once: true }));
+}

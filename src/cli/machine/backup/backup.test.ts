@@ -1,0 +1,131 @@
+import { afterAll, afterEach, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
+import { bytesOfContent } from "../../../model/container/file-content.ts";
+import { createFleet } from "../../../node/identity/found.ts";
+import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
+import { readBackup } from "../../../backup/backup-file.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "muster-backup-"));
+const data = join(directory, "data");
+const file = join(directory, "fleet.backup");
+let identity: Identity;
+let node: MemoryNode;
+
+beforeAll(async () => {
+  identity = saveIdentity(data, await createFleet({ name: "muster", nowMs: Date.now() }));
+});
+beforeEach(async () => {
+  node = await createMemoryNode();
+  // An in-memory agent has no keys on disk, so it reports the id of the identity in the test directory.
+  spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id: identity.id });
+});
+afterEach(async () => {
+  rmSync(file, { force: true });
+  await node.close();
+});
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const backup = (words: string) =>
+  node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${words}`);
+
+test("the backup contains the keys from disk and the specs of all namespaces", async () => {
+  await node.muster("run web --replicas 2");
+  await node.muster("run web -n shop --name api");
+  const ran = await backup(`${file} --json`);
+  expect(ran).toMatchObject({ code: 0, errors: "" });
+  expect(JSON.parse(ran.out)).toMatchObject({ path: file, deployments: 2, encrypted: false, missing: [] });
+  expect(statSync(file).mode & 0o777).toBe(0o600);
+  const { fleet, members, deployments } = readBackup(readFileSync(file), file, undefined);
+  expect(fleet.issuingKeyPem).toBe(identity.issuingKeyPem);
+  expect(members.map(({ name }) => name)).toEqual(["n1"]);
+  expect(deployments.map(({ epoch, spec }) => [epoch, spec.namespace, spec.name, spec.replicas])).toEqual([
+    [1, "default", "web", 2],
+    [1, "shop", "api", 1],
+  ]);
+});
+
+test("stores can be restored from the backup, and secret values are encrypted in it", async () => {
+  await node.muster("store set shop/web colour blue");
+  await node.muster("store set shop/web pass --secret --file -", "hunter2");
+  expect((await backup(file)).out).toContain("with 1 store");
+  const { stores = [] } = readBackup(readFileSync(file), file, undefined);
+  const contents = stores.flatMap(({ values }) => values.map(({ content }) => atob(content)));
+  expect(contents).toEqual(["blue", expect.not.stringContaining("hunter2")]);
+  await node.muster("store delete shop/web --yes");
+  for (const isNew of [true, false])
+    for (const one of stores)
+      expect(await node.agent.stores.restore(one)).toEqual({ ok: true, value: isNew });
+  expect((await node.muster("store get shop/web pass")).out).toBe("hunter2");
+  expect((await node.muster("store set shop/web colour red --if-version 1")).out).toContain(
+    "version 1000000001",
+  );
+});
+
+test("binary secrets and a quota's wildcards survive a backup and restore", async () => {
+  const bytes = Buffer.from([0xfe, 0xed, 0, 1]);
+  const keystore = (): string => {
+    writeFileSync(join(node.directory, "keystore"), bytes);
+    return join(node.directory, "keystore");
+  };
+  const path = keystore();
+  await node.muster(`secret set store ${path}`);
+  await node.muster("namespace quota default --wildcards *.example.org");
+  await node.muster(`run web --wait --file-from store:/a --secret ${path}:/b`);
+  await backup(file);
+  const { deployments, stores = [], quotas } = readBackup(readFileSync(file), file, undefined);
+  expect(quotas).toEqual([{ name: "default", quota: { wildcards: ["*.example.org"] } }]);
+  await node.close();
+  node = await createMemoryNode();
+  for (const one of deployments) await node.agent.deployments.restore(one);
+  for (const one of stores) await node.agent.stores.restore(one);
+  const files = () => node.world.node(1).machine.all()[0]?.spec.files;
+  await waitFor("the replica is made", async () => files() !== undefined);
+  expect(files()?.map(bytesOfContent)).toEqual([bytes, bytes]);
+  expect((await node.muster(`secret set store ${keystore()}`)).out).toContain("unchanged");
+});
+
+test("the backup lists current and revoked users, and omits the field if there never were any", async () => {
+  await backup(file);
+  expect(readFileSync(file, "utf8")).not.toContain('"people"');
+  for (const words of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
+    await node.muster(`access ${words}`);
+  expect((await backup(`${file} --force`)).out).toContain("with the access of 1 user");
+  expect(readBackup(readFileSync(file), file, undefined).people).toEqual({
+    access: node.agent.access.current(),
+    takenBack: ["bob"],
+  });
+});
+
+test("the backup contains the quotas, and omits the field if there are none", async () => {
+  await backup(file);
+  expect(readFileSync(file, "utf8")).not.toContain('"quotas"');
+  await node.muster("namespace quota shop --cpu 4");
+  await backup(`${file} --force`);
+  expect(readBackup(readFileSync(file), file, undefined).quotas).toEqual([
+    { name: "shop", quota: { cpuMillis: 4_000 } },
+  ]);
+});
+
+test("an existing file is replaced only with --force", async () => {
+  writeFileSync(file, "precious");
+  expect(await backup(file)).toMatchObject({ code: 1, errors: expect.stringContaining("already exists") });
+  expect(readFileSync(file, "utf8")).toBe("precious");
+  expect((await backup(`${file} --force`)).code).toBe(0);
+  expect(readBackup(readFileSync(file), file, undefined).deployments).toEqual([]);
+  expect(readdirSync(directory).toSorted()).toEqual(["data", "fleet.backup"]);
+  expect(await backup(`${data} --force`)).toMatchObject({
+    code: 2,
+    errors: expect.stringContaining("is not a regular file"),
+  });
+});
+
+test("backup refuses a data directory that holds another agent's keys", async () => {
+  spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id: "0".repeat(32) });
+  const { code, errors } = await backup(file);
+  expect([code, errors]).toEqual([1, expect.stringContaining("does not hold the keys of the agent")]);
+  expect(existsSync(file)).toBe(false);
+});

@@ -1,0 +1,29 @@
+import { resolve } from "node:path";
+import { ProblemError } from "../../../model/problem.ts";
+import { hasIdentity } from "../../../node/data-directory.ts";
+import { RestoredFleet } from "../../../backup/restored-fleet.ts";
+import { readPassphrase } from "./passphrase.ts";
+import { selfCommand } from "../self-command.ts";
+
+/**
+ * Validates a backup and returns its fleet, without changing anything. Rejects with ProblemError if it cannot
+ * be restored on this machine.
+ */
+export async function restorable(
+  file: string,
+  passphraseFile: string | undefined,
+  dataDirectory: string,
+  interrupted: AbortSignal,
+): Promise<RestoredFleet> {
+  if (hasIdentity(dataDirectory))
+    throw new ProblemError({
+      code: "conflict",
+      message: `nothing was restored: this machine is already a member of a fleet (${dataDirectory})`,
+      next: "muster up starts that fleet and resumes an interrupted restore; see docs/guides/backup.md to replace it with a backup",
+    });
+  const secret =
+    passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };
+  const fleet = new RestoredFleet(selfCommand(), { file: resolve(file), ...secret });
+  await fleet.check();
+  return fleet;
+}

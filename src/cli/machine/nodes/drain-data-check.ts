@@ -1,0 +1,38 @@
+/** The `muster node drain` check for files that the drain would destroy. */
+import { isSameName } from "../../../model/member.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import { deploymentName } from "../../../model/spec.ts";
+import { uncheckedDataProblem, unnamedDataProblem } from "../../../model/unnamed-data.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { unresponsiveNodes } from "../../../client/silent-nodes.ts";
+import { dataReason, heldOn } from "../../../client/waiting/drained.ts";
+
+/**
+ * Rejects if a replica that would leave the machine has files in an unmounted image `VOLUME`, or if the
+ * machine is alive but does not respond. `wanted` is the machine's name or an id prefix.
+ */
+export async function refuseUnnamedData(
+  client: MusterClient,
+  wanted: string,
+  movesData: boolean,
+): Promise<void> {
+  const isWanted = (id: string, name: string): boolean =>
+    isSameName(name, wanted) || (wanted.length >= 4 && id.startsWith(wanted));
+  const { promises, unreachable } = await client.promises("fleet");
+  const silent = (await unresponsiveNodes(client, unreachable)).find(({ id, name }) => isWanted(id, name));
+  const unchecked = silent && uncheckedDataProblem(`draining ${silent.name}`, [silent.name]);
+  if (unchecked !== undefined) throw new ProblemError(unchecked);
+  const holders = promises.filter(
+    ({ node, nodeName, unnamedData }) => unnamedData !== undefined && isWanted(node, nodeName),
+  );
+  const [first] = holders;
+  if (first === undefined) return;
+  const { going, staying } = heldOn(first.node, await client.deployments(undefined), promises);
+  const moved = staying.filter(({ reason }) => movesData && reason === dataReason);
+  const leaving = new Set([...going, ...moved].map(({ replica }) => replica));
+  const problem = unnamedDataProblem(
+    `draining ${first.nodeName}`,
+    holders.filter((one) => leaving.has(`${deploymentName(one)}/${one.replica}`)),
+  );
+  if (problem !== undefined) throw new ProblemError(problem);
+}

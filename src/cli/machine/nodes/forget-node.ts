@@ -1,0 +1,67 @@
+/** `muster node forget`: permanently removes a machine from the fleet. */
+import type { ForgottenView } from "../../../api/fleet.ts";
+import { nodesNamed } from "../../../model/member.ts";
+import type { NodeView } from "../../../model/views.ts";
+import { connect, show } from "../../root.ts";
+import { storesNeeding, formatStores } from "../../../client/stores-needing.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import type { NodeCommand } from "./node.ts";
+
+export function registerForget(node: NodeCommand, context: CliContext): void {
+  node
+    .command("forget")
+    .description(
+      "permanently remove a machine that will not return, for example because it was stolen, sold or destroyed",
+    )
+    .argument("<node>", "node name or id prefix")
+    .option("--yes", "confirm the removal; without this flag, only the consequences are shown")
+    .option("--force", "proceed even if most of the remaining machines are down")
+    .action(async (wanted, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const nodes = await client.nodes();
+      const found = nodesNamed(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
+      const stores = found === undefined ? [] : await storesNeeding(client, found.name);
+      if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });
+      const answer = await client.forgetNode(wanted, options.force === true);
+      await show(context, flags, answer, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
+      for (const note of notesOn(answer, stores)) await context.console.writeError(`note: ${note}\n`);
+    });
+}
+
+interface Situation {
+  readonly found: NodeView | undefined;
+  readonly nodes: readonly NodeView[];
+  /** The stores that have no quorum without that machine. */
+  readonly stores: readonly string[];
+}
+
+function confirmationError(name: string, { found, nodes, stores }: Situation): Error {
+  const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${formatStores(stores)}`;
+  const staying = nodes.filter((node) => node !== found && node.status !== "left");
+  return usageFailure(
+    `this removes ${name} permanently: the fleet's keys change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} is abandoned, so its replicas start elsewhere with empty volumes${lost}`,
+    found?.status === "alive"
+      ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on it instead`
+      : "add --yes to do it; if you do not recognize one of these machines, forget that one too",
+  );
+}
+
+function notesOn({ name, untold, waiting }: ForgottenView, stores: readonly string[]): readonly string[] {
+  return [
+    ...(stores.length === 0
+      ? []
+      : [
+          `there is no quorum for ${formatStores(stores)}: muster store recover rebuilds each from the remaining copies`,
+        ]),
+    ...untold.map((node) => `${node} gets the new keys when it is back online`),
+    ...(waiting.length === 0
+      ? []
+      : [
+          `no leader responds for ${waiting.join(", ")}, which may be waiting for data on ${name}: muster cohort show explains why; run this command again once a leader responds`,
+        ]),
+    `anyone who controlled ${name} could have granted access: review muster access ls`,
+    "earlier invites are revoked, and earlier backups contain keys that the removed machine knows: run muster backup again",
+  ];
+}

@@ -1,0 +1,162 @@
+/** `muster node ...`: drains, cordons, labels, taints and permanently removes machines. */
+import type { NodeAvailability } from "../../../api/fleet.ts";
+import { noChange, type MarksChange } from "../../../model/node-marks.ts";
+import { isKnown } from "../../../model/listed-deployment.ts";
+import { refuseUnnamedData } from "./drain-data-check.ts";
+import { discardOption } from "../../terminal/discard-option.ts";
+import { DrainWatch } from "../../../client/waiting/drain-watch.ts";
+import { dataReason, heldOn, type HeldThere } from "../../../client/waiting/drained.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
+import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
+import { parseLabelChange, parseTaintChange } from "../../../manifest/node-words.ts";
+import { parseDuration } from "../../../manifest/quantity.ts";
+import { connect, show, type AgentFlags, type Program } from "../../root.ts";
+import { registerForget } from "./forget-node.ts";
+import { awaitStores } from "./drain-stores.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { flag, flags as several } from "../../terminal/flags.ts";
+import { formatLabels } from "./nodes.ts";
+import { formatMoved, Mover, parseWithin, withinHelp } from "../../images/volume-move.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+
+const drainTimeoutMs = 5 * 60_000;
+
+const nodeCommand = (program: Program) => program.command("node").helpCommand(false);
+export type NodeCommand = ReturnType<typeof nodeCommand>;
+
+export function registerNode(program: Program, context: CliContext): void {
+  const node = nodeCommand(program);
+  node
+    .command("drain")
+    .description(
+      "move a node's replicas to other nodes and accept no new ones, for example before maintenance",
+    )
+    .argument("<node>", "node name or id prefix")
+    .option("--no-wait", "do not wait for the replicas to move")
+    .option("--move-data", "also move the volumes, one at a time, each to a machine that fits")
+    .option("--within <duration>", `with --move-data: ${withinHelp}`, flag(parseWithin))
+    .option(...discardOption)
+    .option("--timeout <duration>", "how long to wait", flag(parseDuration), drainTimeoutMs)
+    .action(async (wanted, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      if (options.moveData === true && !options.wait)
+        throw usageFailure(
+          "--move-data must wait for each move before it starts the next",
+          "remove --no-wait",
+        );
+      if (options.moveData !== true && options.within !== undefined)
+        throw usageFailure("--within applies only when data is moved", "add --move-data");
+      if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
+      const mover = new Mover(client, context, options);
+      const drained = await client.setAvailability(wanted, "draining");
+      if (options.moveData === true) await mover.reportCompletedOnFailure(mover.moveAllOf(drained));
+      const moves = options.moveData === true ? { moves: mover.moved } : {};
+      const held = options.wait
+        ? await waitWithProgress(context, options.timeout, (wait) => waitUntilDrained(client, drained, wait))
+        : undefined;
+      if (options.wait) await awaitStores(client, context, drained.name);
+      await show(
+        context,
+        flags,
+        { ...drained, ...held, ...moves },
+        () => `${mover.moved.map(formatMoved).join("")}${formatDrained(drained, held)}`,
+      );
+    });
+  node
+    .command("cordon")
+    .description("stop scheduling new replicas on a node; its current replicas keep running")
+    .argument("<node>", "node name or id prefix")
+    .action(async (wanted, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const answer = await connect(flags, context).setAvailability(wanted, "cordoned");
+      await show(context, flags, answer, ({ name }) => `${name} accepts no new replicas\n`);
+    });
+  node
+    .command("uncordon")
+    .description("allow new replicas on a node again after a drain or cordon")
+    .argument("<node>", "node name or id prefix")
+    .action(async (wanted, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const answer = await connect(flags, context).setAvailability(wanted, "open");
+      await show(context, flags, answer, ({ name }) => `${name} accepts replicas\n`);
+    });
+  node
+    .command("label")
+    .description("set node labels for placement rules: disk=ssd sets a label, and disk- removes it")
+    .argument("<node>", "node name or id prefix")
+    .argument("<labels...>", "KEY=VALUE to set a label, or KEY- to remove it", several(parseLabelChange), [])
+    .action(async (wanted, labels, _options, command) => {
+      await changeMarks(wanted, { ...noChange, labels: joined(labels) }, command.optsWithGlobals(), context);
+    });
+  node
+    .command("taint")
+    .description("keep away replicas that do not tolerate a taint: gpu sets a taint, and gpu- removes it")
+    .argument("<node>", "node name or id prefix")
+    .argument("<taints...>", "TAINT to set a taint, or TAINT- to remove it", several(parseTaintChange), [])
+    .action(async (wanted, taints, _options, command) => {
+      await changeMarks(wanted, { ...noChange, taints: joined(taints) }, command.optsWithGlobals(), context);
+    });
+  registerForget(node, context);
+}
+
+function joined<T>(changes: readonly Readonly<Record<string, T>>[]): Readonly<Record<string, T>> {
+  return Object.fromEntries(changes.flatMap((change) => Object.entries(change)));
+}
+
+async function changeMarks(
+  wanted: string,
+  change: MarksChange,
+  given: AgentFlags & { readonly json?: true },
+  context: CliContext,
+): Promise<void> {
+  const marked = await connect(given, context).changeMarks(wanted, change);
+  await show(context, given, marked, ({ name, labels, taints }) => {
+    const kept =
+      taints.length === 0 ? "" : `, and keeps away replicas that do not tolerate ${taints.join(", ")}`;
+    return `${name} has ${formatLabels(labels) || "no labels"}${kept}\n`;
+  });
+}
+
+/** Waits until the replicas have moved, and resolves with those that stay on the node. */
+async function waitUntilDrained(
+  client: MusterClient,
+  { node, name }: NodeAvailability,
+  options: WaitOptions,
+): Promise<HeldThere> {
+  const aim = {
+    name,
+    lacks: "still has replicas",
+    next: `add a machine or free up capacity, and run the command again; muster node uncordon ${name} cancels the drain`,
+  };
+  const watch = new DrainWatch(performance.now());
+  return poll(aim, options, async () => {
+    const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes()]);
+    const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet")).promises;
+    const held = heldOn(node, deployments, promises);
+    const problem = watch.check(
+      nodes.find(({ id }) => id === node),
+      held.going.length,
+      performance.now(),
+    );
+    if (problem !== undefined) throw new CommandFailure(problem);
+    const reasons = new Set(held.going.flatMap(({ reason }) => reason ?? []));
+    const count = held.going.length === 1 ? "1 replica is" : `${held.going.length} replicas are`;
+    const state = [`${count} waiting to move`, ...reasons].join("; ");
+    return { done: held.going.length === 0 ? held : undefined, state };
+  });
+}
+
+function formatDrained({ name }: NodeAvailability, held: HeldThere | undefined): string {
+  if (held === undefined) return `${name} is draining\n`;
+  const staying = held.staying.map(({ replica, reason }) => `  ${replica}: ${reason}\n`);
+  const rest =
+    staying.length === 0
+      ? ""
+      : `these replicas keep running there until the machine stops:\n${staying.join("")}`;
+  const hasData = held.staying.some(({ reason }) => reason === dataReason);
+  const advice = hasData ? `muster node drain ${name} --move-data moves their data too\n` : "";
+  return `${name} is drained, and accepts no new replicas until you run muster node uncordon ${name}\n${rest}${advice}`;
+}

@@ -1,0 +1,52 @@
+import { formatBytes } from "../../../format/bytes.ts";
+import { formatCpu } from "../../../format/cpu.ts";
+import { shortId } from "../../../model/ids.ts";
+import { isOutdated, formatOutdated } from "../../../model/protocol.ts";
+import type { NodeView } from "../../../model/views.ts";
+import { withoutControlChars } from "../../../model/unseen.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { connect, show, type Program } from "../../root.ts";
+import { formatTable } from "../../terminal/table.ts";
+
+export function registerNodes(program: Program, context: CliContext): void {
+  program.command("nodes").action(async (_options, command) => {
+    const flags = command.optsWithGlobals();
+    const nodes = await connect(flags, context).nodes();
+    await show(context, flags, nodes, formatNodes);
+    for (const { name } of nodes.filter(needsUpgrade))
+      await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
+  });
+}
+
+export function formatLabels(labels: NodeView["labels"]): string {
+  return Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(",");
+}
+
+function needsUpgrade({ status, protocol }: NodeView): boolean {
+  return status !== "left" && protocol !== undefined && isOutdated(protocol);
+}
+
+function formatNodes(nodes: readonly NodeView[]): string {
+  const areTainted = nodes.some(({ taints }) => taints !== undefined);
+  return formatTable(
+    [
+      ...["NAME", "ID", "STATUS", "ADDRESS", "CPU FREE", "MEMORY FREE", "ZONE", "LABELS"],
+      ...(areTainted ? ["TAINTS"] : []),
+      "VERSION",
+    ],
+    nodes.map((node) => [
+      node.self ? `${node.name} *` : node.name,
+      shortId(node.id),
+      needsUpgrade(node) ? "outdated" : (node.condition ?? node.status),
+      node.addresses[0] ?? "",
+      `${formatCpu(node.free.cpuMillis)} of ${formatCpu(node.capacity.cpuMillis)}`,
+      `${formatBytes(node.free.memoryBytes)} of ${formatBytes(node.capacity.memoryBytes)}`,
+      node.zone ?? "",
+      formatLabels(node.labels),
+      ...(areTainted ? [(node.taints ?? []).join(",")] : []),
+      node.version,
+    ]),
+  );
+}

@@ -1,0 +1,120 @@
+import { afterAll, expect, test } from "bun:test";
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, relative } from "node:path";
+import type { CliContext } from "../../terminal/console.ts";
+import { runCli } from "../../run-cli.ts";
+import { systemdUnit, unitMark } from "./service-unit.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "muster-install-"));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+async function muster(...args: readonly string[]) {
+  let out = "";
+  let errors = "";
+  const context: CliContext = {
+    env: { MUSTER_CONFIG: "/dev/null" },
+    exitCode: 0,
+    console: {
+      write: async (data) => void (out += String(data)),
+      writeError: async (data) => void (errors += String(data)),
+      input: async function* () {},
+      interrupted: new AbortController().signal,
+      terminal: undefined,
+    },
+  };
+  return { code: await runCli(args, context), out, errors };
+}
+
+test("a dry run prints the unit, with the flags of the service, and writes nothing", async () => {
+  const unit = join(directory, "dry.service");
+  const { code, out } = await muster("install", "--dry-run", "--unit", unit, "--", "--zone", "rack2");
+  expect([code, existsSync(unit)]).toEqual([0, false]);
+  expect(out.startsWith(`${unitMark}\n[Unit]\n`)).toBe(true);
+  expect(out).toMatch(/^ExecStart=.* up --data-dir \/var\/lib\/muster --zone rack2$/m);
+  for (const line of ["KillMode=process", "Delegate=yes", "Restart=on-failure", "LimitNOFILE=524288"])
+    expect(out.split("\n")).toContain(line);
+});
+
+test("the service uses the given socket, and rejects flags that would not keep an agent running", async () => {
+  const { out } = await muster("--socket", "/run/my.sock", "install", "--dry-run");
+  expect(out).toMatch(/^ExecStart=.* up --data-dir \/var\/lib\/muster --socket \/run\/my.sock$/m);
+  for (const flag of ["--detach", "--show-config"])
+    expect((await muster("install", "--dry-run", "--", flag)).code).toBe(2);
+});
+
+test("install is idempotent, and uninstall removes the unit", async () => {
+  const unit = join(directory, "muster.service");
+  const words = ["--no-start", "--unit", unit, "--json"];
+  expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({
+    changed: true,
+    started: false,
+  });
+  expect(statSync(unit).mode & 0o777).toBe(0o644);
+  expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({ changed: false });
+  // Skip this part on a host with systemd, which does not know this unit's name.
+  if (!existsSync("/run/systemd/system")) {
+    expect((await muster("uninstall", "--unit", unit)).out).toContain("removed; containers keep running");
+    expect(existsSync(unit)).toBe(false);
+    expect((await muster("uninstall", "--unit", unit)).out).toContain("nothing was changed");
+  }
+});
+
+test("a unit that muster install did not write is left untouched", async () => {
+  const unit = join(directory, "own.service");
+  writeFileSync(unit, "[Unit]\n");
+  for (const command of ["install", "uninstall"]) {
+    const { code, errors } = await muster(command, "--unit", unit);
+    expect([code, errors]).toEqual([1, expect.stringContaining("was not written by muster install")]);
+  }
+  expect(readFileSync(unit, "utf8")).toBe("[Unit]\n");
+});
+
+test("flags that up would reject are rejected at install time, not by a restart loop", async () => {
+  const unit = join(directory, "bad.service");
+  for (const flags of [
+    ["--zome", "x"],
+    ["--cpu", "much"],
+    ["--invite", "a", "--invite-file", "b"],
+  ]) {
+    const { code, errors } = await muster("install", "--unit", unit, "--", ...flags);
+    expect([flags, code, errors]).toEqual([flags, 2, expect.stringContaining("muster up would refuse")]);
+  }
+  const inPlace = join(directory, "muster.yaml");
+  writeFileSync(inPlace, "zone: rack2\n");
+  for (const [said, ...flags] of [
+    ["foreground", "--zone", "x", "--detach"],
+    ["absolute path", "--config", relative(process.cwd(), inPlace)],
+    ["absolute path", "--invite-file", "invite"],
+    ["pass that with --invite-file", "--join", "10.0.0.1:7440", "--invite", "muster1.a.b"],
+  ]) {
+    const { code, errors } = await muster("install", "--unit", unit, "--", ...flags);
+    expect([flags, code, errors]).toEqual([flags, 2, expect.stringContaining(said ?? "")]);
+  }
+  expect((await muster("install", "--unit", unit, "--data-dir", "")).code).toBe(2);
+  expect((await muster("install", "--unit", unit, "--", "--zone", "a\nExecStartPre=/bin/sh")).code).toBe(2);
+  expect(existsSync(unit)).toBe(false);
+});
+
+const analyze = Bun.which("systemd-analyze");
+if (analyze === null) console.log("systemd's own check of the unit is left out: there is no systemd-analyze");
+test.skipIf(analyze === null)(
+  "systemd-analyze accepts the unit, and arguments are quoted correctly",
+  async () => {
+    const unit = join(directory, "checked.service");
+    const strange = 'a b"c\\d$HOME%n';
+    const text = systemdUnit({
+      command: ["/bin/true"],
+      dataDirectory: "/srv/my data",
+      flags: ["--name", strange],
+    });
+    expect(text).toContain('"/srv/my data" --name "a b\\"c\\\\d$$HOME%%n"');
+    writeFileSync(unit, text);
+    const child = Bun.spawn(["systemd-analyze", "verify", "--man=no", unit], {
+      stdio: ["ignore", "pipe", "pipe"],
+    });
+    const said = (await new Response(child.stderr).text()) + (await new Response(child.stdout).text());
+    const own = said.split("\n").filter((line) => line.includes("checked.service"));
+    expect([own, await child.exited]).toEqual([[], 0]);
+  },
+);

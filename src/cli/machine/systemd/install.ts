@@ -1,0 +1,215 @@
+/** `install` and `uninstall`: manage the agent's systemd service. */
+import { chmod, mkdir, readFile, rename, unlink, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { dirname, isAbsolute, join, resolve } from "node:path";
+import { runProgram } from "../../../linux/run-program.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import { createRoot, dataDirectoryOf, show, socketOf, type Program } from "../../root.ts";
+import { selfCommand } from "../self-command.ts";
+import { systemdUnit, unitMark } from "./service-unit.ts";
+import { registerUp } from "../agent/up.ts";
+
+const unitPathDefault = "/etc/systemd/system/muster.service";
+const systemctlTimeoutMs = 60_000;
+/** Options of `muster up` that name files. */
+const pathFlags: ReadonlySet<string> = new Set(["config", "inviteFile", "cniNetwork"]);
+
+export interface ServiceResult {
+  readonly unit: string;
+  readonly changed: boolean;
+  /** Whether systemd is running the service. Always false on a machine without systemd. */
+  readonly started: boolean;
+  readonly note?: string;
+}
+
+export function registerInstall(program: Program, context: CliContext): void {
+  program
+    .command("install")
+    .argument("[flags...]", "flags to pass to `muster up` in the service; put -- before them")
+    .option("--dry-run", "print the unit and change nothing")
+    .option("--no-start", "write the unit, but do not enable or start it")
+    .option("--unit <path>", "path of the unit file", unitPathDefault)
+    .action(async (flags, options, command) => {
+      const given = command.optsWithGlobals();
+      const dataDirectory = dataDirectoryOf(given, context);
+      const socket = resolve(socketOf(given, context));
+      const isElsewhere = socket !== join(dataDirectory, "muster.sock");
+      const words = isElsewhere ? ["--socket", socket, ...flags] : flags;
+      const control = [...words, dataDirectory].find((word) => /\p{Cc}/u.test(word));
+      if (control !== undefined)
+        throw usageFailure(
+          `${JSON.stringify(control)} contains a control character, which is not allowed in a systemd unit`,
+        );
+      await checkFlags(flags, context);
+      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: words })}`;
+      if (options.dryRun === true) {
+        await context.console.write(given.json === true ? `${JSON.stringify({ unit })}\n` : unit);
+        return;
+      }
+      const answer = await install(unit, options.unit, options.start);
+      await show(context, given, answer, ({ started, note, changed }) =>
+        [
+          `${options.unit}: ${changed ? "written" : "unchanged"}`,
+          started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
+          "",
+        ].join("\n"),
+      );
+    });
+}
+
+export function registerUninstall(program: Program, context: CliContext): void {
+  program
+    .command("uninstall")
+    .option("--unit <path>", "path of the unit file", unitPathDefault)
+    .action(async (options, command) => {
+      const given = command.optsWithGlobals();
+      const answer = await uninstall(options.unit);
+      await show(context, given, answer, ({ changed, note }) =>
+        changed
+          ? `${options.unit}: removed; containers keep running, and the next agent on ${dataDirectoryOf(given, context)} adopts them\n`
+          : `${note ?? ""}\n`,
+      );
+    });
+}
+
+/**
+ * Validates the flags for `up`. An invalid flag would otherwise put the service into an endless restart loop.
+ */
+async function checkFlags(flags: readonly string[], context: CliContext): Promise<void> {
+  if (flags.length === 0) return;
+  if (flags.includes("--detach"))
+    throw usageFailure("a service must run the agent in the foreground", "remove --detach");
+  if (flags.includes("--show-config"))
+    throw usageFailure(
+      "a service must run the agent, but --show-config only prints settings",
+      "remove --show-config",
+    );
+  if (flags.some((word) => /^--restore(=|$)/.test(word)))
+    throw usageFailure(
+      "a service cannot use --restore: it restarts repeatedly, but a fleet is restored only once",
+      "run muster up --detach --restore FILE, then muster down --keep, then install without --restore",
+    );
+  const quiet: CliContext = {
+    ...context,
+    console: { ...context.console, write: async () => {}, writeError: async () => {} },
+  };
+  let errorOutput = "";
+  const program = createRoot(context.env);
+  program
+    .exitOverride()
+    .configureOutput({ writeOut: () => {}, writeErr: (text: string) => (errorOutput += text) });
+  registerUp(program, quiet);
+  try {
+    await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
+    const given = program.commands[0]?.opts() ?? {};
+    if ((program.opts().host ?? program.opts().context) !== undefined)
+      throw usageFailure("a service can only run the agent of this machine", "remove --host and --context");
+    if (given["invite"] !== undefined)
+      throw usageFailure(
+        "an invite is a secret, and every user on this machine can read a unit file",
+        "write the token to a file that only root can read, and pass that with --invite-file",
+      );
+    for (const [flag, path] of Object.entries(given))
+      if (pathFlags.has(flag) && typeof path === "string" && !isAbsolute(path))
+        throw usageFailure(`a service cannot resolve the relative path ${path}`, "use an absolute path");
+  } catch (error) {
+    if (errorOutput === "") throw error;
+    throw usageFailure(
+      `muster up would refuse these flags: ${
+        errorOutput
+          .trim()
+          .replace(/^error: /, "")
+          .split("\n")[0] ?? ""
+      }`,
+      "see muster up --help for the valid flags",
+    );
+  }
+}
+
+async function install(unit: string, path: string, isToStart: boolean): Promise<ServiceResult> {
+  const before = await unitAt(path);
+  const changed = before !== unit;
+  try {
+    if (changed) await replaceFile(path, unit);
+  } catch (error) {
+    throw new ProblemError(
+      {
+        code: "internal",
+        message: `cannot write ${path}: ${errorMessage(error)}`,
+        next: "run the command as root, or print the unit with --dry-run and install it yourself",
+      },
+      { cause: error },
+    );
+  }
+  if (!isToStart) return { unit: path, changed, started: false, note: "not started, because of --no-start" };
+  if (!hasSystemd())
+    return {
+      unit: path,
+      changed,
+      started: false,
+      note: "systemd is not running on this machine, so nothing was started; start an agent with muster up --detach",
+    };
+  await systemctl("daemon-reload");
+  // A running agent keeps its containers across a restart. An agent that was started manually must be stopped
+  // first.
+  await systemctl("enable", "--now", nameOf(path));
+  return { unit: path, changed, started: true };
+}
+
+async function uninstall(path: string): Promise<ServiceResult> {
+  if ((await unitAt(path)) === undefined)
+    return {
+      unit: path,
+      changed: false,
+      started: false,
+      note: `${path} does not exist; nothing was changed`,
+    };
+  if (hasSystemd()) await systemctl("disable", "--now", nameOf(path));
+  await unlink(path);
+  if (hasSystemd()) await systemctl("daemon-reload");
+  return { unit: path, changed: true, started: false };
+}
+
+/** Returns the existing unit file, if any. Throws if `muster install` did not write it. */
+async function unitAt(path: string): Promise<string | undefined> {
+  if (!existsSync(path)) return undefined;
+  const text = await readFile(path, "utf8");
+  if (text.startsWith(unitMark)) return text;
+  throw new ProblemError({
+    code: "conflict",
+    message: `${path} was not written by muster install`,
+    next: "move that file away, or choose another path with --unit",
+  });
+}
+
+/** Replaces the file atomically. */
+async function replaceFile(path: string, text: string): Promise<void> {
+  await mkdir(dirname(path), { recursive: true });
+  const aside = `${path}.${process.pid}.new`;
+  await writeFile(aside, text, { mode: 0o644 });
+  await chmod(aside, 0o644);
+  await rename(aside, path);
+}
+
+/** Detects systemd in the same way as sd_booted(3). */
+function hasSystemd(): boolean {
+  return existsSync("/run/systemd/system");
+}
+
+function nameOf(path: string): string {
+  return path.split("/").at(-1) ?? path;
+}
+
+async function systemctl(...words: readonly string[]): Promise<void> {
+  const { exitCode, stderr } = await runProgram(["systemctl", ...words], { timeoutMs: systemctlTimeoutMs });
+  if (exitCode === 0) return;
+  throw new CommandFailure({
+    code: "internal",
+    message: `systemctl ${words.join(" ")} exited with code ${exitCode}: ${stderr.trim()}`,
+    next: "see systemctl status muster and journalctl -u muster for details",
+  });
+}

@@ -1,0 +1,75 @@
+/** Generates the systemd unit file that runs an agent. */
+import { agentEnvironment } from "../agent/environment.ts";
+
+export interface UnitOptions {
+  /** The command that starts the program, without arguments. */
+  readonly command: readonly string[];
+  readonly dataDirectory: string;
+  /** Extra arguments for `muster up`. */
+  readonly flags: readonly string[];
+}
+
+/** The first line of every unit that `muster install` writes. A unit without this line is never modified. */
+export const unitMark = "# Written by muster install; muster uninstall removes it.";
+
+/**
+ * Returns the unit file. Reasons for its settings:
+ *
+ * - `KillMode=process` and `Delegate`: container monitors run in the unit's cgroup and must outlive the
+ *   agent. Containers run in a separate scope; see cgroup-parent.ts.
+ * - `ConditionFileIsExecutable`: if the binary is removed, the unit is skipped instead of failing every
+ *   second.
+ * - `Restart=on-failure`: an agent that leaves its fleet exits with 0 and must not be restarted.
+ * - No option that gives the agent its own mount namespace (ProtectSystem, PrivateTmp, ProtectKernel...): its
+ *   mounts would vanish with the agent, and the next agent could not adopt the containers that use them.
+ * - No filter or flag that containers would inherit (NoNewPrivileges, SystemCallFilter, RestrictSUIDSGID...):
+ *   only a container's spec determines its privileges.
+ * - `UnsetEnvironment`: Bun loads code and settings from these variables, which a root service must not do.
+ */
+export function systemdUnit(options: UnitOptions): string {
+  const start = [...options.command, "up", "--data-dir", options.dataDirectory, ...options.flags];
+  return `[Unit]
+Description=Muster agent
+ConditionFileIsExecutable=${options.command[0]?.replaceAll("%", "%%")}
+Wants=network-online.target
+After=network-online.target time-sync.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+ExecStart=${start.map(quoted).join(" ")}
+EnvironmentFile=-/etc/muster/muster.env
+UnsetEnvironment=BUN_OPTIONS BUN_INSPECT BUN_BE_BUN BUN_CONFIG NODE_OPTIONS NODE_EXTRA_CA_CERTS LD_PRELOAD LD_LIBRARY_PATH
+Environment=DO_NOT_TRACK=1
+${Object.entries(agentEnvironment)
+  .map(([name, value]) => `Environment=${name}=${value}\n`)
+  .join("")}KillMode=process
+TimeoutStopSec=20
+Restart=on-failure
+RestartSec=1
+Delegate=yes
+TasksMax=infinity
+LimitNPROC=infinity
+LimitNOFILE=524288
+OOMScoreAdjust=-500
+KeyringMode=private
+ConfigurationDirectory=muster
+ConfigurationDirectoryMode=0700
+
+[Install]
+WantedBy=multi-user.target
+`;
+}
+
+/**
+ * Quotes one argument according to systemd.service(5) and systemd.syntax(7), so that nothing in it is
+ * expanded.
+ */
+export function quoted(word: string): string {
+  const text = word
+    .replaceAll("\\", "\\\\")
+    .replaceAll('"', '\\"')
+    .replaceAll("%", "%%")
+    .replaceAll("$", "$$$$");
+  return /^[\w@%+=:,./$[\]-]+$/.test(text) ? text : `"${text}"`;
+}

@@ -1,0 +1,52 @@
+import { expect, test } from "bun:test";
+import type { CliContext } from "../terminal/console.ts";
+import { insertCommandSeparator } from "./command-separator.ts";
+import { createProgram } from "../program.ts";
+
+const context: CliContext = {
+  env: {},
+  exitCode: 0,
+  console: {
+    write: async () => {},
+    writeError: async () => {},
+    input: async function* () {},
+    interrupted: new AbortController().signal,
+    terminal: undefined,
+  },
+};
+const output = { out: () => {}, error: () => {} };
+const wordsOf = async (line: string): Promise<string> => {
+  const argv = line.split(" ");
+  return insertCommandSeparator(argv, await createProgram(context, output)).join(" ");
+};
+
+test("arguments after the container's command are passed to it, including options", async () => {
+  expect(await wordsOf("exec web sh -c ls")).toBe("exec web -- sh -c ls");
+  expect(await wordsOf("exec -it -c app -n shop web sh -c ls")).toBe(
+    "exec -it -c app -n shop web -- sh -c ls",
+  );
+  expect(await wordsOf("--json exec --user=7 web -t id -u")).toBe("--json exec --user=7 web -t -- id -u");
+  expect(await wordsOf("run busybox -r 2 --name one sh -c date")).toBe(
+    "run busybox -r 2 --name one -- sh -c date",
+  );
+  expect(await wordsOf("--data-dir lab exec web sh -c ls")).toBe("--data-dir lab exec web -- sh -c ls");
+  expect(await wordsOf("lab exec --name two n1 muster ps --json")).toBe(
+    "lab exec --name two n1 -- muster ps --json",
+  );
+});
+
+test("the command of muster lock keeps its own --", async () => {
+  expect(await wordsOf("lock files rm -f -- -old")).toBe("lock files -- rm -f -- -old");
+  expect(await wordsOf("lock files --no-wait -- rm -- -old")).toBe("lock files --no-wait -- rm -- -old");
+});
+
+test("an unambiguous command line is left unchanged", async () => {
+  for (const line of [
+    "exec web -c app -- ls -l",
+    "run busybox --wait",
+    "exec web",
+    "logs web --tail 3",
+    "ps",
+  ])
+    expect(await wordsOf(line)).toBe(line);
+});
