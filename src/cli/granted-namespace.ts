@@ -1,7 +1,7 @@
 /** Selects the default namespace for a user whose access is limited to a single namespace. */
 import { basename } from "node:path";
 import { socketName } from "../model/permissions/program.ts";
-import { commandScopeOf } from "../client/reach.ts";
+import { commandScopeOf } from "../client/connection/command-scope.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 

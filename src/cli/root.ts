@@ -6,7 +6,7 @@ import { formatDuration } from "../format/duration.ts";
 import { namespaceDefault } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
-import { socketForUser } from "../client/own-socket.ts";
+import { socketForUser } from "../client/connection/user-socket.ts";
 import { withEscapes } from "../manifest/plain-text.ts";
 import { withoutControlChars } from "../model/unseen.ts";
 import type { AgentFlags } from "./remote/destination.ts";

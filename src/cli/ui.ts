@@ -4,7 +4,7 @@ import type { DashboardOptions } from "../addons/ui/dashboard-options.ts";
 import { showLines } from "../addons/ui/terminal/line-mode.ts";
 import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
 import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
-import { withOwnSocket } from "../client/own-socket.ts";
+import { withOwnSocket } from "../client/connection/user-socket.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";

@@ -4,7 +4,7 @@ import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
-import type { ResponseOf, RequestOf } from "./calls.ts";
+import type { ResponseOf, RequestOf } from "./http/calls.ts";
 
 type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
 

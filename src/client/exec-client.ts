@@ -9,7 +9,7 @@ import {
   inputWindowBytes,
   type ExecFrame,
 } from "../api/exec-frames.ts";
-import type { AgentConnection } from "./ways.ts";
+import type { AgentConnection } from "./connection/connector.ts";
 
 interface OutputChunk {
   readonly stream: "stdout" | "stderr";

@@ -16,9 +16,9 @@ import {
   type ValuesView,
   type ValueWritten,
 } from "../model/store.ts";
-import type { ResponseOf, Item, RequestOf } from "./calls.ts";
-import type { CallOptions } from "./sending.ts";
-import { writeHeaders } from "./write-headers.ts";
+import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
+import type { CallOptions } from "./http/send.ts";
+import { writeHeaders } from "./http/write-headers.ts";
 
 /** The request functions of MusterClient, which include failover. */
 export interface StoreRequests {

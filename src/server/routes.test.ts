@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { programCaller } from "../model/permissions/program.ts";
 import type { Route } from "../model/route.ts";
-import { watchFleet } from "../client/watch-fleet.ts";
+import { watchFleet } from "../client/streams/watch-fleet.ts";
 import { deploymentSchema } from "../manifest/schemas/deployment-schema.ts";
 import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
 import { readSource } from "../manifest/source.ts";

@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium, type Browser as Chromium, type BrowserContextOptions, type Page } from "playwright-core";
-import { textLines } from "../../src/client/text-lines.ts";
+import { textLines } from "../../src/client/streams/text-lines.ts";
 import { deadlineMs } from "../wait-for.ts";
 
 /** Returns the missing browser, if any, for a test file's list of prerequisites. */

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
-import { textLines } from "../../src/client/text-lines.ts";
+import { textLines } from "../../src/client/streams/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";

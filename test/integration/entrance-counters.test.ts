@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { textLines } from "../../src/client/text-lines.ts";
+import { textLines } from "../../src/client/streams/text-lines.ts";
 import { readCounters } from "../../src/addons/ingress/counters.ts";
 import { serveStatus } from "../../src/addons/ingress/status-server.ts";
 import { waitFor } from "../wait-for.ts";

@@ -7,7 +7,7 @@ import { createServer, type AddressInfo } from "node:net";
 import { connectTcp } from "../../src/adapters/system/tcp-connection.ts";
 import { createApi } from "../../src/server/server.ts";
 import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
-import { IngressControllers } from "../../src/client/ingress/feeders.ts";
+import { IngressControllers } from "../../src/client/ingress/controllers.ts";
 import { readIngress } from "../../src/client/ingress/reading.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";

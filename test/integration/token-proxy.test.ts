@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { textLines } from "../../src/client/text-lines.ts";
+import { textLines } from "../../src/client/streams/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { withCommandPrefixes } from "../../src/addons/ui/command-prefixes.ts";

@@ -3,7 +3,7 @@
  * have their own loop, so that none blocks another.
  */
 import { sleep } from "../../client/sleep.ts";
-import { watchFleet } from "../../client/watch-fleet.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import type { Site } from "../../model/ingress/site.ts";
 import type { IngressControllerStatus, NameStatus } from "../../model/ingress/status.ts";
 import { errorMessage } from "../../model/error-message.ts";

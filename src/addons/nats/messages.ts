@@ -3,7 +3,7 @@
  * I/O.
  */
 import { createHash } from "node:crypto";
-import type { NodeEvent } from "../../client/streams/node-news.ts";
+import type { NodeEvent } from "../../client/streams/node-events.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { EventLine } from "../../model/watch.ts";
 

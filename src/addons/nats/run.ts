@@ -7,8 +7,8 @@
  */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import { NodeEventTracker } from "../../client/streams/node-news.ts";
-import { watchFleet } from "../../client/watch-fleet.ts";
+import { NodeEventTracker } from "../../client/streams/node-events.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch.ts";
 import { namespacesIn, type RunContext } from "../addon.ts";

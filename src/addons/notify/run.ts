@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import { watchFleet } from "../../client/watch-fleet.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { RunContext } from "../addon.ts";
 import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";

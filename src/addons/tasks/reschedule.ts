@@ -5,7 +5,7 @@
  * Orion the restart policy only covers the process's exit, so the add-on restarts the deployment.
  */
 import { sleep } from "../../client/sleep.ts";
-import { watchFleet } from "../../client/watch-fleet.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import type { RunContext } from "../addon.ts";
 import { isInterrupted, taskIn } from "./task.ts";
 

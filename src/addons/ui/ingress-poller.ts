@@ -2,7 +2,7 @@
  * Polls the ingress controllers for their status, which the watch does not include. Polling runs only while
  * the dashboard shows the ingress or a deployment with hosts.
  */
-import { IngressControllers } from "../../client/ingress/feeders.ts";
+import { IngressControllers } from "../../client/ingress/controllers.ts";
 import { readIngress } from "../../client/ingress/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { ingressName } from "../../model/ingress/status.ts";

@@ -3,7 +3,7 @@ import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { boundPathsOf, sharedVolumesOf } from "../../model/template.ts";
 import { allKnown, isKnown } from "../../model/listed-deployment.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
 

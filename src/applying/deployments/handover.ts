@@ -8,7 +8,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { allVolumeMountsOf, imagesOf } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/listed-deployment.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { OpenQuestion } from "../failures.ts";
 import { nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";

@@ -3,7 +3,7 @@ import { deploymentsIn } from "../../model/declaration.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown, isKnown } from "../../model/listed-deployment.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 

@@ -2,7 +2,7 @@ import { ProblemError } from "../../model/problem.ts";
 import type { StoreKey } from "../../model/store.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { allKnown } from "../../model/listed-deployment.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";

@@ -4,7 +4,7 @@
  */
 import { ProblemError } from "../../model/problem.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { usageFailure } from "../terminal/failure.ts";
 

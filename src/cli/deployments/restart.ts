@@ -12,7 +12,7 @@ import {
 } from "../../applying/deployments/moved-tags.ts";
 import type { Write } from "../../applying/kind.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
-import { unresponsiveNodes } from "../../client/silent-nodes.ts";
+import { unresponsiveNodes } from "../../client/queries/unresponsive-nodes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { parseDuration } from "../../manifest/quantity.ts";

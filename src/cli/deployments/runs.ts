@@ -9,7 +9,7 @@ import { noteUnknown } from "./status/incomplete-list-note.ts";
 import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { formatDueTime, formatRunResult } from "../../format/run-words.ts";
-import { runFailure } from "../../client/waiting/job-fulfilment.ts";
+import { runFailure } from "../../client/waiting/job-progress.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";

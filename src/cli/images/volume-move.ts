@@ -9,7 +9,7 @@ import { sharedVolumesOf } from "../../model/template.ts";
 import { isEverywhere } from "../../model/place.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../../client/failures.ts";
-import { moveData, MoveAborted, type Moved } from "../../client/moving.ts";
+import { moveData, MoveAborted, type Moved } from "../../client/waiting/volume-move.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseDuration } from "../../manifest/quantity.ts";
 import { connect, show } from "../root.ts";
@@ -22,7 +22,7 @@ import { isSameName } from "../../model/member.ts";
 import { isKnown, unknownProblem } from "../../model/listed-deployment.ts";
 import type { DiscardOption } from "../../model/unnamed-data.ts";
 import { discardOption } from "../terminal/discard-option.ts";
-import { readAll } from "../../client/known-views.ts";
+import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "./image-format.ts";
 import type { VolumeCommand } from "./volume.ts";
 

@@ -13,7 +13,7 @@ import {
 } from "../../client/ingress/cells.ts";
 import { formatAge } from "../../format/duration.ts";
 import type { IngressReading, NameRow } from "../../client/ingress/overview.ts";
-import { addingHelp, type IngressProblem } from "../../client/ingress/troubles.ts";
+import { addingHelp, type IngressProblem } from "../../client/ingress/problems.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 
 /** The output of `--json`. */

@@ -1,6 +1,6 @@
 import * as v from "valibot";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { RemoteCommand } from "../../client/ssh/far-muster.ts";
+import type { RemoteCommand } from "../../client/ssh/remote-muster.ts";
 import { examine } from "../../doctor/examine.ts";
 import type { Finding } from "../../doctor/finding.ts";
 import { gatherFacts } from "../../doctor/gather.ts";

@@ -14,9 +14,9 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
 import { tokenHeader } from "../../model/permissions/token.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { HttpsConnector } from "../../client/https/https-ways.ts";
+import { HttpsConnector } from "../../client/https/https-connector.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { watchFleet } from "../../client/watch-fleet.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-https-"));

@@ -4,9 +4,9 @@
  */
 import { defined } from "../../model/assert.ts";
 import type { HttpsHost } from "../../client/https/https-host.ts";
-import type { HttpsConnector } from "../../client/https/https-ways.ts";
+import type { HttpsConnector } from "../../client/https/https-connector.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { Connector } from "../../client/ways.ts";
+import type { Connector } from "../../client/connection/connector.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
@@ -36,7 +36,7 @@ export function httpsRemote(
     },
     async open() {
       // Imported lazily, because other commands start faster without the TLS code.
-      const loaded = await import("../../client/https/https-ways.ts");
+      const loaded = await import("../../client/https/https-connector.ts");
       if (made === undefined && isNodeSpecific)
         note(
           `note: this applies to whichever machine ${host.url} reaches; select one with --host ssh://MACHINE`,

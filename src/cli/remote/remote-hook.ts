@@ -3,8 +3,8 @@ import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { useGrantedNamespace } from "../granted-namespace.ts";
 import type { Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { withHostFlag, mapHintLines } from "../../client/aimed-advice.ts";
-import { commandScopeOf } from "../../client/reach.ts";
+import { withHostFlag, mapHintLines } from "../../client/connection/host-flag-hints.ts";
+import { commandScopeOf } from "../../client/connection/command-scope.ts";
 import { remoteFor } from "./remote.ts";
 
 /**

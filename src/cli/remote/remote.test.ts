@@ -11,7 +11,7 @@ import { readDeclarations } from "../../applying/files.ts";
 import { commands, createProgram } from "../program.ts";
 import { runCli } from "../run-cli.ts";
 import type { Console } from "../terminal/console.ts";
-import { withHostFlag } from "../../client/aimed-advice.ts";
+import { withHostFlag } from "../../client/connection/host-flag-hints.ts";
 import { ContextFleet } from "./context-fleet.ts";
 import { destinationOf } from "./destination.ts";
 import { FailedHosts } from "./failed-hosts.ts";

@@ -5,9 +5,9 @@
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { formatSshCommand, type Host } from "../../client/ssh/host.ts";
-import { SshConnector } from "../../client/ssh/ssh-ways.ts";
+import { SshConnector } from "../../client/ssh/ssh-connector.ts";
 import { openForwarding } from "../../client/ssh/forwarding.ts";
-import { runRemoteMuster } from "../../client/ssh/far-muster.ts";
+import { runRemoteMuster } from "../../client/ssh/remote-muster.ts";
 import { logIn } from "../../client/ssh/login.ts";
 import { withoutControlChars } from "../../model/unseen.ts";
 import type { CliContext, Remote } from "../terminal/console.ts";
@@ -18,7 +18,7 @@ import { ContextFleet } from "./context-fleet.ts";
 import { localContext } from "./contexts-file.ts";
 import { destinationOf, type AgentFlags, type Destination } from "./destination.ts";
 import { FailedHosts } from "./failed-hosts.ts";
-import { commandScopeOf } from "../../client/reach.ts";
+import { commandScopeOf } from "../../client/connection/command-scope.ts";
 
 /**
  * Prepares the connection before the command runs. `remote` is undefined for the local agent. Throws

@@ -8,7 +8,7 @@ import { parseCopyEndpoint, type CopyEndpoint } from "./copy-endpoint.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { untilInterrupted } from "../../client/bounded-input.ts";
-import { isReset } from "../../client/responses.ts";
+import { isReset } from "../../client/http/responses.ts";
 import { packLocal, unpackLocal } from "./local-archive.ts";
 import { connect, show, type Program } from "../root.ts";
 

@@ -1,5 +1,5 @@
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { RemoteCommand } from "../../client/ssh/far-muster.ts";
+import type { RemoteCommand } from "../../client/ssh/remote-muster.ts";
 
 /** The interface through which commands access the terminal, the standard streams and signals. */
 export interface Console {

@@ -2,7 +2,7 @@
 import { ingressKey, type StoreFault } from "../../model/ingress/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { deadMachine, type IngressControllers } from "./feeders.ts";
+import { deadMachine, type IngressControllers } from "./controllers.ts";
 import type { IngressReading, IngressControllerReading } from "./overview.ts";
 
 /** With `namespace`, the result omits the hosts of other namespaces. */

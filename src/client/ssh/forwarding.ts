@@ -5,7 +5,7 @@
 import { basename } from "node:path";
 import * as v from "valibot";
 import { AgentUnreachable } from "../failures.ts";
-import type { AgentConnection } from "../ways.ts";
+import type { AgentConnection } from "../connection/connector.ts";
 import { isPlainPath, type Host } from "./host.ts";
 import { logIn, refuseInterrupted, type Login, type LoginOptions } from "./login.ts";
 import { noSocketName, notAnswering, notForwarded, type SocketState } from "./ssh-failures.ts";

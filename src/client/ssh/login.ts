@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
-import { textLines } from "../text-lines.ts";
+import { textLines } from "../streams/text-lines.ts";
 import { destinationOf, type Host } from "./host.ts";
 import { PrivateDirectory } from "./private-directory.ts";
 import { isFailure, noSsh, notLoggedIn } from "./ssh-failures.ts";

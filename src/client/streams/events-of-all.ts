@@ -6,9 +6,9 @@ import type { HistoryEvent } from "../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { NodeEventTracker, type NodeEvent } from "./node-news.ts";
+import { NodeEventTracker, type NodeEvent } from "./node-events.ts";
 import type { Resuming } from "./resumed.ts";
-import { watchFleet } from "../watch-fleet.ts";
+import { watchFleet } from "./watch-fleet.ts";
 
 export interface AllEventsQuery extends Resuming {
   /** If undefined, all namespaces are read. */

@@ -4,7 +4,7 @@
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
-import { followDeployments, lineageOf } from "./as-they-come.ts";
+import { followDeployments, lineageOf } from "./follow-deployments.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 

@@ -5,7 +5,7 @@ import { ProblemError } from "../../model/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { sleep } from "../sleep.ts";
-import type { AgentConnection } from "../ways.ts";
+import type { AgentConnection } from "../connection/connector.ts";
 
 export interface Resuming {
   /** Ends the stream without an error. */

@@ -7,7 +7,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";
-import { waitFailure, WriteProgress } from "./fulfilment.ts";
+import { waitFailure, WriteProgress } from "./write-progress.ts";
 import { formatAge } from "../../format/duration.ts";
 import { formatSymptom } from "../../format/trouble-words.ts";
 

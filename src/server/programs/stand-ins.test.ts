@@ -11,7 +11,7 @@ import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/perm
 import { usersSchema } from "../../node/identity/restored.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { forHolderOf } from "../../client/ways.ts";
+import { forHolderOf } from "../../client/connection/connector.ts";
 import { watchesMax } from "./replica-socket.ts";
 import { Impersonation } from "./stand-ins.ts";
 

@@ -3,7 +3,7 @@
  * stale copy, and keeps serving the certificates that it has.
  */
 import { sleep } from "../../../client/sleep.ts";
-import { watchFleet } from "../../../client/watch-fleet.ts";
+import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { StoreFault } from "../../../model/ingress/status.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError } from "../../../model/problem.ts";

@@ -3,7 +3,7 @@
  * arguments, which all users of the machine can see.
  */
 import { CommandFailure } from "../../../client/failures.ts";
-import { textLines } from "../../../client/text-lines.ts";
+import { textLines } from "../../../client/streams/text-lines.ts";
 import { pageFiles } from "./page-files.ts";
 import { servePage, type PageServer } from "./page-server.ts";
 import type { PageAccess } from "./page-access.ts";

@@ -5,7 +5,7 @@
  * error, so that cached state is never shown as current.
  */
 import { sleep } from "../../../client/sleep.ts";
-import { watchFleet } from "../../../client/watch-fleet.ts";
+import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";

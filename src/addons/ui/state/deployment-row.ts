@@ -4,7 +4,7 @@
  */
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/ingress/overview.ts";
-import type { IngressProblem } from "../../../client/ingress/troubles.ts";
+import type { IngressProblem } from "../../../client/ingress/problems.ts";
 import { details, formatPlainSymptom, formatStatus, formatProblem } from "../../../format/trouble-words.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";

@@ -9,7 +9,7 @@ import {
   type Declarer,
   type NameRow,
 } from "../../../client/ingress/overview.ts";
-import { ingressProblems, type IngressProblem } from "../../../client/ingress/troubles.ts";
+import { ingressProblems, type IngressProblem } from "../../../client/ingress/problems.ts";
 import { ingressName } from "../../../model/ingress/status.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
 import type { DeploymentRow, ProblemRow } from "./deployment-row.ts";

@@ -5,7 +5,7 @@ import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { formatStatus } from "../../../format/trouble-words.ts";
-import { watchFleet } from "../../../client/watch-fleet.ts";
+import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { problemsOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, DashboardState } from "./dashboard-state.ts";
 import { viewModelOf, type FleetViewModel } from "./view-model.ts";

@@ -1,6 +1,6 @@
 /** Keeps the fleet's state up to date for the full-screen and line-oriented dashboards. */
 import { sleep } from "../../../client/sleep.ts";
-import { watchFleet } from "../../../client/watch-fleet.ts";
+import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
 import type { DashboardOptions } from "../dashboard-options.ts";

@@ -4,10 +4,10 @@
  * The add-on itself has operator permissions. Only this file therefore knows the path of its API socket, and
  * all three kinds of connection to it carry the holder's token.
  */
-import { withHostFlag } from "../../../client/aimed-advice.ts";
+import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { forHolderOf } from "../../../client/ways.ts";
+import { forHolderOf } from "../../../client/connection/connector.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import { tokenHeader, unknownTokenProblem } from "../../../model/permissions/token.ts";
 import { suggestedCommands } from "../command-prefixes.ts";

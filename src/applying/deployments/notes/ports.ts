@@ -7,7 +7,7 @@ import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";
 import { ofFirewalls } from "../../../model/trouble.ts";
-import { fleetNetworkView, isPublished } from "../../../client/circumstances.ts";
+import { fleetNetworkView, isPublished } from "../../../client/queries/diagnosis-context.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
 

@@ -14,7 +14,7 @@ import { formatAge } from "../../../format/duration.ts";
 import { EventsOfAll, type FleetEvent } from "../../../client/streams/events-of-all.ts";
 import { followEventsOfOne } from "../../../client/streams/events-of-one.ts";
 import { eventsOneByOne } from "../../../client/streams/events-one-by-one.ts";
-import type { NodeEvent } from "../../../client/streams/node-news.ts";
+import type { NodeEvent } from "../../../client/streams/node-events.ts";
 import type { Resuming } from "../../../client/streams/resumed.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag, parseCount } from "../../terminal/flags.ts";

@@ -14,7 +14,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { formatFailedVersionOutput } from "./crash-output.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, show, type Program } from "../../root.ts";
-import { circumstancesOf } from "../../../client/circumstances.ts";
+import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
 import { problemFacts } from "../../../format/trouble-words.ts";
 import { formatDueTime, formatRunResult } from "../../../format/run-words.ts";
 import { waitsFor } from "../../../format/replica-words.ts";

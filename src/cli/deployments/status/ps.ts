@@ -3,7 +3,7 @@ import { formatImages, portsOf } from "../../../model/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/trouble.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { circumstancesOf } from "../../../client/circumstances.ts";
+import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
 import { formatStatus } from "../../../format/trouble-words.ts";
 import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";

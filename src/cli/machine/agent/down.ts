@@ -4,7 +4,7 @@ import { ProblemError } from "../../../model/problem.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
-import { storesNeeding, formatStores } from "../../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../../root.ts";

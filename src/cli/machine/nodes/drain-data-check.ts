@@ -4,7 +4,7 @@ import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { uncheckedDataProblem, unnamedDataProblem } from "../../../model/unnamed-data.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { unresponsiveNodes } from "../../../client/silent-nodes.ts";
+import { unresponsiveNodes } from "../../../client/queries/unresponsive-nodes.ts";
 import { dataReason, heldOn } from "../../../client/waiting/drained.ts";
 
 /**

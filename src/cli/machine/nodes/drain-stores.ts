@@ -1,6 +1,6 @@
 /** How long a drain waits for store votes to move. They move quickly if another machine can take them. */
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { storesNeeding, formatStores } from "../../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
 
 const handoverMs = 5_000;

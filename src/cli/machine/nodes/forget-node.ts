@@ -3,7 +3,7 @@ import type { ForgottenView } from "../../../api/fleet.ts";
 import { nodesNamed } from "../../../model/member.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { connect, show } from "../../root.ts";
-import { storesNeeding, formatStores } from "../../../client/stores-needing.ts";
+import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import type { NodeCommand } from "./node.ts";

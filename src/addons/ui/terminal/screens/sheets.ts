@@ -1,6 +1,6 @@
 /** Renders the read-only pages: nodes, promises, ingress and key help. */
 import { namesTable } from "../../../../client/ingress/cells.ts";
-import { addingHelp } from "../../../../client/ingress/troubles.ts";
+import { addingHelp } from "../../../../client/ingress/problems.ts";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import type { Share } from "../../state/view-model.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";

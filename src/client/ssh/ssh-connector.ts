@@ -1,7 +1,7 @@
 /** Failover between ssh hosts. They are tried in order, with one forwarding open at a time. */
 import type { Problem } from "../../model/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
-import type { AgentConnection, Connector } from "../ways.ts";
+import type { AgentConnection, Connector } from "../connection/connector.ts";
 import type { Host } from "./host.ts";
 import { brokenOff, noSsh } from "./ssh-failures.ts";
 import type { Forwarding } from "./forwarding.ts";

@@ -1,9 +1,9 @@
 /**
  * Connections from a client to an agent: one local socket, or the first of several machines that responds.
  */
-import { ProblemError, type Problem } from "../model/problem.ts";
-import { tokenHeader, tokenPattern, unknownTokenProblem } from "../model/permissions/token.ts";
-import { AgentUnreachable } from "./failures.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../model/permissions/token.ts";
+import { AgentUnreachable } from "../failures.ts";
 
 /** An open connection to one agent. */
 export interface AgentConnection {

@@ -1,6 +1,6 @@
 /** The types of an API call's arguments and result, and the URL that the call goes to. */
-import type { DeploymentKey } from "../api/deployments.ts";
-import type { Route, RouteTable } from "../api/routes.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { Route, RouteTable } from "../../api/routes.ts";
 
 /** The parameters from which a request's path, query and body are built. */
 export type RequestOf<R extends Route> = RequestParts &

@@ -2,12 +2,12 @@ import { afterEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { defined } from "../model/assert.ts";
-import type { Problem } from "../model/problem.ts";
-import { followEventsOfOne } from "./streams/events-of-one.ts";
-import { MusterClient } from "./muster-client.ts";
+import { defined } from "../../model/assert.ts";
+import type { Problem } from "../../model/problem.ts";
+import { followEventsOfOne } from "./events-of-one.ts";
+import { MusterClient } from "../muster-client.ts";
 import { watchFleet } from "./watch-fleet.ts";
-import { oneSocket } from "./ways.ts";
+import { oneSocket } from "../connection/connector.ts";
 
 const undo: (() => unknown)[] = [];
 afterEach(async () => {

@@ -1,10 +1,10 @@
 /** Finds the current user's API socket, and explains failures to connect to it. */
 import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { accountNameError } from "../model/permissions/access.ts";
-import { rootCaller } from "../model/permissions/caller.ts";
-import { usersDirectoryDefault, userSocket, privateName, socketEnding } from "../api/socket-names.ts";
-import { isForbidden, type ReportedProblem } from "./failures.ts";
+import { accountNameError } from "../../model/permissions/access.ts";
+import { rootCaller } from "../../model/permissions/caller.ts";
+import { usersDirectoryDefault, userSocket, privateName, socketEnding } from "../../api/socket-names.ts";
+import { isForbidden, type ReportedProblem } from "../failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -3,10 +3,10 @@
  * reconnects, so the caller sees one continuous stream across agents. An object is deleted only by an
  * explicit `gone` line: an `unsure` deployment stays.
  */
-import { ProblemError } from "../model/problem.ts";
-import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../model/watch.ts";
-import type { MusterClient } from "./muster-client.ts";
-import { resumed, type Resuming } from "./streams/resumed.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { resumed, type Resuming } from "./resumed.ts";
 
 export interface WatchOptions extends Resuming {
   /** Idle timeout, for connections that need more than the default of four seconds. */

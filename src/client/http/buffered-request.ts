@@ -2,13 +2,13 @@
  * Sends a request and buffers the whole response, so that failover remains possible until the last byte
  * arrives.
  */
-import type { Route } from "../api/routes.ts";
+import type { Route } from "../../api/routes.ts";
 import type { RequestOf } from "./calls.ts";
-import { idempotencyOf, withFailover } from "./failover.ts";
-import { Interrupted } from "./failures.ts";
+import { idempotencyOf, withFailover } from "../connection/failover.ts";
+import { Interrupted } from "../failures.ts";
 import { throwTruncated } from "./responses.ts";
-import { send, type CallOptions } from "./sending.ts";
-import type { Connector } from "./ways.ts";
+import { send, type CallOptions } from "./send.ts";
+import type { Connector } from "../connection/connector.ts";
 
 export function bufferedRequest<const R extends Route>(
   connector: Connector,

@@ -1,7 +1,7 @@
 /** Parses an agent's responses, and builds the errors for truncated ones. */
-import { ProblemError, type Problem } from "../model/problem.ts";
-import { AgentUnresponsive, AgentUnreachable } from "./failures.ts";
-import type { AgentConnection } from "./ways.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
+import type { AgentConnection } from "../connection/connector.ts";
 
 export function valueIn<T>(line: string): T {
   const value: T & { readonly problem?: Problem } = JSON.parse(line);

@@ -2,9 +2,9 @@
  * Detects a hung agent. An agent that is stopped by a signal, or whose machine is overloaded, accepts
  * connections but never responds.
  */
-import { AgentUnresponsive } from "./failures.ts";
-import type { AgentConnection } from "./ways.ts";
-import { unqueuedFetch } from "./unqueued-fetch.ts";
+import { AgentUnresponsive } from "../failures.ts";
+import type { AgentConnection } from "./connector.ts";
+import { unqueuedFetch } from "../http/unqueued-fetch.ts";
 
 /**
  * Time after which a pending request triggers a liveness probe. It is not a timeout, because some requests

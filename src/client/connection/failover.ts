@@ -2,11 +2,11 @@
  * Failover between remote agents. If one stops responding, a request is retried on the next, but only if it
  * is idempotent.
  */
-import type { Route } from "../api/routes.ts";
-import { ProblemError, withNext, type ProblemCode } from "../model/problem.ts";
-import { AgentUnresponsive, AgentUnreachable } from "./failures.ts";
-import type { Resuming } from "./streams/resumed.ts";
-import type { AgentConnection, Connector } from "./ways.ts";
+import type { Route } from "../../api/routes.ts";
+import { ProblemError, withNext, type ProblemCode } from "../../model/problem.ts";
+import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
+import type { Resuming } from "../streams/resumed.ts";
+import type { AgentConnection, Connector } from "./connector.ts";
 
 /** `keyed` is a write with a request id, which every node deduplicates. `once` is any other write. */
 export type Idempotency = "read" | "keyed" | "once";

@@ -1,15 +1,15 @@
 /** Sends one request to one agent. */
-import type { Route } from "../api/routes.ts";
-import type { ExecSession } from "../model/container/exec.ts";
-import { ProblemError } from "../model/problem.ts";
+import type { Route } from "../../api/routes.ts";
+import type { ExecSession } from "../../model/container/exec.ts";
+import { ProblemError } from "../../model/problem.ts";
 import { targetOf, type RequestOf } from "./calls.ts";
-import { openSession } from "./exec-client.ts";
-import { idempotencyOf } from "./failover.ts";
-import { AgentUnreachable, Interrupted } from "./failures.ts";
-import { unlessHung, whileResponsive } from "./hung-agent.ts";
+import { openSession } from "../exec-client.ts";
+import { idempotencyOf } from "../connection/failover.ts";
+import { AgentUnreachable, Interrupted } from "../failures.ts";
+import { unlessHung, whileResponsive } from "../connection/hung-agent.ts";
 import { refusalIn } from "./responses.ts";
 import { isFollowed, unqueuedFetch } from "./unqueued-fetch.ts";
-import type { AgentConnection, Connector } from "./ways.ts";
+import type { AgentConnection, Connector } from "../connection/connector.ts";
 
 export interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>;

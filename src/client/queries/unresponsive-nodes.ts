@@ -1,6 +1,6 @@
 /** Distinguishes dead nodes from nodes that only failed to respond. */
-import type { NodeView } from "../model/views.ts";
-import type { MusterClient } from "./muster-client.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { MusterClient } from "../muster-client.ts";
 
 /** Returns the nodes among the names in a response's `unreachable` that do not count as dead. */
 export async function unresponsiveNodes(

@@ -6,7 +6,7 @@ import { formatImages } from "../../model/template.ts";
 import { problemsOf, type DeploymentProblem } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
-import { isJobFulfilled } from "./job-fulfilment.ts";
+import { isJobFulfilled } from "./job-progress.ts";
 import { Settling } from "./settling.ts";
 import {
   formatBriefProblems,

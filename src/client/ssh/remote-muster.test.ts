@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { runRemoteMuster } from "./far-muster.ts";
+import { runRemoteMuster } from "./remote-muster.ts";
 
 let folder = "";
 beforeEach(() => {

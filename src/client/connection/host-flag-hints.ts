@@ -1,7 +1,7 @@
 /**
  * Adds the user's `--host` or `--context` flag to suggested commands, which are written for use on a node.
  */
-import { commandScopeOf, type CommandScope } from "./reach.ts";
+import { commandScopeOf, type CommandScope } from "./command-scope.ts";
 
 export interface HostFlag {
   /** The flag with its value. */

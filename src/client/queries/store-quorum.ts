@@ -1,7 +1,7 @@
 /** Finds the stores that would lose their quorum without a given node. */
-import { ProblemError } from "../model/problem.ts";
-import { storeName } from "../model/store.ts";
-import type { MusterClient } from "./muster-client.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { storeName } from "../../model/store.ts";
+import type { MusterClient } from "../muster-client.ts";
 
 /**
  * Returns the names of the stores in which the node is a voter and the other live voters are not a majority.

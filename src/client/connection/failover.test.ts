@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ReplicaLogLine } from "../api/containers.ts";
-import { AgentUnreachable } from "./failures.ts";
-import { MusterClient } from "./muster-client.ts";
-import { SshConnector } from "./ssh/ssh-ways.ts";
+import type { ReplicaLogLine } from "../../api/containers.ts";
+import { AgentUnreachable } from "../failures.ts";
+import { MusterClient } from "../muster-client.ts";
+import { SshConnector } from "../ssh/ssh-connector.ts";
 
 const key = { namespace: "shop", name: "web" };
 const undo: (() => void)[] = [];

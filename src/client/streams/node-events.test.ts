@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { NodeView } from "../../model/views.ts";
-import { NodeEventTracker } from "./node-news.ts";
+import { NodeEventTracker } from "./node-events.ts";
 
 const nothing = { cpuMillis: 0, memoryBytes: 0 };
 const n2: NodeView = {
